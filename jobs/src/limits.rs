@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Maximum number of jobs, including ended ones.
-pub(crate) const MAX_JOBS: usize = 100_000;
+/// Maximum number of unfinished jobs and of groups in the team `default`. Other teams have their limits in the policy.
+pub(crate) const MAX_JOBS: u64 = 100_000;
 /// Maximum number of roles of the framework. Its description stays valid even if each has the longest name.
 pub(crate) const MAX_ROLES: usize = 900;
 /// Maximum number of these roles for one submitter in a team, other than the administrators.
@@ -13,10 +13,16 @@ pub(crate) const MAX_OWN_ROLES: usize = 32;
 pub(crate) const MAX_RETIREMENT_KILLS: u32 = 24;
 /// Maximum number of writes and starts of a driver that wait for the node's thread.
 pub(crate) const MAX_CHORES: usize = 16;
-/// Size of all records above which ended jobs are removed early, in bytes.
+/// Size of the records of the team `default` above which its history is removed early, in bytes.
 pub(crate) const HISTORY_BYTES: u64 = 64 << 20;
-/// Size of all records above which nothing new is accepted, in bytes. The store allows twice as much.
-pub(crate) const MAX_STORED_BYTES: u64 = 256 << 20;
+/// Size of all records above which each team is limited to an equal part of this size, in bytes.
+pub(crate) const CROWDED_BYTES: u64 = 256 << 20;
+/// Size of all records above which only administrators can add to them, in bytes.
+pub(crate) const MAX_STORED_BYTES: u64 = 384 << 20;
+/// Further space for administrators, in bytes. The store allows 512 MiB in all.
+pub(crate) const ADMIN_RESERVE_BYTES: u64 = 64 << 20;
+/// Maximum number of a team's host names and ports at load balancers, besides the ports that it was granted.
+pub(crate) const MAX_TEAM_ROUTES: u64 = 1000;
 /// Number of versions of a job that are retained. Source: Marathon.
 pub(crate) const MAX_VERSIONS: usize = 50;
 /// Number of ended tasks of a job that are retained.
@@ -71,6 +77,8 @@ pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub const MAX_REQUESTS: usize = 1024;
 /// Maximum number of HTTP requests that wait for a change of a job.
 pub(crate) const MAX_WATCHES: usize = 4096;
+/// A principal other than the administrators gets one of this many parts of the requests, watches and event streams.
+pub const PRINCIPAL_PARTS: usize = 8;
 /// Time for which a watch collects changes other than the end of its job. A large array changes all the time.
 pub(crate) const WATCH_COALESCING: Duration = Duration::from_millis(25);
 /// Maximum size of a request body, in bytes.

@@ -29,6 +29,9 @@ import { taskList } from '../parts/task-list.js';
 import { taskTabs } from '../parts/task-tabs.js';
 
 const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopping', 'stopped'].includes(state);
+const owner = ({ team, submitter }) => `team ${team}, submitted by ${submitter ?? 'an administrator'}`;
+// Without a team, a name could also stand for the job of another team.
+const exact = (name) => (name.includes('@') ? name : name.replace(/:|$/, '@default$&'));
 
 function progress({ kind, desired, running, succeeded }) {
   if (kind === 'scheduled') return running ? `${number(running)} running` : quiet('–');
@@ -43,7 +46,7 @@ function scaleAction(job) {
     text: 'Missing instances are started, and surplus ones are stopped.',
     fields: () => field('Instances', { name: 'instances', type: 'number', min: 0, required: true, value: job.desired }),
     done: `${job.name} is being scaled.`,
-    run: ({ instances }) => post(`${API}/jobs/change`, { name: job.name, action: { scale: { instances: Number(instances) } } }),
+    run: ({ instances }) => post(`${API}/jobs/change`, { name: exact(job.name), action: { scale: { instances: Number(instances) } } }),
   });
 }
 
@@ -55,7 +58,7 @@ function actions(job) {
       text,
       danger,
       done: `${name} ${done}.`,
-      run: () => post(`${API}/jobs/change`, { name, action: wanted }),
+      run: () => post(`${API}/jobs/change`, { name: exact(name), action: wanted }),
     });
   return [
     scaleAction(job),
@@ -89,7 +92,7 @@ export async function index(page) {
       column('State', 'state', ({ state }) => badge(state)),
       column('Kind', 'kind', ({ kind }) => words(kind), 'minor'),
       column('Tasks', '-running', progress, 'minor'),
-      column('User', 'user', ({ user }) => user, 'extra'),
+      column('User', 'user', (job) => (job.team === 'default' ? job.user : twoLines(job.user, owner(job))), 'extra'),
       column('Submitted', '-submitted_at', (job) => time(job.submitted_at), 'numeric minor'),
       column('Actions', null, scaleAction, 'numeric extra'),
     ],
@@ -104,6 +107,8 @@ function details(job) {
     Pending: job.pending,
     Failed: job.failed,
     User: job.user,
+    Team: job.team !== 'default' && job.team,
+    Submitter: job.submitter,
     Image: job.images.join(', '),
     'Service ports': job.service_ports.join(', '),
     Versions: job.versions
@@ -132,7 +137,7 @@ function runList(page, query) {
 
 export async function detail(page, ...path) {
   const name = path.join('/');
-  const [query, filter] = [endpoint('/meseta/v1/jobs/status', { name }), { job: name }];
+  const [query, filter] = [endpoint('/meseta/v1/jobs/status', { name: exact(name) }), { job: name }];
   const { kind } = await load(page, query);
   const title = (job) =>
     heading(name, {

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use api::job_file::JobId;
 use jobs::core::{JobOrigin, JobResult, Refusal};
+use jobs::http::DefaultUser;
 use jobs::time::format_time;
 use libactor::http::{HttpResponse, Method, StatusCode};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use crate::json::{items, merged, text};
 use crate::shape::{conform, template};
 use crate::v2::{constraint, docker_parameters, fetch, volume};
-use crate::{ApiCall, document, spec_from, status_of};
+use crate::{ApiCall, document, status_of};
 
 static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("chronos.json")));
 
@@ -145,22 +146,20 @@ impl ApiCall<'_> {
     }
 
     fn is_scheduled(&self, name: &JobId) -> bool {
-        !name.is_run()
-            && self.caller.is_active(name)
-            && matches!(self.caller.jobs.current(name).origin, JobOrigin::Chronos(_))
+        !name.is_run() && matches!(self.origin(name), Some(JobOrigin::Chronos(_)))
     }
 
     fn scheduled(&self, name: &str) -> Result<JobId, Refusal> {
-        let name = JobId::from(name);
-        if self.is_scheduled(&name) {
-            Ok(name)
+        let key = self.key(name);
+        if self.is_scheduled(&key) {
+            Ok(key)
         } else {
             Err(Refusal::Unknown(format!("Job '{name}' not found")))
         }
     }
 
     fn all_scheduled(&self) -> impl Iterator<Item = &JobId> {
-        self.caller.jobs.active_jobs().filter(|name| self.is_scheduled(name))
+        self.caller.jobs.tables().jobs.names_in(&self.team, "").filter(|name| self.is_scheduled(name))
     }
 
     fn read_chronos(&self, path: &[&str]) -> Result<Value, Refusal> {
@@ -179,7 +178,7 @@ impl ApiCall<'_> {
             }
             ["stats", kind] if *kind == "mean" || PERCENTILES.iter().any(|(name, _)| name == kind) => {
                 let seconds = |name| self.durations(name)[kind].as_f64().map(|millis| millis / 1000.0);
-                all.map(|name| json!({ "jobNameLabel": name, "time": seconds(name) })).collect()
+                all.map(|name| json!({ "jobNameLabel": name.base(), "time": seconds(name) })).collect()
             }
             _ => return Err(Refusal::Unknown("URI not found".to_owned())),
         })
@@ -205,7 +204,11 @@ impl ApiCall<'_> {
             return self.put_scheduled();
         }
         let name = &self.scheduled(path.last().copied().unwrap_or_default())?;
-        self.caller.may_change(name)?;
+        if self.request.method == Method::DELETE {
+            self.caller.may_stop(name)?;
+        } else {
+            self.caller.may_change(name)?;
+        }
         match (&self.request.method, path) {
             (&Method::DELETE, ["job", _]) => self.caller.jobs.remove(name),
             (&Method::DELETE, ["task", "kill", _]) => self.caller.jobs.stop_runs(name),
@@ -239,12 +242,16 @@ impl ApiCall<'_> {
             self.scheduled(name)
                 .is_ok_and(|name| document(&self.caller.jobs.current(&name).origin)["softError"] == true)
         };
+        // Each parent is parsed, so a repeated one must not repeat that work.
+        let mut seen = std::collections::BTreeSet::new();
         let parents = items(&job["parents"])
             .iter()
             .map(text)
+            .filter(|name| seen.insert(*name))
             .map(|name| format!("{}:{name}", if is_soft(name) { "any" } else { "ok" }));
-        let spec = spec_from(job_file(&job, &parents.collect::<Vec<_>>()))?;
-        let submission = self.caller.submission(spec, JobOrigin::Chronos(job.to_string()), None)?;
+        let file = job_file(&job, &parents.collect::<Vec<_>>());
+        let submission =
+            self.submission(file, JobOrigin::Chronos(job.to_string()), DefaultUser::Submitter(None))?;
         self.caller.jobs.submit(vec![submission])
     }
 
@@ -277,7 +284,7 @@ impl ApiCall<'_> {
             running => format!("{running} running"),
         };
         json!({
-            "name": name,
+            "name": name.base(),
             "status": status,
             "state": state,
             "schedule": text(&job["schedule"]),
@@ -309,14 +316,15 @@ impl ApiCall<'_> {
         let mut links = String::new();
         for name in self.all_scheduled() {
             let job = self.chronos_summary(name);
+            let name = name.base();
             nodes += &if dot {
-                format!("  {:?};\n", name.as_str())
+                format!("  {name:?};\n")
             } else {
                 format!("node,{name},{},{}\n", text(&job["status"]), text(&job["state"]))
             };
             for parent in items(&job["parents"]).iter().map(text) {
                 links += &if dot {
-                    format!("  {parent:?} -> {:?};\n", name.as_str())
+                    format!("  {parent:?} -> {name:?};\n")
                 } else {
                     format!("link,{parent},{name}\n")
                 };

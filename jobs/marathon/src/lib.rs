@@ -4,6 +4,9 @@
 //! from which the responses are rendered. That JSON stays untyped here, because clients expect to get back
 //! exactly the fields and the errors that Marathon would send.
 //!
+//! A request concerns one team: the client's personal one, or the one in a path that starts with `/teams/TEAM`. IDs do
+//! not name that team.
+//!
 //! | module | content |
 //! |---|---|
 //! | `v2` | Marathon's `/v2/` |
@@ -33,11 +36,13 @@ mod v2;
 use std::net::SocketAddr;
 
 use access::AccessPolicy;
-use api::job_file::JobSpec;
-use jobs::core::{JobEvent, JobOrigin, Jobs, Refusal};
-use jobs::http::{Adapter, AdapterFactory, AdapterRoute, Caller};
+use api::job_file::limits::MAX_TEAM_BYTES;
+use api::job_file::{JobId, JobSpec};
+use jobs::core::{JobEvent, JobOrigin, Jobs, Refusal, Submission};
+use jobs::http::{Adapter, AdapterFactory, AdapterRoute, Caller, DefaultUser};
 use libactor::Time;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use protocol::TeamName;
 use serde_json::Value;
 
 use v2::EventBus;
@@ -45,19 +50,18 @@ use v2::EventBus;
 const MARATHON: AdapterRoute = AdapterRoute { actor: "v2", help: "Marathon's API" };
 const PING: AdapterRoute = AdapterRoute { actor: "ping", help: "Marathon's health check" };
 const CHRONOS: AdapterRoute = AdapterRoute { actor: "v1", help: "Chronos's API, below /v1/scheduler" };
+const TEAMS: AdapterRoute =
+    AdapterRoute { actor: "teams", help: "the APIs of Marathon and Chronos for a team, below /teams/TEAM" };
 /// Maximum length of the header that names ignored fields, in bytes.
 const MAX_IGNORED_BYTES: usize = 2000;
 
 /// Returns the adapters for [`JobsConfig::adapters`](jobs::shell::JobsConfig::adapters).
 pub fn adapters() -> Vec<AdapterFactory> {
-    let marathon = AdapterFactory {
-        routes: &[MARATHON, PING],
-        shows_agents: |request| request.path == "/queue",
+    vec![AdapterFactory {
+        routes: &[MARATHON, PING, CHRONOS, TEAMS],
+        shows_agents: |request| request.path.ends_with("/queue"),
         create: || Box::new(MarathonAdapter::default()),
-    };
-    let chronos =
-        AdapterFactory { routes: &[CHRONOS], shows_agents: |_| false, create: || Box::new(ChronosAdapter) };
-    vec![marathon, chronos]
+    }]
 }
 
 #[derive(Default)]
@@ -67,11 +71,25 @@ struct MarathonAdapter {
 
 impl Adapter for MarathonAdapter {
     fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse {
-        if request.actor == PING.actor {
-            return pong(request);
+        let segments = segments(request);
+        let (team, path) = match &segments[..] {
+            ["teams", team, rest @ ..] => (team.parse().ok().filter(|_| team.len() <= MAX_TEAM_BYTES), rest),
+            path => (Some(caller.home_team()), path),
+        };
+        let Some(team) = team.filter(|team| team.is_default() || caller.policy.separates_teams()) else {
+            return HttpResponse::not_found();
+        };
+        if let Err(refusal) = caller.may_view_team(&team) {
+            let body = serde_json::json!({ "message": refusal.to_string() });
+            return HttpResponse { status: status_of(&refusal), ..HttpResponse::json(&body) };
         }
-        let mut call = ApiCall { caller, request, address, ignored: Vec::new() };
-        let response = call.marathon(&segments(request), &mut self.events);
+        let mut call = ApiCall { caller, team, request, address, ignored: Vec::new() };
+        let response = match path {
+            ["v2", rest @ ..] => call.marathon(rest, &mut self.events),
+            ["v1", rest @ ..] => call.chronos(rest),
+            ["ping", ..] => pong(request),
+            _ => HttpResponse::not_found(),
+        };
         call.report_ignored(response)
     }
 
@@ -88,19 +106,11 @@ impl Adapter for MarathonAdapter {
     }
 }
 
-struct ChronosAdapter;
-
-impl Adapter for ChronosAdapter {
-    fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse {
-        let mut call = ApiCall { caller, request, address, ignored: Vec::new() };
-        let response = call.chronos(&segments(request));
-        call.report_ignored(response)
-    }
-}
-
 /// A request that is being handled.
 struct ApiCall<'a> {
     caller: Caller<'a>,
+    /// The team whose jobs the request sees and changes.
+    team: TeamName,
     request: &'a HttpRequest,
     /// The address of this scheduler.
     address: SocketAddr,
@@ -109,6 +119,28 @@ struct ApiCall<'a> {
 }
 
 impl<'a> ApiCall<'a> {
+    /// Returns the key of a job, a group or a deployment in the team of the request, whatever characters the name has.
+    fn key(&self, name: &str) -> JobId {
+        JobId::from(name.replace(['@', ':'], "?")).in_team(&self.team)
+    }
+
+    /// Returns the origin of an active job, if the request may see that job.
+    fn origin(&self, name: &JobId) -> Option<&JobOrigin> {
+        (name.team() == self.team && self.caller.is_active(name))
+            .then(|| &self.caller.jobs.current(name).origin)
+    }
+
+    /// Converts and checks a job file that was derived from the JSON in `origin`.
+    fn submission(
+        &self,
+        file: Value,
+        origin: JobOrigin,
+        default_user: DefaultUser<'_>,
+    ) -> Result<Submission, Refusal> {
+        let spec = JobSpec { team: Some(self.team.clone()), ..spec_from(file)? };
+        self.caller.submission(spec, origin, default_user)
+    }
+
     fn parameter(&self, name: &str) -> Option<&'a str> {
         self.request.query.get(name).map(String::as_str)
     }
@@ -130,7 +162,11 @@ impl<'a> ApiCall<'a> {
 }
 
 fn segments(request: &HttpRequest) -> Vec<&str> {
-    request.path.split('/').filter(|segment| !segment.is_empty()).collect()
+    [request.actor.as_str()]
+        .into_iter()
+        .chain(request.path.split('/'))
+        .filter(|segment| !segment.is_empty())
+        .collect()
 }
 
 fn pong(request: &HttpRequest) -> HttpResponse {
@@ -154,4 +190,9 @@ fn document(origin: &JobOrigin) -> Value {
 /// Converts a job file that was derived from such JSON.
 fn spec_from(file: Value) -> Result<JobSpec, Refusal> {
     serde_json::from_value(json::without_nulls(file)).map_err(|error| Refusal::Invalid(error.to_string()))
+}
+
+/// Returns the ID of an app or pod, as responses show it.
+fn app_id(name: &JobId) -> String {
+    format!("/{}", name.base())
 }

@@ -46,7 +46,7 @@ impl Jobs {
         if submission.spec.name.is_run() {
             return Err(Refusal::Invalid("a run cannot change; name its scheduled job".to_owned()));
         }
-        Ok(self.check_submissions(vec![submission])?.remove(0))
+        Ok(self.next_versions(vec![submission])?.remove(0))
     }
 
     /// Sets the number of a service's instances, or the limit of an array's simultaneous tasks.
@@ -77,8 +77,7 @@ impl Jobs {
             note: "restarted".to_owned(),
             digests: version.digests.inherited_by(&version.spec),
             ..version
-        });
-        Ok(())
+        })
     }
 
     /// Returns to a version. Without a number, it returns to the last other description and retains the
@@ -107,8 +106,7 @@ impl Jobs {
             note: format!("rolled back to version {}", target.number),
             digests: target.digests.clone(),
             ..version
-        });
-        Ok(())
+        })
     }
 
     /// Returns the newest version that differs from the current one in more than its number of instances.
@@ -119,12 +117,13 @@ impl Jobs {
         })
     }
 
-    fn install_without_canaries(&mut self, version: JobVersion) {
+    fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
         let name = version.spec.name.clone();
-        self.install(version);
+        self.install(vec![version])?;
         if let Some(rollout) = &mut self.tables.jobs.edit(&name).rollout {
             rollout.promoted = true;
         }
+        Ok(())
     }
 
     /// Continues an update after its canaries, or after it has failed.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::job_file::JobId;
 use libactor::Time;
-use protocol::Uuid;
+use protocol::{TeamName, Uuid};
 
 use super::{AppGroup, Deployment, JobEvent, JobRecord, Jobs, Output};
 
@@ -21,8 +21,9 @@ pub enum DeploymentStage {
 
 impl Jobs {
     /// Creates or changes a group, or removes it for `None`.
-    pub fn set_group(&mut self, name: String, group: Option<AppGroup>) {
+    pub fn set_group(&mut self, name: JobId, group: Option<AppGroup>) {
         if let Some(group) = group {
+            self.grown.insert(name.team());
             self.tables.groups.insert(name, group);
         } else {
             self.tables.groups.remove(&name);
@@ -31,12 +32,14 @@ impl Jobs {
 
     /// Tracks changed services until they are ready, and cancels other deployments of them. `jobs` has the
     /// version of each service before the change. Returns the ID of the deployment.
-    pub fn start_deployment(&mut self, jobs: BTreeMap<JobId, Option<u64>>) -> String {
-        let overlaps = |other: &Deployment| other.jobs.keys().any(|name| jobs.contains_key(name));
-        for id in self.tables.deployments.keys_where(overlaps) {
-            self.cancel_deployment(id);
+    pub fn start_deployment(&mut self, team: &TeamName, jobs: BTreeMap<JobId, Option<u64>>) -> JobId {
+        let id = JobId::from(Uuid::from_random(self.random.next_u128()).to_string()).in_team(team);
+        for name in jobs.keys() {
+            if let Some(other) = self.deployment_of(name) {
+                self.cancel_deployment(other.clone());
+            }
+            self.deployment_ids.insert(name.clone(), id.clone());
         }
-        let id = Uuid::from_random(self.random.next_u128()).to_string();
         let at = jobs.keys().map(|name| self.current(name).at).fold(self.now, Time::max);
         let deployment = Deployment { at, jobs };
         self.tables.deployments.insert(id.clone(), deployment.clone());
@@ -45,13 +48,27 @@ impl Jobs {
         id
     }
 
+    /// Returns the ID of the unfinished deployment that changes a service.
+    pub fn deployment_of(&self, name: &JobId) -> Option<&JobId> {
+        self.deployment_ids.get(name)
+    }
+
+    pub(super) fn index_deployments(&mut self) {
+        for (id, deployment) in self.tables.deployments.iter() {
+            self.deployment_ids.extend(deployment.jobs.keys().map(|name| (name.clone(), id.clone())));
+        }
+    }
+
     /// Stops tracking a deployment. Its services continue as they are.
-    pub fn cancel_deployment(&mut self, id: String) {
+    pub fn cancel_deployment(&mut self, id: JobId) {
         self.end_deployment(id, DeploymentStage::Cancelled);
     }
 
-    fn end_deployment(&mut self, id: String, stage: DeploymentStage) {
+    fn end_deployment(&mut self, id: JobId, stage: DeploymentStage) {
         if let Some(deployment) = self.tables.deployments.remove(&id) {
+            for name in deployment.jobs.keys() {
+                self.deployment_ids.remove(name);
+            }
             self.held.push(Output::Notify(JobEvent::Deployment { id, deployment, stage }));
         }
     }

@@ -86,6 +86,9 @@ impl Jobs {
         if !job.is_active() {
             return None;
         }
+        if let Some(message) = self.why_disowned(self.current(name)) {
+            return Some(Wait::new(WaitReason::SubmitterLeft, message));
+        }
         if let Some(schedule) = &self.current(name).spec.schedule {
             return Some(Wait::new(
                 WaitReason::Schedule,

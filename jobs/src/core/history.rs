@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
 use libactor::Time;
+use protocol::TeamName;
 
 use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
-use crate::limits::{
-    HISTORY_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETRY_INTERVAL,
-    SWEEP_INTERVAL,
-};
+use crate::limits::{MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
@@ -53,20 +51,8 @@ impl Jobs {
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
+        self.claims.release(name);
         self.wake_dependents(name);
-    }
-
-    /// Returns the time before which history is removed. If space is short, that is the older half of it.
-    fn horizon(&self) -> Time {
-        let expired = if self.trusts_clock() { self.now - self.history } else { Time::default() };
-        if self.stored_bytes <= HISTORY_BYTES && self.tables.jobs.len() <= MAX_JOBS / 2 {
-            return expired;
-        }
-        let of_tasks = self.tables.ended.values().filter_map(|task| task.ended_at);
-        let mut ends: Vec<Time> =
-            self.tables.jobs.values().filter_map(|job| job.ended_at).chain(of_tasks).collect();
-        ends.sort_unstable();
-        ends.get(ends.len() / 2).map_or(expired, |median| expired.max(*median))
     }
 
     pub(super) fn schedule_sweep(&mut self) {
@@ -75,9 +61,15 @@ impl Jobs {
 
     pub(super) fn sweep(&mut self) {
         self.schedule_sweep();
-        let horizon = self.horizon();
+        let horizon = if self.trusts_clock() { self.now - self.history } else { Time::default() };
         let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
-        let awaited = self.awaited_jobs();
+        let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
+        let mut awaited = BTreeSet::new();
+        for team in &teams {
+            self.stop_orphans(team);
+            self.trim_history(team);
+            awaited.extend(self.awaited_jobs(team));
+        }
         let mut removable = self.tables.jobs.keys_where(|job| is_old(job.ended_at));
         removable.extend(self.surplus_attached_jobs());
         for name in removable {
@@ -90,9 +82,10 @@ impl Jobs {
         self.sweep_framework();
     }
 
-    /// Returns the jobs that others still wait for.
-    fn awaited_jobs(&self) -> BTreeSet<JobId> {
-        let waiting = self.tables.jobs.iter().filter(|(_, job)| !job.released && job.is_active());
+    /// Returns the jobs of a team that others still wait for.
+    pub(super) fn awaited_jobs(&self, team: &TeamName) -> BTreeSet<JobId> {
+        let jobs = self.tables.jobs.names_in(team, "").map(|name| (name, &self.tables.jobs[name]));
+        let waiting = jobs.filter(|(_, job)| !job.released && job.is_active());
         waiting.flat_map(|(name, _)| &self.current(name).spec.after).map(|after| after.job.clone()).collect()
     }
 

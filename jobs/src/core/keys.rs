@@ -4,15 +4,20 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use api::job_file::JobId;
-use protocol::{FrameworkId, TaskId};
+use protocol::{FrameworkId, TaskId, TeamName};
 
-/// Separates the name of a job from a number. No name contains it.
+/// Separates the name of a job from a number. The last one counts, because a name with a team contains it too.
 const SEPARATOR: char = '@';
 
 /// The key of a table.
 pub trait RecordKey: Clone + Ord + fmt::Display {
     /// Reads a key as [`fmt::Display`] has written it.
     fn parse(text: &str) -> Option<Self>;
+
+    /// Returns the team to which the record is charged.
+    fn team(&self) -> TeamName {
+        TeamName::default()
+    }
 }
 
 /// A key that belongs to a job. The keys of one job are adjacent.
@@ -31,7 +36,17 @@ macro_rules! textual_keys {
     )*};
 }
 
-textual_keys!(String, JobId, FrameworkId, TaskId);
+textual_keys!(FrameworkId, TaskId);
+
+impl RecordKey for JobId {
+    fn parse(text: &str) -> Option<Self> {
+        Some(text.into())
+    }
+
+    fn team(&self) -> TeamName {
+        JobId::team(self)
+    }
+}
 
 /// Identifies the record of a task, while it is active and after it has ended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,8 +64,12 @@ impl fmt::Display for TaskKey {
 }
 
 impl RecordKey for TaskKey {
+    fn team(&self) -> TeamName {
+        self.job.team()
+    }
+
     fn parse(text: &str) -> Option<Self> {
-        let (job, serial) = text.split_once(SEPARATOR)?;
+        let (job, serial) = text.rsplit_once(SEPARATOR)?;
         Some(Self { job: job.into(), serial: serial.parse().ok()? })
     }
 }
@@ -82,8 +101,12 @@ impl fmt::Display for VersionKey {
 }
 
 impl RecordKey for VersionKey {
+    fn team(&self) -> TeamName {
+        self.job.team()
+    }
+
     fn parse(text: &str) -> Option<Self> {
-        let (job, number) = text.split_once(SEPARATOR)?;
+        let (job, number) = text.rsplit_once(SEPARATOR)?;
         Some(Self { job: job.into(), number: number.parse().ok()? })
     }
 }
@@ -124,11 +147,18 @@ impl fmt::Display for VolumeKey {
 }
 
 impl RecordKey for VolumeKey {
-    fn parse(text: &str) -> Option<Self> {
-        let (job, rest) = text.split_once(SEPARATOR)?;
-        if job.is_empty() {
-            return Some(Self::Released(rest.to_owned()));
+    fn team(&self) -> TeamName {
+        match self {
+            Self::Instance { job, .. } => job.team(),
+            Self::Released(_) => TeamName::default(),
         }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        if let Some(claim) = text.strip_prefix(SEPARATOR) {
+            return Some(Self::Released(claim.to_owned()));
+        }
+        let (job, rest) = text.rsplit_once(SEPARATOR)?;
         Some(Self::Instance { job: job.into(), position: rest.parse().ok()? })
     }
 }

@@ -15,7 +15,8 @@
 //! | module | content |
 //! |---|---|
 //! | `records`, `keys`, `table` | the durable state |
-//! | `submissions`, `changes`, `service_ports`, `deployments` | requests of users |
+//! | `submissions`, `changes`, `deployments` | requests of users |
+//! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
 //! | `backoff` | delays after failures |
 //! | `leases`, `revisions` | clients that follow a job |
@@ -31,6 +32,7 @@
 mod backoff;
 mod batch;
 mod changes;
+mod claims;
 mod clock;
 mod deployments;
 mod digests;
@@ -50,12 +52,13 @@ mod retirement;
 mod review;
 mod revisions;
 mod roles;
+mod room;
 mod scheduled;
 mod service;
-mod service_ports;
 mod sharing;
 mod submissions;
 mod table;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod updates;
@@ -65,6 +68,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use access::{AccessPolicy, Acls};
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
@@ -141,8 +145,8 @@ pub enum JobEvent {
     Health(Arc<JobVersion>, Instance),
     /// A deployment has started or ended.
     Deployment {
-        /// The ID of the deployment.
-        id: String,
+        /// The ID of the deployment, with its team.
+        id: JobId,
         /// The services that it changes.
         deployment: Deployment,
         /// The moment that it has reached.
@@ -176,6 +180,14 @@ enum Alarm {
 #[derive(Debug)]
 pub struct Jobs {
     tables: Tables,
+    policy: AccessPolicy,
+    /// Whether an administrator requests the present change, so that no limit of a team applies to it.
+    serves_admin: bool,
+    claims: claims::ClaimIndex,
+    /// Teams that have got further records since the last tick.
+    grown: BTreeSet<protocol::TeamName>,
+    /// The unfinished deployment of each service that has one.
+    deployment_ids: BTreeMap<JobId, JobId>,
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
     /// The time of day. All times of records and alarms are on this scale.
@@ -214,7 +226,7 @@ pub struct Jobs {
 
 impl Jobs {
     /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are
-    /// retained.
+    /// retained. It separates no teams before [`Self::set_policy`].
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
         let now = reading.time_of_day();
         let mut lanes = Lanes::default();
@@ -229,6 +241,11 @@ impl Jobs {
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
+            policy: AccessPolicy::mesos(Acls::default()),
+            serves_admin: false,
+            claims: claims::ClaimIndex::default(),
+            grown: BTreeSet::new(),
+            deployment_ids: BTreeMap::new(),
             history,
             now,
             reading,
@@ -245,6 +262,10 @@ impl Jobs {
             writing: None,
             must_write: false,
         };
+        for name in jobs.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
+            jobs.update_claims(&name);
+        }
+        jobs.index_deployments();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
@@ -258,6 +279,7 @@ impl Jobs {
     pub fn at(&mut self, now: Time) -> &mut Self {
         self.read_clock(now);
         self.is_due = true;
+        self.serves_admin = false;
         self
     }
 
@@ -294,11 +316,6 @@ impl Jobs {
     /// Reports whether a job exists, and has no result yet.
     pub fn is_active(&self, name: &JobId) -> bool {
         self.tables.jobs.get(name).is_some_and(JobRecord::is_active)
-    }
-
-    /// Returns the names of the jobs and runs that have no result yet.
-    pub fn active_jobs(&self) -> impl Iterator<Item = &JobId> {
-        self.tables.jobs.iter().filter(|(_, job)| job.is_active()).map(|(name, _)| name)
     }
 
     /// Returns the active tasks of a job, the oldest first.
@@ -369,6 +386,7 @@ impl Machine for Jobs {
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
         self.read_clock(now);
         self.is_due = false;
+        self.serves_admin = false;
         while let Some(alarm) = self.timers.pop(self.now) {
             match alarm {
                 Alarm::Review(name) => {
@@ -387,6 +405,7 @@ impl Machine for Jobs {
         self.review_stale();
         self.request_offers();
         self.finish_deployments();
+        self.trim_grown_teams();
         self.flush(out);
     }
 

@@ -48,6 +48,11 @@ macro_rules! tables {
                 }
             }
 
+            /// Returns the size of a team's records, in bytes.
+            pub fn bytes_in(&self, team: &protocol::TeamName) -> u64 {
+                [$(self.$table.bytes_in(team)),*].into_iter().sum()
+            }
+
             pub(super) fn have_changed(&self) -> bool {
                 $(self.$table.has_changed())||*
             }
@@ -84,10 +89,10 @@ tables! {
     ended: Ended(TaskKey => Instance),
     /// Tasks that have not ended.
     tasks: Task(TaskKey => Instance),
-    /// Marathon's unfinished deployments by ID.
-    deployments: Deployment(String => Deployment),
-    /// Marathon's groups by name.
-    groups: Group(String => AppGroup),
+    /// Marathon's unfinished deployments by ID. Their keys name the team as those of jobs do.
+    deployments: Deployment(JobId => Deployment),
+    /// Marathon's groups by name and team.
+    groups: Group(JobId => AppGroup),
 }
 
 impl Tables {
@@ -204,6 +209,8 @@ pub struct JobRecord {
     pub tag: String,
     /// The principal that has created the job; absent for administrators.
     pub owner: Option<String>,
+    /// Whether the team was a shared one at the last submission. Nothing else tells a removed team from a personal one.
+    pub in_shared_team: bool,
     /// The number of the current version.
     pub version: u64,
     /// The serial number of the last task.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{Dependency, JobId, JobKind};
+use api::jobs::QueueEntry;
 use libactor::Time;
 use protocol::messages::Call;
 use protocol::{Ranges, Resources};
@@ -79,6 +80,21 @@ impl Instance {
 }
 
 impl Jobs {
+    /// Returns the jobs that wait for resources, in their order.
+    pub fn queue(&self) -> Vec<QueueEntry> {
+        let mut demands: Vec<&Demand> = self.demands.values().collect();
+        demands.sort_by_key(|demand| &demand.rank);
+        let entries = demands.into_iter().zip(1..).map(|(demand, position)| QueueEntry {
+            position,
+            team: demand.rank.job.team(),
+            name: Some(demand.rank.job.clone()),
+            tasks: demand.wanted.count,
+            resources: demand.size.to_string(),
+            submitted_at: crate::time::seconds(demand.rank.submitted_at),
+        });
+        entries.collect()
+    }
+
     pub(super) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
             if !self.tables.jobs.contains_key(&name) {
@@ -219,6 +235,7 @@ impl Jobs {
             && self.active_runs(name).is_empty()
         {
             self.tables.jobs.edit(name).ended_at = Some(self.now);
+            self.claims.release(name);
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
             self.wake_dependents(name);
             self.run_ended(name);

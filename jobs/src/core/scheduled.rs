@@ -132,7 +132,7 @@ impl Jobs {
     /// command.
     ///
     /// # Errors
-    /// The job is not an active scheduled job, it has too many active runs, or the scheduler is full.
+    /// The job is not an active scheduled job, it has too many active runs, or its team is at a limit.
     pub fn start_run(&mut self, name: &JobId, due: Time, arguments: &str) -> Result<JobId, Refusal> {
         let mut submission = Submission::from(&**self.current(name));
         if submission.spec.schedule.is_none() || !self.tables.jobs[name].is_active() {
@@ -142,14 +142,13 @@ impl Jobs {
         if self.active_runs(name).len() >= max_active {
             return Err(Refusal::Conflict(format!("'{name}' has too many active runs")));
         }
-        self.check_room(1)?;
-        let job = self.tables.jobs.edit(name);
-        job.launched += 1;
-        let run = name.run(job.launched);
+        let job = &self.tables.jobs[name];
+        let run = name.run(job.launched + 1);
         let owner = job.owner.clone();
         if self.tables.jobs.contains_key(&run) {
             // The previous leader has stored only the first part of a very large write, which contains this
             // run.
+            self.tables.jobs.edit(name).launched += 1;
             return Ok(run);
         }
         let spec = &mut submission.spec;
@@ -160,7 +159,8 @@ impl Jobs {
         append_arguments(spec, arguments);
         let digests = self.current(name).digests.inherited_by(spec);
         let version = self.next_version(submission);
-        self.install(JobVersion { digests, ..version });
+        self.install(vec![JobVersion { digests, ..version }])?;
+        self.tables.jobs.edit(name).launched += 1;
         self.tables.jobs.edit(&run).owner = owner;
         self.trim_runs(name);
         Ok(run)
@@ -220,11 +220,11 @@ impl Jobs {
 
     /// Returns the active jobs whose schedule names this one as a parent.
     fn children(&self, name: &JobId) -> Vec<JobId> {
-        let mut children = self.tables.jobs.keys_where(|job| job.is_active() && job.timetable.next.is_none());
-        children.retain(|other| {
+        let active = self.tables.jobs.names_in(&name.team(), "").filter(|other| self.is_active(other));
+        let children = active.filter(|other| {
             let schedule = self.current(other).spec.schedule.as_ref();
             schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))
         });
-        children
+        children.cloned().collect()
     }
 }

@@ -11,7 +11,6 @@ use libactor::Time;
 use super::records::{Rollout, Tally};
 use super::{ImageDigests, JobEvent, JobOrigin, JobRecord, JobVersion, Jobs, Output, Refusal, VersionKey};
 use crate::launch;
-use crate::limits::{MAX_JOBS, MAX_STORED_BYTES};
 
 /// A new job, or a new description of an existing one.
 #[derive(Clone, Debug, Default)]
@@ -52,18 +51,15 @@ pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
 }
 
 impl Jobs {
-    /// Creates or changes several jobs, all or none. A job that does not differ from before gets no new
-    /// version.
+    /// Creates or changes several jobs of one team, all or none. A job that does not differ from before gets no
+    /// new version.
     ///
     /// # Errors
     /// As [`Self::check_submissions`].
     pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
-        for version in self.check_submissions(submissions)? {
-            if !self.is_current(&version) {
-                self.install(version);
-            }
-        }
-        Ok(())
+        let mut versions = self.next_versions(submissions)?;
+        versions.retain(|version| !self.is_current(version));
+        self.install(versions)
     }
 
     /// Returns the versions that a submission would create.
@@ -71,12 +67,18 @@ impl Jobs {
     /// # Errors
     /// A job is invalid, conflicts with its previous version or with another job, or exceeds a limit.
     pub fn check_submissions(&self, submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
+        let mut versions = self.next_versions(submissions)?;
+        self.admit(&mut versions)?;
+        Ok(versions)
+    }
+
+    /// Validates submissions, and numbers their versions.
+    pub(super) fn next_versions(&self, submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
         let specs: BTreeMap<&JobId, &JobSpec> =
             submissions.iter().map(|one| (&one.spec.name, &one.spec)).collect();
         if specs.len() < submissions.len() {
             return Err(Refusal::Invalid("the request names a job twice".to_owned()));
         }
-        self.check_room(specs.len())?;
         for submission in &submissions {
             if submission.origin.document().len() > MAX_SPEC_BYTES {
                 return Err(Refusal::Invalid(format!("a description has more than {MAX_SPEC_BYTES} bytes")));
@@ -88,24 +90,24 @@ impl Jobs {
             self.check_update(spec)?;
             self.check_dependencies(spec, &specs)?;
         }
-        let mut versions: Vec<_> =
-            submissions.into_iter().map(|submission| self.next_version(submission)).collect();
-        self.assign_service_ports(&mut versions)?;
-        Ok(versions)
+        self.check_cycles(&specs)?;
+        Ok(submissions.into_iter().map(|submission| self.next_version(submission)).collect())
     }
 
-    /// Checks that the scheduler can store this many further jobs or groups.
-    ///
-    /// # Errors
-    /// The scheduler has too many records.
-    pub fn check_room(&self, further: usize) -> Result<(), Refusal> {
-        let count = self.tables.jobs.len() + self.tables.groups.len() + further;
-        if further > 0 && (count > MAX_JOBS || self.stored_bytes > MAX_STORED_BYTES) {
-            return Err(Refusal::Conflict(format!(
-                "the scheduler holds at most {MAX_JOBS} jobs and {MAX_STORED_BYTES} bytes; remove jobs, or use arrays"
-            )));
+    /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
+    fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+        let Some(team) = versions.first().map(|version| version.spec.name.team()) else { return Ok(()) };
+        for version in versions.iter() {
+            let name = &version.spec.name;
+            if name.team() != team {
+                return Err(Refusal::Invalid("a request can change the jobs of only one team".to_owned()));
+            }
+            if let Some(problem) = self.why_disowned(version).filter(|_| !self.is_shrinking(version)) {
+                return Err(Refusal::Forbidden(format!("this version of the job '{name}' {problem}")));
+            }
         }
-        Ok(())
+        self.check_room(&team, versions, [])?;
+        self.settle_claims(&team, versions)
     }
 
     fn check_update(&self, spec: &JobSpec) -> Result<(), Refusal> {
@@ -140,28 +142,43 @@ impl Jobs {
         };
         // A job that the previous version depended on may have left the history. That must not prevent an
         // update.
-        let is_old = |name: &JobId| {
-            stored(&spec.name).is_some_and(|old| prerequisites(old).any(|other| other == name))
-        };
+        let old: BTreeSet<&JobId> = stored(&spec.name).into_iter().flat_map(prerequisites).collect();
         for name in prerequisites(spec) {
             match find(name) {
-                None if !is_old(name) => return invalid(name, "which does not exist; submit that job first"),
+                None if !old.contains(name) => {
+                    return invalid(name, "which does not exist; submit that job first");
+                }
                 Some(other) if other.schedule.is_some() != spec.schedule.is_some() => {
                     return invalid(name, "but only one of them is scheduled");
                 }
                 _ => {}
             }
         }
-        let mut open: Vec<&JobId> = prerequisites(spec).collect();
-        let mut seen = BTreeSet::new();
-        while let Some(name) = open.pop() {
-            if *name == spec.name {
-                return invalid(name, "which is a cycle");
-            }
-            if seen.insert(name)
-                && let Some(other) = find(name)
-            {
-                open.extend(prerequisites(other));
+        Ok(())
+    }
+
+    /// Searches the dependencies depth first. It visits each job once, however many jobs a request has.
+    fn check_cycles(&self, submitted: &BTreeMap<&JobId, &JobSpec>) -> Result<(), Refusal> {
+        let find =
+            |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
+        let mut entered = BTreeSet::new();
+        let mut cleared = BTreeSet::new();
+        for start in submitted.values() {
+            entered.insert(&start.name);
+            let mut path = vec![(&start.name, prerequisites(start))];
+            while let Some((name, remaining)) = path.last_mut() {
+                let Some(next) = remaining.filter(|next| !cleared.contains(next)).find_map(find) else {
+                    cleared.insert(*name);
+                    path.pop();
+                    continue;
+                };
+                if !entered.insert(&next.name) {
+                    return Err(Refusal::Invalid(format!(
+                        "'{name}' depends on '{}', which is a cycle",
+                        next.name
+                    )));
+                }
+                path.push((&next.name, prerequisites(next)));
             }
         }
         Ok(())
@@ -242,18 +259,35 @@ impl Jobs {
             && current.sets_image_user == version.sets_image_user
     }
 
-    /// Makes a version the current one, and starts its job again if that has ended.
-    pub(super) fn install(&mut self, version: JobVersion) {
+    /// Makes versions the current ones, all or none. Every new version passes through this function, so no path avoids
+    /// the limits and claims of teams.
+    pub(super) fn install(&mut self, mut versions: Vec<JobVersion>) -> Result<(), Refusal> {
+        self.admit(&mut versions)?;
+        for version in versions {
+            self.activate(version);
+        }
+        Ok(())
+    }
+
+    /// Records an admitted version, and starts its job again if that has ended.
+    fn activate(&mut self, version: JobVersion) {
         let version = Arc::new(version);
         let name = &version.spec.name;
+        let team = name.team();
         let running = self.is_active(name).then(|| self.current(name).clone());
         if !self.tables.jobs.contains_key(name) {
-            let tag = format!("{:05x}", self.random.below(1 << 20));
+            // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
+            let digits: usize = if team.is_default() { 5 } else { 12 };
+            let tag = format!("{:0digits$x}", self.random.below(1 << (4 * digits)));
             let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
             self.tables.jobs.insert(name.clone(), job);
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
+        self.tables.jobs.edit(name).in_shared_team = self.policy.directory.teams.contains_key(&team);
+        self.update_claims(name);
+        self.release_equal_versions(&version);
+        self.grown.insert(team);
         if running.is_none() {
             self.grant_lease(name);
         }

@@ -1,22 +1,42 @@
-//! An ordered map that remembers which entries have to be stored.
+//! An ordered map that remembers which entries have to be stored, and how much space each team uses.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Deref;
 
 use api::job_file::JobId;
+use protocol::TeamName;
+use serde::Serialize;
 
 use super::keys::{JobKey, RecordKey};
+
+/// Size of a stored record besides its key and its JSON, in bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 64;
+
+/// Returns the size for which a record is charged, in bytes.
+pub(super) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
+    let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
+    (key.to_string().len() + json.len()) as u64 + RECORD_OVERHEAD_BYTES
+}
+
+/// The records of one team in a table.
+#[derive(Debug)]
+struct TeamRecords<K> {
+    /// The size of each record at its insertion or its last write, in bytes.
+    sizes: BTreeMap<K, u64>,
+    bytes: u64,
+}
 
 /// Records by key. Everybody may read them as a map, but only the machine changes them.
 #[derive(Debug)]
 pub struct Table<K, V> {
     entries: BTreeMap<K, V>,
     changed: BTreeSet<K>,
+    teams: BTreeMap<TeamName, TeamRecords<K>>,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), changed: BTreeSet::new() }
+        Self { entries: BTreeMap::new(), changed: BTreeSet::new(), teams: BTreeMap::new() }
     }
 }
 
@@ -28,7 +48,19 @@ impl<K, V> Deref for Table<K, V> {
     }
 }
 
-impl<K: JobKey, V> Table<K, V> {
+impl<V> Table<JobId, V> {
+    /// Returns the names in a team that start with a text, in ascending order.
+    pub fn names_in<'a>(
+        &'a self,
+        team: &TeamName,
+        start: &str,
+    ) -> impl Iterator<Item = &'a JobId> + use<'a, V> {
+        let range = JobId::from(start)..JobId::from(format!("{start}{}", char::MAX));
+        self.teams.get(team).map(|own| own.sizes.range(range)).into_iter().flatten().map(|(name, _)| name)
+    }
+}
+
+impl<K: JobKey, V: Serialize> Table<K, V> {
     /// Returns the records of a job in ascending order.
     pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
         self.entries.range(K::all_of(job))
@@ -54,7 +86,39 @@ impl<K: JobKey, V> Table<K, V> {
     }
 }
 
-impl<K: RecordKey, V> Table<K, V> {
+impl<K: RecordKey, V: Serialize> Table<K, V> {
+    /// Returns the teams that have a record.
+    pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
+        self.teams.keys()
+    }
+
+    pub(super) fn count_in(&self, team: &TeamName) -> u64 {
+        self.teams.get(team).map_or(0, |own| own.sizes.len() as u64)
+    }
+
+    pub(super) fn bytes_in(&self, team: &TeamName) -> u64 {
+        self.teams.get(team).map_or(0, |own| own.bytes)
+    }
+
+    /// Returns the size of an existing record, in bytes.
+    pub(super) fn bytes_of(&self, key: &K) -> u64 {
+        self.teams[&key.team()].sizes[key]
+    }
+
+    /// Charges the present size of a record to its team, in place of the previous size.
+    fn charge(&mut self, key: &K) {
+        let team = key.team();
+        let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
+        own.bytes -= own.sizes.remove(key).unwrap_or(0);
+        if let Some(record) = self.entries.get(key) {
+            let size = record_bytes(key, record);
+            own.bytes += size;
+            own.sizes.insert(key.clone(), size);
+        } else if own.sizes.is_empty() {
+            self.teams.remove(&team);
+        }
+    }
+
     /// Returns copies of some keys, so that the caller can change the table while it visits them.
     pub(super) fn keys_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<K> {
         self.entries.iter().filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
@@ -62,12 +126,14 @@ impl<K: RecordKey, V> Table<K, V> {
 
     pub(super) fn insert(&mut self, key: K, value: V) {
         self.changed.insert(key.clone());
-        self.entries.insert(key, value);
+        self.entries.insert(key.clone(), value);
+        self.charge(&key);
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
         let value = self.entries.remove(key)?;
         self.changed.insert(key.clone());
+        self.charge(key);
         Some(value)
     }
 
@@ -101,7 +167,8 @@ impl<K: RecordKey, V> Table<K, V> {
     /// Adds a stored record. Returns whether its key is well-formed.
     pub(super) fn restore(&mut self, key: &str, value: V) -> bool {
         let Some(key) = K::parse(key) else { return false };
-        self.entries.insert(key, value);
+        self.entries.insert(key.clone(), value);
+        self.charge(&key);
         true
     }
 
@@ -111,6 +178,10 @@ impl<K: RecordKey, V> Table<K, V> {
 
     /// Returns the changed keys in descending order, so that a run precedes its scheduled job.
     pub(super) fn take_changed_keys(&mut self) -> Vec<K> {
-        std::mem::take(&mut self.changed).into_iter().rev().collect()
+        let keys = std::mem::take(&mut self.changed);
+        for key in &keys {
+            self.charge(key);
+        }
+        keys.into_iter().rev().collect()
     }
 }

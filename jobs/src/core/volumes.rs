@@ -12,6 +12,7 @@ use super::lanes::LaneKind;
 use super::placement::Obstacle;
 use super::records::VolumeClaim;
 use super::{JobVersion, Jobs, Tables, VolumeKey};
+use crate::discovery::dns::team_label;
 use crate::limits::KILL_INTERVAL;
 
 /// The label of a reservation that names its claim.
@@ -28,6 +29,13 @@ pub(super) struct VolumePlan {
 
 fn claim_of(resource: &Resource) -> Option<&str> {
     resource.reservations.last()?.labels.iter().find(|label| label.key == CLAIM_LABEL)?.value.as_deref()
+}
+
+/// Returns an ID that no job of another team gets, although the placements of one turn have the same salt.
+fn new_claim_id(job: &JobId, salt: u64) -> String {
+    let team = job.team();
+    let suffix = if team.is_default() { String::new() } else { format!("@{}", team_label(&team)) };
+    format!("{}{suffix}-{salt:016x}", job.task_id_prefix())
 }
 
 /// Reports whether any task may use a resource.
@@ -47,10 +55,7 @@ pub(super) fn plan(
     salt: u64,
     free: &mut Resources,
 ) -> Result<VolumePlan, Obstacle> {
-    let claim_id = claim.map_or_else(
-        || format!("{}-{salt:016x}", version.spec.name.replace('/', "_")),
-        |claim| claim.id.clone(),
-    );
+    let claim_id = claim.map_or_else(|| new_claim_id(&version.spec.name, salt), |claim| claim.id.clone());
     let labels = vec![Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) }];
     // A teammate may have submitted a later version.
     let principal = claim.map_or(&version.principal, |claim| &claim.reserver.principal);
@@ -70,7 +75,11 @@ pub(super) fn plan(
             container_path: crate::launch::sandbox_path(spec, number),
             read_only: false,
         };
-        let existing = free.filtered(|resource| resource.volume() == Some(&volume));
+        // The principal does not count, because another member may have submitted this version.
+        let existing = free.filtered(|resource| {
+            resource.volume().is_some_and(|other| other.id == volume.id)
+                && resource.reservations.last().is_some_and(|last| last.role == reservation.role)
+        });
         if !existing.is_empty() {
             *free -= &existing;
             plan.volumes += existing;

@@ -1,4 +1,6 @@
 //! DNS records for the running tasks of all frameworks. Source of the names: Mesos-DNS.
+//!
+//! The names of a team other than `default` end with `.TEAM.teams` and the domain.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -7,11 +9,12 @@ use api::job_file::JobId;
 use api::mesos::NumberOrText;
 use libactor::Random;
 use protocol::container::BRIDGE_NETWORK;
-use protocol::{Ranges, Resources, TaskId, TaskState};
+use protocol::{Ranges, Resources, TaskId, TaskState, TeamName};
 use simple_dns::rdata::{OPT, RData, SOA, SRV};
 use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
 use super::state::{ClusterState, DiscoveryPort, StateFramework, StateNetwork, StateTask};
+use crate::launch::API_LABEL;
 
 /// Size of a UDP response without EDNS, in bytes.
 const CLASSIC_BYTES: u16 = 512;
@@ -21,6 +24,8 @@ const EDNS_BYTES: u16 = 1232;
 const MAX_PORTS: usize = 64;
 /// Maximum number of records in a section. More do not fit into a message.
 const MAX_RECORDS: usize = 4096;
+/// Length of the hash in the label of a team, in bytes: nobody must find another name with the same one.
+const TEAM_HASH_BYTES: usize = 10;
 
 /// All records of a domain. Names are in lower case, without the final dot.
 #[derive(Debug, Default, PartialEq)]
@@ -61,6 +66,28 @@ fn label(name: &str, spare: usize) -> String {
 /// Returns the first label of a job's DNS names. Jobs with different names can have the same one.
 pub(crate) fn dns_label(job: &JobId) -> String {
     label(&job.task_name(), 0)
+}
+
+/// Returns the label of a team's domain. A name that is no label gets `--`, which no plain name has, and a hash.
+pub(crate) fn team_label(team: &TeamName) -> String {
+    if team.is_plain() {
+        return team.to_string();
+    }
+    let digest = ring::digest::digest(&ring::digest::SHA256, team.as_str().as_bytes());
+    let hash: String = digest.as_ref()[..TEAM_HASH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect();
+    let start = label(&team.as_str().replace('@', "-"), 2 * TEAM_HASH_BYTES + 2);
+    format!("{}--{hash}", if start.is_empty() { "team" } else { &start })
+}
+
+/// Returns the name of a framework within the domain of a team. Whatever a team chooses stays below that domain.
+fn scope_in_team(framework: &str, team: &TeamName) -> Option<String> {
+    let name = framework.split('.').map(|part| label(part, 0)).collect::<Vec<_>>().join(".");
+    if !team.is_default() {
+        return Some(format!("{name}.{}.teams", team_label(team)));
+    }
+    // Without teams, any user chooses this name, and must not take over the names of the daemons with it.
+    let is_reserved = ["leader", "master", "slave"].contains(&name.trim_end_matches(char::is_numeric));
+    (!is_reserved).then_some(name)
 }
 
 /// Returns five characters that distinguish the tasks on an agent.
@@ -136,26 +163,28 @@ impl DnsZone {
             }
         }
         for framework in &state.frameworks {
-            zone.add_framework(framework, &agents, serving);
+            zone.add_framework(state, framework, &agents, serving);
         }
         zone
     }
 
     fn add_framework(
         &mut self,
+        state: &ClusterState,
         framework: &StateFramework,
         agents: &BTreeMap<&str, IpAddr>,
         serving: &BTreeMap<TaskId, bool>,
     ) {
-        let name = framework.name.split('.').map(|part| label(part, 0)).collect::<Vec<_>>().join(".");
-        // Any user chooses the name of a framework, and must not take over the names of the daemons with it.
-        if ["leader", "master", "slave"].contains(&name.trim_end_matches(char::is_numeric)) {
-            return;
+        let info = framework.info();
+        if let Some(name) = scope_in_team(&framework.name, &state.team_of(&info, &[])) {
+            self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
         }
-        self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
         for task in framework.tasks.iter().filter(|task| task.state == TaskState::Running) {
+            let api = task.labels.iter().find(|label| label.key == API_LABEL);
+            let given = api.and_then(|label| label.value.as_deref()).unwrap_or(&framework.name);
             if serving.get(&task.id).copied().unwrap_or_else(|| task.is_healthy())
                 && let Some(agent) = agents.get(task.agent_id.as_str())
+                && let Some(name) = scope_in_team(given, &state.team_of(&info, &task.labels))
             {
                 self.add_task(&name, task, *agent);
             }

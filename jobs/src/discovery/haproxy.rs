@@ -46,7 +46,7 @@ struct BackendPool<'a> {
     is_http: bool,
     is_sticky: bool,
     balance: &'a str,
-    hosts: Vec<&'a str>,
+    hosts: BTreeSet<String>,
     path: &'a str,
 }
 
@@ -67,15 +67,20 @@ enum LabelError {
     Mode,
 }
 
-/// Returns the host names and ports that a job asks for at load balancers.
-pub(crate) fn claims(spec: &JobSpec) -> impl Iterator<Item = String> {
-    let is_claim =
-        |name: &str| name.starts_with("HAPROXY_") && (name.ends_with("_VHOST") || name.ends_with("_PORT"));
-    let values =
-        spec.labels.iter().filter(move |(name, _)| is_claim(name)).flat_map(|(_, value)| words(value));
-    let labeled = values
-        .map(|word| word.parse::<u16>().map_or_else(|_| word.to_ascii_lowercase(), |port| port.to_string()));
-    labeled.chain(spec.ports.iter().filter_map(|port| Some(port.service_port?.to_string())))
+fn label_values<'a>(spec: &'a JobSpec, suffix: &'a str) -> impl Iterator<Item = &'a str> {
+    let labels =
+        spec.labels.iter().filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
+    labels.flat_map(|(_, value)| words(value))
+}
+
+/// Returns the host names that the labels of a job request, in lowercase and without a final dot.
+pub(crate) fn labeled_hosts(spec: &JobSpec) -> impl Iterator<Item = String> {
+    label_values(spec, "_VHOST").map(|host| host.trim_end_matches('.').to_ascii_lowercase())
+}
+
+/// Returns the ports that the labels of a job request in place of its service ports.
+pub(crate) fn labeled_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
+    label_values(spec, "_PORT").filter_map(|port| port.parse().ok())
 }
 
 fn words(list: &str) -> impl Iterator<Item = &str> {
@@ -147,11 +152,13 @@ impl<'a> Routing<'a> {
         )?;
         let number = labels.get("PORT").map_or(Ok(port.service_port), |number| number.parse()).unwrap_or(0);
         require(number > 0 && !self.pools.contains_key(&number), LabelError::Port)?;
-        let hosts: Vec<_> = words(label("VHOST", "")).collect();
+        // A name counts once against the limit of its team, so its spellings must not add lines.
+        let normalized = |host: &str| host.trim_end_matches('.').to_ascii_lowercase();
+        let hosts: BTreeSet<_> = words(label("VHOST", "")).map(normalized).collect();
         let path = label("PATH", "/");
         let balance = label("BALANCE", ALGORITHMS[0]);
         let is_sticky = label("STICKY", "").eq_ignore_ascii_case("true");
-        require(hosts.iter().all(|host| is_plain(host, "-._")), LabelError::Hosts)?;
+        require(hosts.iter().all(|host| !host.is_empty() && is_plain(host, "-._")), LabelError::Hosts)?;
         require(path.starts_with('/') && is_plain(path, "-._/~"), LabelError::Path)?;
         require(ALGORITHMS.contains(&balance), LabelError::Balance)?;
         let needs_http = !hosts.is_empty() || is_sticky;

@@ -22,6 +22,10 @@ use tokio::sync::oneshot;
 pub use lookup::Lookup;
 pub use state::ClusterState;
 
+/// The reason why a server does not start with an ordinary login.
+pub(crate) const PARTIAL_VIEW: &str = "this login sees only the services of its own teams; use the role operator or \
+                                       admin, or grant it with 'meseta team add NAME --privileges=view_all'";
+
 /// The cluster could not be asked.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api::ErrorCode;
+use access::ActionKind;
 use api::masters::{self, MasterStatus};
+use api::permissions::PermissionQuestion;
+use api::{ApiError, ErrorCode};
 use client::{Client, ClientError};
 use libactor::http::HttpResponse;
 use libactor::{Context, Install, Node, NodeConfig, Random, SpawnError, Time};
@@ -169,8 +171,22 @@ struct ZoneSource {
 fn serving_tasks(client: &Client) -> Result<BTreeMap<TaskId, bool>, ClientError> {
     match client.service_endpoints() {
         Ok(services) => Ok(services.into_iter().flat_map(|service| service.tasks).collect()),
-        Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(BTreeMap::new()),
+        Err(error) if error.code() == ErrorCode::UnknownEndpoint => {
+            require_whole_view(client).map(|()| BTreeMap::new())
+        }
         Err(error) => Err(error),
+    }
+}
+
+/// Checks that the master shows this client the tasks of all teams. A scheduler checks that with each list of services.
+fn require_whole_view(client: &Client) -> Result<(), ClientError> {
+    let question =
+        PermissionQuestion { action: ActionKind::ViewTeam.to_string(), ..PermissionQuestion::default() };
+    match client.can_i(&question) {
+        Ok(answer) if !answer.allowed => Err(ApiError::new(ErrorCode::Forbidden, super::PARTIAL_VIEW).into()),
+        // A client without a login cannot ask. It sees the state only if that is open to everyone, and then all of it.
+        Err(error) if !error.is_denied() && error.code() != ErrorCode::UnknownEndpoint => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The parts of the master's `/state` from which DNS records are derived. The operator API would not do,
 //! because it lacks the addresses of schedulers.
 
+use protocol::{FrameworkInfo, Label, Owner, TeamName};
 use serde::Deserialize;
 
 /// The leader, the agents and the frameworks of a cluster.
@@ -17,6 +18,22 @@ pub struct ClusterState {
     #[serde(rename = "recovered_slaves")]
     pub(super) recovered_agents: Vec<serde::de::IgnoredAny>,
     pub(super) frameworks: Vec<StateFramework>,
+    flags: StateFlags,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct StateFlags {
+    permissions: Option<String>,
+}
+
+impl ClusterState {
+    /// Returns the team of a task with these labels, which the master has verified. Without any, it is the framework's.
+    pub(super) fn team_of(&self, framework: &FrameworkInfo, labels: &[Label]) -> TeamName {
+        if self.flags.permissions.as_deref() == Some("mesos") {
+            return TeamName::default();
+        }
+        Owner::of(labels, framework).team
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -33,6 +50,19 @@ pub(super) struct StateFramework {
     /// Absent for a scheduler that uses HTTP.
     pub(super) pid: Option<String>,
     pub(super) tasks: Vec<StateTask>,
+    principal: Option<String>,
+    labels: Vec<Label>,
+}
+
+impl StateFramework {
+    /// Returns the fields that determine the owner.
+    pub(super) fn info(&self) -> FrameworkInfo {
+        FrameworkInfo {
+            principal: self.principal.clone(),
+            labels: self.labels.clone(),
+            ..FrameworkInfo::new(&self.name)
+        }
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -43,6 +73,8 @@ pub(super) struct StateTask {
     pub(super) state: protocol::TaskState,
     #[serde(rename = "slave_id")]
     pub(super) agent_id: String,
+    #[serde(default)]
+    pub(super) labels: Vec<Label>,
     #[serde(default)]
     pub(super) statuses: Vec<StateStatus>,
     pub(super) health_check: Option<serde::de::IgnoredAny>,

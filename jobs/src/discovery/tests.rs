@@ -3,7 +3,7 @@ use libactor::Random;
 use serde_json::{Value, json};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 
-use super::dns::DnsZone;
+use super::dns::{DnsZone, team_label};
 use super::haproxy::Routing;
 
 /// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
@@ -79,6 +79,7 @@ fn labels_select_ports_and_cannot_inject_configuration() {
         ("0_VHOST", "a.example,b.example", "", Some("-i b.example }")),
         ("0_VHOST", "a\n  lua-load /x", "", None),
         ("0_BALANCE", "source\nprogram x", "", None),
+        ("0_VHOST", ".", "", None),
         ("0_AUTH", "realm:user:hash", "", None),
     ] {
         let addresses = vec!["10.0.0.1:31000".parse().unwrap()];
@@ -96,4 +97,34 @@ fn labels_select_ports_and_cannot_inject_configuration() {
         let text = Routing::new(&services, &groups).configuration(80, |port| Some(format!(":{port}")));
         assert!(expected.map_or(!text.contains("backend"), |line| text.contains(line)), "{label}: {text}");
     }
+}
+
+#[test]
+fn frameworks_add_records_only_to_the_domain_of_their_team() {
+    let task = |agent: &str, labels: Value| json!({ "id": agent, "name": "web", "state": "TASK_RUNNING", "slave_id": agent, "labels": labels });
+    let of_bob = |name: &str| json!({ "name": name, "principal": "bob", "pid": "s@10.6.6.6:1", "tasks": [task("S6", json!([]))] });
+    let labels =
+        json!([{ "key": "meseta.team", "value": "ml" }, { "key": "meseta.api", "value": "marathon" }]);
+    let built_in = json!({ "name": "jobs", "tasks": [task("S1", labels), task("S1", json!([]))] });
+    let mut state = json!({
+        "slaves": [{ "id": "S1", "pid": "slave(1)@10.0.0.1:5051" }, { "id": "S6", "pid": "slave(1)@10.6.6.6:5051" }],
+        "frameworks": [built_in, of_bob("jobs"), of_bob("marathon.ml.teams"), of_bob("web.marathon.ml.teams")],
+    });
+    let addresses = |state: &Value, name: &str| {
+        let zone = DnsZone::new("mesos", 1, &serde_json::from_value(state.clone()).unwrap(), &[], &[].into());
+        zone.ips(name).map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(addresses(&state, "web.marathon.ml.teams.mesos"), ["10.0.0.1"]);
+    assert_eq!(addresses(&state, "web.jobs.mesos"), ["10.0.0.1"]);
+    assert_eq!(addresses(&state, "web.jobs.bob.teams.mesos"), ["10.6.6.6"]);
+    state["flags"] = json!({ "permissions": "mesos" });
+    assert_eq!(addresses(&state, "web.jobs.mesos"), ["10.0.0.1", "10.6.6.6"]);
+}
+
+#[test]
+fn similar_names_of_teams_get_different_labels() {
+    let names = ["ann-lee", "ann.lee", "ann_lee", "Ann-lee", "_", &"a".repeat(100), &"a".repeat(101)];
+    let labels = std::collections::BTreeSet::from(names.map(|name| team_label(&name.parse().unwrap())));
+    assert_eq!(labels.len(), names.len());
+    assert!(labels.iter().all(|label| label.len() < 64 && !label.starts_with('-')), "{labels:?}");
 }

@@ -1,19 +1,18 @@
-//! The permissions of clients. The master trusts the scheduler, so the scheduler must apply the ACLs itself.
+//! The permissions of clients, and the jobs that their names stand for.
 
-use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use access::launch::{authorize_task, user_of};
 use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use api::job_file::{JobId, JobSpec};
 use protocol::container::has_group;
-use protocol::{FrameworkInfo, Operation};
+use protocol::{FrameworkInfo, Operation, Owner, TeamName};
 
 use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission};
-use crate::discovery::dns::dns_label;
-use crate::discovery::haproxy::claims;
 use crate::launch;
 
+/// Number of jobs that the error about an ambiguous name lists.
+const MAX_CANDIDATES: usize = 10;
 /// The principal of clients that the operator has exempted from logins. Jobs without a principal may use all
 /// secrets.
 const ANONYMOUS: &str = "anonymous";
@@ -29,17 +28,37 @@ pub struct Caller<'a> {
     pub subject: Subject,
 }
 
-/// Reports whether a client may see a job with this description.
-pub fn may_view(policy: &AccessPolicy, subject: &Subject, spec: &JobSpec) -> bool {
-    let user = user_of(None, &spec.user);
+/// The source of the user for a job that names none.
+#[derive(Clone, Copy, Debug)]
+pub enum DefaultUser<'a> {
+    /// The request describes the whole job. It may name the client's account on its own host.
+    Submitter(Option<&'a str>),
+    /// The request changes only some fields. The others may be commands of a teammate, which must not get the account
+    /// of this client without its knowledge.
+    Unchanged,
+}
+
+/// Reports whether a client may see a job with this version.
+pub fn may_view(policy: &AccessPolicy, subject: &Subject, version: &JobVersion) -> bool {
+    let user = user_of(None, &version.spec.user);
+    let team = responsible_team(&version.spec.name, version.principal.as_deref());
     [ActionKind::ViewFramework, ActionKind::ViewTask]
         .into_iter()
-        .all(|kind| decide(policy, subject, &Action::on(kind, user)).allowed)
+        .all(|kind| decide(policy, subject, &Action::on(kind, user).in_team(&team)).allowed)
+}
+
+/// Returns the team whose members may see and stop a job. The job of a principal is in the team `default` if it is
+/// older than the teams of the cluster.
+fn responsible_team(name: &JobId, principal: Option<&str>) -> TeamName {
+    let team = name.team();
+    principal.filter(|_| team.is_default()).map_or(team, TeamName::personal)
 }
 
 impl<'a> Caller<'a> {
     /// Combines a client with the machine, whose time must have been set with [`Jobs::at`].
     pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
+        jobs.set_policy(policy);
+        jobs.serve(&subject);
         Self { jobs, policy, subject }
     }
 
@@ -51,11 +70,51 @@ impl<'a> Caller<'a> {
         Some(self.subject.principal.as_deref().unwrap_or(ANONYMOUS).to_owned())
     }
 
+    /// Returns the team of the jobs that this client submits without naming a team.
+    pub fn home_team(&self) -> TeamName {
+        let has_own_team = self.policy.separates_teams() && !self.subject.is_admin();
+        self.subject.principal.as_deref().filter(|_| has_own_team).map(TeamName::personal).unwrap_or_default()
+    }
+
+    /// Returns the job that a name stands for in a lookup. A submission never uses this, because anybody who manages a
+    /// team can make its jobs visible to others.
+    ///
+    /// # Errors
+    /// The name has no team, and the client sees several such jobs, none of which is in its own team.
+    pub fn find(&self, name: &JobId) -> Result<Option<JobId>, Refusal> {
+        let own = name.or_team(&self.home_team()).canonical();
+        if self.is_visible(&own) {
+            return Ok(Some(own));
+        }
+        if name.named_team().is_some() || name.len() > 2 * api::job_file::limits::MAX_NAME_BYTES {
+            return Ok(None);
+        }
+        let others = self.jobs.tables().jobs.teams().map(|team| name.in_team(team));
+        let mut candidates: Vec<JobId> =
+            others.filter(|other| self.is_visible(other)).take(MAX_CANDIDATES).collect();
+        if candidates.len() < 2 {
+            return Ok(candidates.pop());
+        }
+        let names: Vec<String> = candidates.iter().map(|name| name.exact().to_string()).collect();
+        Err(Refusal::Conflict(format!(
+            "several teams have a job '{name}'; choose one, such as {}",
+            names.join(", ")
+        )))
+    }
+
+    /// Returns the jobs and runs that the client may see, in the order of their names.
+    pub fn visible_jobs(&self) -> Vec<&JobId> {
+        let jobs = &self.jobs.tables().jobs;
+        let teams = jobs.teams().filter(|team| team.is_default() || self.may_view_team(team).is_ok());
+        let mut names: Vec<&JobId> = teams.flat_map(|team| jobs.names_in(team, "")).collect();
+        names.retain(|name| self.is_visible(name));
+        names.sort();
+        names
+    }
+
     /// Reports whether a job exists, and the client may see it.
     pub fn is_visible(&self, name: &JobId) -> bool {
-        self.jobs
-            .find_current(name)
-            .is_some_and(|version| may_view(self.policy, &self.subject, &version.spec))
+        self.jobs.find_current(name).is_some_and(|version| may_view(self.policy, &self.subject, version))
     }
 
     /// Reports whether the client may see a job, and that job has no result yet.
@@ -63,29 +122,53 @@ impl<'a> Caller<'a> {
         self.jobs.is_active(name) && self.is_visible(name)
     }
 
-    fn require(&self, kind: ActionKind, object: Option<&str>) -> Result<(), Refusal> {
-        let decision = decide(self.policy, &self.subject, &Action { kind, object, team: None });
+    fn require(&self, kind: ActionKind, object: Option<&str>, team: &TeamName) -> Result<(), Refusal> {
+        let decision = decide(self.policy, &self.subject, &Action { kind, object, team: Some(team) });
         if decision.allowed { Ok(()) } else { Err(Refusal::Forbidden(decision.rejection(&self.subject))) }
     }
 
-    /// Checks that the client owns something, or may remove the frameworks of its owner.
+    /// Checks that the client may see the work of a team.
+    ///
+    /// # Errors
+    /// The client is no member, and does not see all teams.
+    pub fn may_view_team(&self, team: &TeamName) -> Result<(), Refusal> {
+        self.require(ActionKind::ViewTeam, None, team)
+    }
+
+    /// Checks that the client may change something that a principal has created in a team. Without teams, that needs the
+    /// same principal, or the permission to remove its frameworks.
     ///
     /// # Errors
     /// The client lacks the permission.
-    pub fn require_owner(&self, owner: Option<&str>) -> Result<(), Refusal> {
-        let is_own = self.subject.level >= Some(Level::Framework) && self.principal().as_deref() == owner;
-        if is_own { Ok(()) } else { self.require(ActionKind::TeardownFramework, owner) }
+    pub fn may_deploy(&self, team: &TeamName, creator: Option<&str>) -> Result<(), Refusal> {
+        self.require(ActionKind::Deploy, None, team)?;
+        if self.policy.separates_teams() || self.principal().as_deref() == creator {
+            return Ok(());
+        }
+        self.require(ActionKind::TeardownFramework, creator, team)
     }
 
-    /// Checks that the client may change a job, if that exists.
+    /// Checks that the client may create or change a job.
     ///
     /// # Errors
-    /// The client is neither the job's owner nor an operator.
+    /// The client may not deploy in the job's team. Without teams: it is neither the job's owner nor an operator.
     pub fn may_change(&self, name: &JobId) -> Result<(), Refusal> {
+        let team = name.team();
+        self.require(ActionKind::Deploy, None, &team)?;
         let Some(job) = self.jobs.tables().jobs.get(name) else { return Ok(()) };
-        self.require_owner(job.owner.as_deref()).map_err(|_| {
+        self.may_deploy(&team, job.owner.as_deref()).map_err(|_| {
             Refusal::Forbidden(format!("only its owner and operators may change the job '{name}'"))
         })
+    }
+
+    /// Checks that the client may stop an existing job or its tasks. Operators may do so in all teams.
+    ///
+    /// # Errors
+    /// The client lacks the permission.
+    pub fn may_stop(&self, name: &JobId) -> Result<(), Refusal> {
+        let creator = self.jobs.tables().jobs[name].owner.as_deref();
+        self.require(ActionKind::TeardownFramework, creator, &responsible_team(name, creator))
+            .or_else(|_| self.may_change(name))
     }
 
     /// Checks that the client may destroy the volumes of a job.
@@ -94,7 +177,8 @@ impl<'a> Caller<'a> {
     /// The client lacks the permission for one of them.
     pub fn may_wipe(&self, name: &JobId) -> Result<(), Refusal> {
         for (_, claim) in self.jobs.tables().volumes.of(name) {
-            self.require(ActionKind::DestroyVolume, claim.reserver.principal.as_deref())?;
+            let creator = claim.reserver.principal.as_deref();
+            self.require(ActionKind::DestroyVolume, creator, &responsible_team(name, creator))?;
         }
         Ok(())
     }
@@ -104,6 +188,7 @@ impl<'a> Caller<'a> {
     /// # Errors
     /// The client lacks a permission, or the job has the rights of another principal.
     pub fn may_run(&self, version: &JobVersion) -> Result<(), Refusal> {
+        self.may_change(&version.spec.name)?;
         self.authorize(&version.spec)?;
         let own = self.principal();
         if own.is_some() && own != version.principal {
@@ -113,25 +198,72 @@ impl<'a> Caller<'a> {
         Ok(())
     }
 
-    /// Checks that a job takes no DNS name, and no host name or port at load balancers, from a service that
-    /// the client may not change.
-    fn may_route(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let wanted: BTreeSet<String> = claims(spec).chain([dns_label(&spec.name)]).collect();
-        for name in self.jobs.active_jobs().filter(|name| self.may_change(name).is_err()) {
-            let other = self.jobs.current(name);
-            let ports = other.service_ports.iter().map(u16::to_string);
-            let mut taken = claims(&other.spec).chain([dns_label(name)]).chain(ports);
-            if let Some(claim) = taken.find(|claim| wanted.contains(claim)) {
-                return Err(Refusal::Forbidden(format!(
-                    "the host name or port '{claim}' belongs to a service of another principal"
-                )));
-            }
+    /// Checks that a team can get new jobs. A typing error of an administrator would otherwise create a personal team.
+    fn require_team(&self, team: &TeamName) -> Result<(), Refusal> {
+        if team.is_default() || *team == self.home_team() {
+            return Ok(());
         }
-        Ok(())
+        if !self.policy.separates_teams() {
+            return Err(Refusal::Invalid(
+                "the masters have --permissions=mesos, so a job cannot name a team".to_owned(),
+            ));
+        }
+        let directory = &self.policy.directory;
+        let is_known = directory.teams.contains_key(team)
+            || directory.users.contains_key(team.as_str())
+            || self.jobs.tables().jobs.names_in(team, "").next().is_some();
+        if is_known && !directory.is_removed(team.as_str()) {
+            return Ok(());
+        }
+        Err(Refusal::Invalid(format!("there is no team '{team}'; 'meseta team list' shows all")))
     }
 
-    /// Completes and checks a job. Without a user, it runs as `default_user`, which is the client's account
-    /// on its host; or else as the running job does; or else as the client's principal.
+    /// Returns the account of the client, or else the first one of the team.
+    fn account_in(&self, team: &TeamName) -> Result<String, Refusal> {
+        let directory = &self.policy.directory;
+        let own = self.subject.principal.as_deref().and_then(|principal| directory.account(principal));
+        let account = own.map(str::to_owned).or_else(|| directory.team(team).accounts.first().cloned());
+        account.ok_or_else(|| Refusal::Forbidden(format!(
+                "{} has no Unix account; an administrator can set one with 'meseta user add NAME --account=...'", self.subject
+)))
+    }
+
+    /// Sets the user of a job that names none. Returns whether that user replaces the one of the job's images.
+    fn choose_user(
+        &self,
+        spec: &mut JobSpec,
+        default: DefaultUser<'_>,
+        running: Option<&JobVersion>,
+    ) -> Result<bool, Refusal> {
+        let is_member = self.policy.separates_teams() && !self.subject.is_admin();
+        spec.user = match (default, running) {
+            (DefaultUser::Submitter(_), _) | (_, None) if is_member => self.account_in(&spec.name.team())?,
+            (DefaultUser::Submitter(Some(user)), _) => user.to_owned(),
+            (_, None) => self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default(),
+            (_, Some(running)) => {
+                let user = user_of(None, &running.spec.user);
+                if is_member && self.require(ActionKind::RunTask, Some(user), &spec.name.team()).is_err() {
+                    return Err(Refusal::Forbidden(format!(
+                        "the job '{}' runs as '{user}', whose account you may not use; to take it over, set 'user' or \
+                         replace its whole description",
+                        spec.name
+                    )));
+                }
+                spec.user.clone_from(&running.spec.user);
+                return Ok(running.sets_image_user);
+            }
+        };
+        Ok(false)
+    }
+
+    /// Returns the role of a job that names none: the first one of its team, unless its volumes have another.
+    fn default_role(&self, name: &JobId) -> Option<String> {
+        let first = self.policy.directory.roles(&name.team()).first()?.to_string();
+        let with_data = self.jobs.find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
+        with_data.and_then(|version| version.spec.role.clone()).or(Some(first))
+    }
+
+    /// Completes a job with its team, its role and its user, and checks it.
     ///
     /// # Errors
     /// The job is invalid, the client lacks a permission, or a job of another API has the name.
@@ -139,20 +271,17 @@ impl<'a> Caller<'a> {
         &self,
         mut spec: JobSpec,
         origin: JobOrigin,
-        default_user: Option<&str>,
+        default_user: DefaultUser<'_>,
     ) -> Result<Submission, Refusal> {
-        let running = self.jobs.is_active(&spec.name).then(|| self.jobs.current(&spec.name));
-        let mut is_named = !spec.user.is_empty();
-        if !is_named {
-            if let Some(user) = default_user {
-                spec.user = user.to_owned();
-            } else if let Some(running) = running {
-                spec.user.clone_from(&running.spec.user);
-                is_named = running.sets_image_user;
-            } else {
-                spec.user = self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default();
-            }
+        spec.settle_team(&self.home_team())?;
+        // This comes first, so that no other error reveals anything about the jobs of a team.
+        self.may_change(&spec.name)?;
+        self.require_team(&spec.name.team())?;
+        if spec.role.is_none() {
+            spec.role = self.default_role(&spec.name);
         }
+        let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
+        let is_named = !spec.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
         self.authorize(&spec)?;
         if let Some(running) = running
             && origin != JobOrigin::Native
@@ -167,15 +296,15 @@ impl<'a> Caller<'a> {
     /// Checks that the client could launch a job with a framework of its own.
     fn authorize(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let role = spec.role();
-        self.require(ActionKind::RegisterFramework, Some(role.as_str()))?;
+        let team = spec.name.team();
+        self.require(ActionKind::RegisterFramework, Some(role.as_str()), &team)?;
         launch::validate(spec)?;
-        self.may_change(&spec.name)?;
-        self.may_route(spec)?;
         if spec.has_data() {
-            self.require(ActionKind::ReserveResources, Some(role.as_str()))?;
-            self.require(ActionKind::CreateVolume, Some(role.as_str()))?;
+            self.require(ActionKind::ReserveResources, Some(role.as_str()), &team)?;
+            self.require(ActionKind::CreateVolume, Some(role.as_str()), &team)?;
         }
-        let framework = FrameworkInfo { user: spec.user.clone(), ..FrameworkInfo::new("") };
+        let labels = Owner { team, submitter: None }.labels();
+        let framework = FrameworkInfo { user: spec.user.clone(), labels, ..FrameworkInfo::new("") };
         let launch = launch::example(spec);
         let executor =
             if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };

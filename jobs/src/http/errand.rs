@@ -49,27 +49,26 @@ pub(crate) struct Timing {
 }
 
 impl Errand {
+    /// Determines the job that a new errand waits for. It does not wait for a job that the client may not see, because
+    /// that would reveal the job.
+    pub(crate) fn resolve_watch(&mut self, jobs: &mut Jobs, policy: &AccessPolicy) {
+        self.timing.watch = self.timing.watch.take().and_then(|watch| {
+            let name = Caller::new(jobs, policy, self.subject.clone()).find(&watch.name).ok()??;
+            Some(WatchQuery { name, ..watch })
+        });
+    }
+
     /// Returns how much longer the errand waits for a change of its job, unless it is due.
-    pub(crate) fn remaining_wait(
-        &self,
-        jobs: &Jobs,
-        policy: &AccessPolicy,
-        waited: Duration,
-    ) -> Option<Duration> {
+    pub(crate) fn remaining_wait(&self, jobs: &Jobs, waited: Duration) -> Option<Duration> {
         let watch = self.timing.watch.as_ref()?;
         let after = watch.after.as_ref()?;
-        let version = jobs.find_current(&watch.name)?;
+        let job = jobs.tables().jobs.get(&watch.name)?;
         let mut timeout = Duration::from_millis(watch.timeout_ms).min(MAX_WATCH);
         if jobs.has_changed_since(&watch.name, Some(after)) {
-            if jobs.tables().jobs[&watch.name].ended_at.is_some() {
+            if job.ended_at.is_some() {
                 return None;
             }
             timeout = timeout.min(WATCH_COALESCING);
-        }
-        // A wait would reveal a job that the client may not see. The ACLs are slow, so only a new errand asks
-        // them.
-        if waited.is_zero() && !super::may_view(policy, &self.subject, &version.spec) {
-            return None;
         }
         timeout.checked_sub(waited).filter(|remaining| !remaining.is_zero())
     }

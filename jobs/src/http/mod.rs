@@ -25,7 +25,7 @@ use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 
 pub use adapter::{Adapter, AdapterFactory, AdapterRoute};
-pub use caller::{Caller, may_view};
+pub use caller::{Caller, DefaultUser, may_view};
 pub(crate) use errand::{Errand, ErrandReply, Scheduler, SchedulerFuture};
 pub use routes::openapi;
 pub(crate) use routes::router;

@@ -5,29 +5,39 @@ use std::time::Duration;
 use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
-    ChangeRequest, JobAction, JobDetails, JobList, JobPlan, JobReceipt, JobSummary, JobTasks, JobUpdate,
-    ServiceEndpoints, SubmitRequest, WatchQuery,
+    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobList, JobPlan, JobReceipt, JobSummary, JobTasks,
+    JobTasksQuery, JobUpdate, QueueEntry, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
+use protocol::TeamName;
 
-use super::Caller;
 use super::views::{self, Depth};
+use super::{Caller, DefaultUser};
 use crate::core::{JobOrigin, Refusal, Submission};
 
 /// Number of jobs in a list whose wait for resources is explained.
 const MAX_EXPLANATIONS: usize = 50;
 
 impl Caller<'_> {
-    fn require_visible(&self, name: &JobId) -> Result<(), Refusal> {
-        if self.is_visible(name) {
-            return Ok(());
+    fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
+        self.find(name)?.ok_or_else(|| {
+            let name = name.canonical();
+            Refusal::Unknown(format!("there is no job '{name:.200}'; 'meseta status' lists the jobs"))
+        })
+    }
+
+    pub(super) fn queue(&self) -> Vec<QueueEntry> {
+        let visible = self.visible_jobs();
+        let mut entries = self.jobs.queue();
+        for entry in &mut entries {
+            entry.name.take_if(|name| visible.binary_search(&&*name).is_err());
         }
-        Err(Refusal::Unknown(format!("there is no job '{name:.200}'; 'meseta status' lists the jobs")))
+        entries
     }
 
     pub(super) fn list(&self) -> JobList {
         let mut jobs = Vec::new();
         let mut waiting = 0;
-        for name in self.jobs.tables().jobs.keys().filter(|name| !name.is_run() && self.is_visible(name)) {
+        for name in self.visible_jobs().into_iter().filter(|name| !name.is_run()) {
             waiting += usize::from(self.jobs.waits_for_resources(name));
             let depth = if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
             jobs.push(views::summary(self.jobs, name, depth));
@@ -36,12 +46,12 @@ impl Caller<'_> {
     }
 
     pub(super) fn details(&self, name: &JobId) -> Result<JobDetails, Refusal> {
-        self.require_visible(name)?;
+        let name = &self.resolve(name)?;
         Ok(views::details(self.jobs, name))
     }
 
     pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {
-        self.require_visible(name)?;
+        let name = &self.resolve(name)?;
         Ok(views::summary(self.jobs, name, Depth::InspectAgents))
     }
 
@@ -49,21 +59,27 @@ impl Caller<'_> {
         let summary = self.summary(&query.name)?;
         let mut tasks = Vec::new();
         if query.tasks {
-            let changed = self.jobs.tasks_changed_since(&query.name, query.after.as_ref());
-            let reports = changed.into_iter().map(|task| views::task(self.jobs, &query.name, task));
+            let changed = self.jobs.tasks_changed_since(&summary.name, query.after.as_ref());
+            let reports = changed.into_iter().map(|task| views::task(self.jobs, &summary.name, task));
             tasks.extend(reports.filter(|report| !report.earlier));
         }
         Ok(JobUpdate { revision: self.jobs.revision(), summary, tasks })
     }
 
     /// Returns the tasks of a job and its runs, or those whose IDs start with the text.
-    pub(super) fn find_tasks(&self, text: &str) -> JobTasks {
-        let mut found = JobTasks::default();
-        for name in self.jobs.tables().jobs.keys() {
-            let is_named = *name == text || name.parent().is_some_and(|parent| parent == text);
+    pub(super) fn find_tasks(&self, query: &JobTasksQuery) -> Result<JobTasks, Refusal> {
+        let text = query.name.as_str();
+        let mut wanted = JobId::from(text);
+        if let Some(team) = &query.team {
+            wanted = wanted.or_team(team);
+        }
+        let mut found = JobTasks { named: self.find(&wanted)?, ..JobTasks::default() };
+        for name in self.visible_jobs() {
+            let is_named =
+                found.named.as_ref().is_some_and(|named| name == named || name.parent() == found.named);
             let may_have_task =
                 text.strip_prefix(&name.task_id_prefix()).is_some_and(|rest| rest.starts_with('.'));
-            if (is_named || may_have_task) && self.is_visible(name) {
+            if is_named || may_have_task {
                 let mut tasks = views::tasks(self.jobs, name);
                 tasks.retain(|task| {
                     let mut ids =
@@ -73,26 +89,30 @@ impl Caller<'_> {
                 found.jobs.insert(name.clone(), tasks);
             }
         }
-        found
+        Ok(found)
     }
 
-    pub(super) fn endpoints(&self, only: Option<&JobId>) -> Vec<ServiceEndpoints> {
-        let mut services = Vec::new();
-        for (name, job) in self.jobs.tables().jobs.iter() {
-            if job.ended_at.is_none()
-                && only.is_none_or(|only| only == name)
-                && self.jobs.current(name).spec.kind() == JobKind::Service
-                && self.is_visible(name)
-            {
-                services.push(views::endpoints(self.jobs, name));
-            }
+    pub(super) fn endpoints(&self, query: &EndpointsQuery) -> Result<Vec<ServiceEndpoints>, Refusal> {
+        // The team `default` has no members, so only those see it who see all teams.
+        if query.all_teams && self.may_view_team(&TeamName::default()).is_err() {
+            return Err(Refusal::Forbidden(crate::discovery::PARTIAL_VIEW.to_owned()));
         }
-        services
+        let only = query.name.as_ref().map(|name| self.find(name)).transpose()?;
+        let mut names = match &only {
+            Some(found) => found.iter().collect(),
+            None => self.visible_jobs(),
+        };
+        names.retain(|name| {
+            self.jobs.tables().jobs[*name].ended_at.is_none()
+                && self.jobs.current(name).spec.kind() == JobKind::Service
+        });
+        Ok(names.into_iter().map(|name| views::endpoints(self.jobs, name)).collect())
     }
 
     fn read_submission(&self, request: SubmitRequest) -> Result<Submission, Refusal> {
         request.job.validate_new()?;
-        let submission = self.submission(request.job, JobOrigin::Native, request.default_user.as_deref())?;
+        let default_user = DefaultUser::Submitter(request.default_user.as_deref());
+        let submission = self.submission(request.job, JobOrigin::Native, default_user)?;
         Ok(Submission { lease: request.lease_ms.map(Duration::from_millis), ..submission })
     }
 
@@ -109,8 +129,21 @@ impl Caller<'_> {
     }
 
     pub(super) fn change(&mut self, request: ChangeRequest) -> Result<JobReceipt, Refusal> {
-        let ChangeRequest { name, action, token } = request;
-        self.require_visible(&name)?;
+        let ChangeRequest { name: given, action, token } = request;
+        let name = self.resolve(&given)?;
+        let is_removal = matches!(action, JobAction::Remove { .. });
+        if is_removal || action == JobAction::Stop {
+            self.may_stop(&name)?;
+        } else {
+            self.may_change(&name)?;
+        }
+        // Otherwise a repeated removal would continue with the job of the next team.
+        if is_removal && given.named_team().is_none() && name.team() != self.home_team() {
+            let name = name.exact();
+            return Err(Refusal::Conflict(format!(
+                "to remove the job of this team, give its whole name: '{name}'"
+            )));
+        }
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&name, action))?;
         if action == JobAction::Trigger {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
@@ -119,7 +152,7 @@ impl Caller<'_> {
     }
 
     pub(super) fn renew(&mut self, name: &JobId) -> Result<JobReceipt, Refusal> {
-        self.require_visible(name)?;
+        let name = &self.resolve(name)?;
         self.may_change(name)?;
         self.jobs.renew(name)?;
         let version = self.jobs.current(name).number;
@@ -136,7 +169,6 @@ impl Caller<'_> {
         if token.as_ref().is_some_and(|token| token.len() > MAX_NAME_BYTES) {
             return Err(Refusal::Invalid(format!("'token' can have at most {MAX_NAME_BYTES} bytes")));
         }
-        self.may_change(name)?;
         let before = self.jobs.tables().jobs.get(name);
         let old_version = before.map(|job| job.version);
         let is_repeated = token.is_some() && before.is_some_and(|job| job.token == token);

@@ -8,7 +8,8 @@ use api::ApiError;
 use api::job_file::SCHEMA;
 use api::jobs::{
     self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobPlan, JobQuery, JobReceipt, JobSummary,
-    JobTasks, JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+    JobTasks, JobTasksQuery, JobUpdate, QueueEntry, RenewRequest, ServiceEndpoints, SubmitRequest,
+    WatchQuery,
 };
 use axum::Router;
 use axum::routing::{get, post};
@@ -22,7 +23,7 @@ use crate::limits::AGENTS_AGE;
 type JsonResult<T> = Result<Json<T>, Failure>;
 
 #[derive(OpenApi)]
-#[openapi(paths(list, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew))]
+#[openapi(paths(list, queue, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew))]
 struct JobsApi;
 
 /// Returns the part of the OpenAPI document that describes jobs.
@@ -33,6 +34,7 @@ pub fn openapi() -> utoipa::openapi::OpenApi {
 pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
     Router::new()
         .route(jobs::LIST, get(list))
+        .route(jobs::QUEUE, get(queue))
         .route(jobs::STATUS, get(status))
         .route(jobs::SUMMARY, get(summary))
         .route(jobs::TASKS, get(tasks))
@@ -57,6 +59,13 @@ async fn list(session: ClientSession) -> JsonResult<JobList> {
     session.ask(with_agents(AGENTS_AGE), |caller| Ok(caller.list())).await
 }
 
+/// Lists the jobs of all teams that wait for resources.
+#[utoipa::path(get, path = jobs::QUEUE, tag = "jobs", operation_id = "list_job_queue",
+    responses((status = OK, body = Vec<QueueEntry>), (status = "default", body = ApiError)))]
+async fn queue(session: ClientSession) -> JsonResult<Vec<QueueEntry>> {
+    session.ask(Timing::default(), |caller| Ok(caller.queue())).await
+}
+
 /// Describes a job with its tasks and its history.
 #[utoipa::path(get, path = jobs::STATUS, tag = "jobs", operation_id = "describe_job", params(JobQuery),
     responses((status = OK, body = JobDetails), (status = "default", body = ApiError)))]
@@ -75,7 +84,7 @@ async fn summary(session: ClientSession, Query(query): Query<JobQuery>) -> JsonR
 #[utoipa::path(get, path = jobs::TASKS, tag = "jobs", operation_id = "find_job_tasks", params(JobTasksQuery),
     responses((status = OK, body = JobTasks), (status = "default", body = ApiError)))]
 async fn tasks(session: ClientSession, Query(query): Query<JobTasksQuery>) -> JsonResult<JobTasks> {
-    session.ask(Timing::default(), move |caller| Ok(caller.find_tasks(&query.name))).await
+    session.ask(Timing::default(), move |caller| caller.find_tasks(&query)).await
 }
 
 /// Lists the addresses that should get the traffic of services.
@@ -88,7 +97,7 @@ async fn endpoints(
     // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole
     // delay, however slow the disks are.
     let timing = Timing { responds_at_once: true, ..Timing::default() };
-    session.ask(timing, move |caller| Ok(caller.endpoints(query.name.as_ref()))).await
+    session.ask(timing, move |caller| caller.endpoints(&query)).await
 }
 
 /// Waits until a job or one of its tasks changes.

@@ -20,8 +20,13 @@ fn job(lines: &str) -> SubmitRequest {
 
 impl ModelCluster {
     fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError> {
-        let (status, text) =
-            model::respond(self.jobs.at(self.now), &AccessPolicy::default(), &[], request).status_and_text();
+        let (status, text) = model::respond(
+            self.jobs.at(self.now),
+            &AccessPolicy::mesos(access::Acls::default()),
+            &[],
+            request,
+        )
+        .status_and_text();
         if status != 200 {
             return Err(ApiError::from_response(status, text.as_bytes()));
         }

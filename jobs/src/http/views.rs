@@ -61,6 +61,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     };
     JobSummary {
         name: name.clone(),
+        team: name.team(),
+        submitter: version.principal.clone(),
         kind: spec.kind(),
         state: state(jobs, name),
         user: spec.user.clone(),

@@ -94,7 +94,7 @@ impl TaskContext<'_> {
     fn add_marathon(&self, all: &mut Variables) {
         let spec = &self.version.spec;
         let size = &spec.resources;
-        all.set("MARATHON_APP_ID", format!("/{}", spec.name));
+        all.set("MARATHON_APP_ID", format!("/{}", spec.name.base()));
         all.set("MARATHON_APP_VERSION", format_time(self.version.at));
         if let Some(image) = &spec.image {
             all.set("MARATHON_APP_DOCKER_IMAGE", image);

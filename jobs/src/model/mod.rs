@@ -147,7 +147,9 @@ impl ModelCluster {
     pub fn fail_over(&mut self) {
         let (storage, tables) = RecordStorage::load(self.store.values().cloned().collect()).unwrap();
         self.storage = storage;
+        let policy = self.jobs.policy().clone();
         self.jobs = Jobs::recover(tables, HISTORY, self.now.as_nanos(), self.now);
+        self.jobs.set_policy(&policy);
         self.revived.clear();
         self.settle();
     }

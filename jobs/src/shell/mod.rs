@@ -8,6 +8,7 @@ mod actor;
 mod agents;
 mod requests;
 mod server;
+mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -22,12 +23,13 @@ use libactor::{Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
 use protocol::{AgentId, Role};
 use scheduler_driver::StateStore;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 pub use agents::InvalidAgent;
 
 use self::actor::Chore;
 use self::server::ServerInput;
+use self::slots::RequestSlots;
 use crate::core::{Capacity, Input, Jobs};
 use crate::http::AdapterFactory;
 use crate::limits::{AGENTS_INTERVAL, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
@@ -87,8 +89,8 @@ pub struct JobsService {
     node: Node,
     config: JobsConfig,
     destination: watch::Sender<Destination>,
-    requests: Semaphore,
-    watches: Semaphore,
+    requests: RequestSlots,
+    watches: RequestSlots,
     /// The time of the last attempt to list the agents.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
@@ -114,8 +116,8 @@ impl JobsService {
             node: node.clone(),
             config,
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
-            requests: Semaphore::new(MAX_REQUESTS),
-            watches: Semaphore::new(MAX_WATCHES),
+            requests: RequestSlots::new(MAX_REQUESTS),
+            watches: RequestSlots::new(MAX_WATCHES),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
             listed_roles: watch::Sender::default(),
@@ -176,6 +178,7 @@ impl JobsService {
         jobs.handle(self.node.clock().now(), self.listed_roles(), &mut Vec::new());
         let (chores, queue) = mpsc::channel(MAX_CHORES);
         let (activity, mut is_active) = watch::channel(false);
+        let mut policies = self.config.policy.subscribe();
         let guard = TermGuard(actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)?);
         let list_agents = async {
             loop {
@@ -195,8 +198,15 @@ impl JobsService {
                 }
             }
         };
+        let follow_policy = async {
+            loop {
+                policies.changed().await.expect("the configuration must own the policy");
+                guard.0.feed(ServerInput::PolicyChanged).await.map_err(|_| TermError::ActorEnded)?;
+            }
+        };
         tokio::select! {
             ended = list_agents => ended,
+            ended = follow_policy => ended,
             ended = do_chores(queue, &store, storage, &guard.0) => ended,
         }
     }

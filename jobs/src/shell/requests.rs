@@ -83,18 +83,20 @@ impl JobsService {
         // A watch waits for a long time. Many of them must not keep out the requests that change jobs.
         let permits =
             if router::path_of(&request) == api::jobs::WATCH { &self.watches } else { &self.requests };
-        let response = match permits.try_acquire() {
-            Ok(_permit) => match self.pass_on(request).await {
+        let response = match permits.try_acquire(http::subject_of(&request)) {
+            Some(_permit) => match self.pass_on(request).await {
                 Passed::Here(request) => return router::serve(routes, request).await,
                 Passed::Answered(response) => response,
             },
-            Err(_) => Unavailable::Overloaded.response(),
+            None => Unavailable::Overloaded.response(),
         };
         router::with_error_code(response)
     }
 
     async fn serve_adapted(self: Arc<Self>, adapter: usize, request: HttpRequest) -> HttpResponse {
-        let Ok(_permit) = self.requests.try_acquire() else { return Unavailable::Overloaded.response() };
+        let Some(_permit) = self.requests.try_acquire(http::subject_of(&request)) else {
+            return Unavailable::Overloaded.response();
+        };
         let request = match self.pass_on(request).await {
             Passed::Here(request) => Box::new(request),
             Passed::Answered(response) => return response,

@@ -14,6 +14,8 @@ use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
 
 pub(super) enum ServerInput {
     Core(Input),
+    /// The shared policy is another one. It does not travel here, so that an old one never follows a newer one.
+    PolicyChanged,
     /// A request of Meseta's own API.
     Native(Errand),
     /// A request for the adapter at a position of [`JobsConfig::adapters`].
@@ -44,7 +46,8 @@ pub(super) struct JobsServer {
 }
 
 impl JobsServer {
-    pub(super) fn new(jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
+    pub(super) fn new(mut jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
+        jobs.set_policy(&config.policy.current());
         Self {
             jobs,
             policy: config.policy.clone(),
@@ -59,7 +62,7 @@ impl JobsServer {
     /// Runs an errand, or lets it wait for a change of its job.
     fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
-        if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.policy.current(), waited) {
+        if let Some(remaining) = errand.remaining_wait(&self.jobs, waited) {
             self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
@@ -103,7 +106,11 @@ impl Machine for JobsServer {
         let earlier = out.len();
         match input {
             ServerInput::Core(input) => self.jobs.handle(now, input, out),
-            ServerInput::Native(errand) => self.attend(errand, now, now, out),
+            ServerInput::PolicyChanged => self.jobs.at(now).set_policy(&self.policy.current()),
+            ServerInput::Native(mut errand) => {
+                errand.resolve_watch(self.jobs.at(now), &self.policy.current());
+                self.attend(errand, now, now, out);
+            }
             ServerInput::Adapted { adapter, request, client } => {
                 let policy = self.policy.current();
                 let caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));

@@ -55,7 +55,7 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
         replication::NAME if route == "/status" => Requirement::Level(Level::Viewer),
         STORE => Requirement::Level(Level::Framework),
         // The built-in scheduler decides about each job.
-        router::ACTOR | "jobs" | "v1" | "v2" | "ping" => Requirement::Level(Level::Viewer),
+        router::ACTOR | "jobs" | "v1" | "v2" | "ping" | "teams" => Requirement::Level(Level::Viewer),
         _ => Requirement::all(ActionKind::ManageMasters),
     }
 }

@@ -1,13 +1,14 @@
 //! The scheduler of jobs: within a master, or apart as `meseta jobs`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::messages::CLIENT;
-use access::{AccessPolicy, Requirement, SharedPolicy, Subject};
+use access::{AccessPolicy, Acls, Requirement, SharedPolicy, Subject};
 use anyhow::Result;
 use clap::Args;
 use cli::connection::ConnectionArgs;
@@ -38,6 +39,8 @@ use crate::program::Program;
 const DEFAULT_PORT: u16 = 8080;
 /// Time for which a scheduler that runs apart lists ended jobs, as that of a master does.
 const DEFAULT_HISTORY: Duration = Duration::from_secs(7 * 86_400);
+/// Interval in which a scheduler that runs apart reads the policy of the masters.
+const POLICY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flags of a master for the scheduler that it runs.
 #[derive(Debug, Args)]
@@ -131,6 +134,27 @@ async fn agents_over_http(client: Client) -> Result<BTreeMap<AgentId, Capacity>>
     Ok(Capacity::of_agents(agents)?)
 }
 
+async fn policy_over_http(client: Client, local_acls: Arc<Acls>) -> Result<AccessPolicy> {
+    let policy =
+        tokio::task::spawn_blocking(move || client.get::<AccessPolicy>(api::teams::POLICY)).await??;
+    Ok(AccessPolicy { local_acls, ..policy })
+}
+
+/// Copies the policy of the masters. While none answers, the last one applies, and no change can be stored anyway.
+async fn follow_policy(client: Client, policy: SharedPolicy) -> Infallible {
+    let mut has_failed = false;
+    loop {
+        client.clock().sleep(POLICY_INTERVAL).await;
+        let result = policy_over_http(client.clone(), policy.current().local_acls).await;
+        let had_failed = std::mem::replace(&mut has_failed, result.is_err());
+        match result {
+            Ok(current) => policy.set(current),
+            Err(_) if had_failed => {}
+            Err(error) => tracing::warn!("continuing with the last policy: {error}"),
+        }
+    }
+}
+
 /// Run the scheduler of jobs apart from masters that have --no-jobs.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Scheduler")]
@@ -170,12 +194,6 @@ impl SchedulerFlags {
     /// The masters run a scheduler themselves, reject the login, or cannot be reached.
     pub fn run(self, program: &Program) -> Result<ExitCode> {
         self.log.start("jobs")?;
-        if self.credentials.is_some() && self.permissions.acls.is_none() {
-            return Err(usage(
-                "the masters do not apply their ACLs to the users of this scheduler. Pass the same --acls, or \
-                 --acls={} if they have none",
-            ));
-        }
         let client = self.connection.connect()?;
         if client.has_scheduler()? {
             if self.configures_daemon() {
@@ -223,12 +241,10 @@ impl SchedulerFlags {
 
     async fn serve(self, client: Client, program: &Program) -> Result<ExitCode> {
         let masters = client.masters();
-        let acls = AccessPolicy::mesos((*self.permissions.acls(self.insecure)?).clone());
-        let config = config(
-            masters.join(","),
-            self.jobs_history.unwrap_or(DEFAULT_HISTORY),
-            SharedPolicy::new(acls.clone()),
-        );
+        let local_acls = self.permissions.acls(self.insecure)?;
+        let policy = SharedPolicy::new(policy_over_http(client.clone(), local_acls).await?);
+        let following = follow_policy(client.without_retries(), policy.clone());
+        let config = config(masters.join(","), self.jobs_history.unwrap_or(DEFAULT_HISTORY), policy.clone());
         let mut signals = TerminationSignals::listen()?;
         let node = self.listen_config(&client)?.bind("", &program.version).await?;
         let login = client.clone();
@@ -243,7 +259,10 @@ impl SchedulerFlags {
             }
             let subject = Subject::new(request.identity.role(), request.identity.principal());
             let requirement = Requirement::of_node(&request.path, !request.query.is_empty());
-            Some(HttpResponse::text(StatusCode::FORBIDDEN, requirement.check(&acls, &subject).err()?))
+            Some(HttpResponse::text(
+                StatusCode::FORBIDDEN,
+                requirement.check(&policy.current(), &subject).err()?,
+            ))
         });
         let service = JobsService::install(&node, config)?;
         tracing::info!("listening on {}", node.pid("jobs"));
@@ -257,6 +276,7 @@ impl SchedulerFlags {
         };
         tokio::select! {
             never = service.run(agents) => match never {},
+            never = following => match never {},
             signal = signals.next() => tracing::info!(signal, "shutting down; the tasks continue"),
         }
         node.shutdown().await;

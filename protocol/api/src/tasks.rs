@@ -52,6 +52,10 @@ pub struct FoundTask {
     pub name: String,
     /// Name of the job that has launched the task, if a job has.
     pub job: Option<String>,
+    /// The team that owns the task.
+    #[serde(default)]
+    #[schema(value_type = String)]
+    pub team: protocol::TeamName,
     /// The state under its name in Mesos, such as `TASK_RUNNING`.
     #[serde(with = "crate::text::task_state")]
     #[schema(value_type = String)]

@@ -7,8 +7,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use api::jobs::{
-    self, ChangeRequest, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery, JobReceipt, JobSummary,
-    JobTasks, JobTasksQuery, JobUpdate, MAX_WATCH, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+    self, ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery,
+    JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_WATCH, QueueEntry, RenewRequest,
+    ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use api::{ApiError, ErrorCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -26,6 +27,17 @@ fn new_token() -> String {
 }
 
 impl Client {
+    fn qualified(&self, name: &JobId) -> JobId {
+        self.selected_team().map_or_else(|| name.clone(), |team| name.or_team(team))
+    }
+
+    fn with_selected_team(&self, mut request: SubmitRequest) -> SubmitRequest {
+        if request.job.team.is_none() && request.job.name.named_team().is_none() {
+            request.job.team = self.selected_team().cloned();
+        }
+        request
+    }
+
     fn ask_scheduler<T: DeserializeOwned>(&self, request: &Request) -> Result<T, ClientError> {
         match self.send(request) {
             Ok(response) => response.json(),
@@ -53,7 +65,17 @@ impl Client {
     /// # Errors
     /// See [`Client::send`].
     pub fn list_jobs(&self) -> Result<JobList, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::LIST))
+        let mut list: JobList = self.ask_scheduler(&Request::get(jobs::LIST))?;
+        list.jobs.retain(|job| self.selected_team().is_none_or(|team| job.team == *team));
+        Ok(list)
+    }
+
+    /// Returns the jobs of all teams that wait for resources.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn job_queue(&self) -> Result<Vec<QueueEntry>, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::QUEUE))
     }
 
     /// Returns a job with its tasks and its history.
@@ -61,7 +83,7 @@ impl Client {
     /// # Errors
     /// The code is `not_found` if there is no such job.
     pub fn job(&self, name: &JobId) -> Result<JobDetails, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::STATUS).with_query(&JobQuery { name: name.clone() }))
+        self.ask_scheduler(&Request::get(jobs::STATUS).with_query(&JobQuery { name: self.qualified(name) }))
     }
 
     /// Returns the state of a job.
@@ -69,7 +91,7 @@ impl Client {
     /// # Errors
     /// The code is `not_found` if there is no such job.
     pub fn job_summary(&self, name: &JobId) -> Result<JobSummary, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::SUMMARY).with_query(&JobQuery { name: name.clone() }))
+        self.ask_scheduler(&Request::get(jobs::SUMMARY).with_query(&JobQuery { name: self.qualified(name) }))
     }
 
     /// Returns the state of a job, unless there is no such job or no scheduler. For a name that may also be
@@ -92,15 +114,17 @@ impl Client {
     /// # Errors
     /// See [`Client::send`].
     pub fn job_tasks(&self, name: &str) -> Result<JobTasks, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::TASKS).with_query(&JobTasksQuery { name: name.to_owned() }))
+        let query = JobTasksQuery { name: name.to_owned(), team: self.selected_team().cloned() };
+        self.ask_scheduler(&Request::get(jobs::TASKS).with_query(&query))
     }
 
     /// Returns all services with the addresses that should get their traffic.
     ///
     /// # Errors
-    /// See [`Client::send`].
+    /// The code is `forbidden` unless this client may see the services of all teams.
     pub fn service_endpoints(&self) -> Result<Vec<ServiceEndpoints>, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::ENDPOINTS))
+        let query = EndpointsQuery { name: None, all_teams: true };
+        self.ask_scheduler(&Request::get(jobs::ENDPOINTS).with_query(&query))
     }
 
     /// Waits until a job or one of its tasks changes, or the timeout of the query has passed.
@@ -109,7 +133,8 @@ impl Client {
     /// The code is `not_found` if there is no such job, or if it is removed meanwhile.
     pub fn watch_job(&self, query: &WatchQuery) -> Result<JobUpdate, ClientError> {
         let timeout = Duration::from_millis(query.timeout_ms).min(MAX_WATCH) + WATCH_MARGIN;
-        self.ask_scheduler(&Request::get(jobs::WATCH).with_query(query).with_timeout(timeout))
+        let query = WatchQuery { name: self.qualified(&query.name), ..query.clone() };
+        self.ask_scheduler(&Request::get(jobs::WATCH).with_query(&query).with_timeout(timeout))
     }
 
     /// Creates or updates a job.
@@ -119,7 +144,7 @@ impl Client {
     /// this way.
     pub fn submit_job(&self, mut request: SubmitRequest) -> Result<JobReceipt, ClientError> {
         request.token.get_or_insert_with(new_token);
-        self.ask_scheduler(&Request::post(jobs::SUBMIT, &request))
+        self.ask_scheduler(&Request::post(jobs::SUBMIT, &self.with_selected_team(request)))
     }
 
     /// Returns the effects that a submission would have.
@@ -127,7 +152,7 @@ impl Client {
     /// # Errors
     /// As for [`Self::submit_job`].
     pub fn plan_job(&self, request: SubmitRequest) -> Result<JobPlan, ClientError> {
-        self.ask_scheduler(&Request::post(jobs::PLAN, &request))
+        self.ask_scheduler(&Request::post(jobs::PLAN, &self.with_selected_team(request)))
     }
 
     /// Changes an existing job, and returns before its tasks have followed.
@@ -136,7 +161,7 @@ impl Client {
     /// The code is `not_found` if there is no such job, and `conflict` if its state does not allow the
     /// action.
     pub fn change_job(&self, name: &JobId, action: JobAction) -> Result<JobReceipt, ClientError> {
-        let request = ChangeRequest { name: name.clone(), action, token: Some(new_token()) };
+        let request = ChangeRequest { name: self.qualified(name), action, token: Some(new_token()) };
         self.ask_scheduler(&Request::post(jobs::CHANGE, &request))
     }
 
@@ -145,6 +170,6 @@ impl Client {
     /// # Errors
     /// The code is `not_found` if there is no such job, and `conflict` if it has no lease.
     pub fn renew_job(&self, name: &JobId) -> Result<JobReceipt, ClientError> {
-        self.ask_scheduler(&Request::post(jobs::RENEW, &RenewRequest { name: name.clone() }))
+        self.ask_scheduler(&Request::post(jobs::RENEW, &RenewRequest { name: self.qualified(name) }))
     }
 }

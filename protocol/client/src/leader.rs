@@ -43,6 +43,8 @@ pub struct Client {
     on_delay: Option<fn(&str)>,
     /// Address of a scheduler of jobs that runs apart from the masters.
     scheduler: Option<String>,
+    /// The team of the jobs whose names have none.
+    team: Option<protocol::TeamName>,
 }
 
 /// Facts about the cluster that all clones of a client share.
@@ -86,6 +88,7 @@ impl Client {
             leader_timeout: Duration::ZERO,
             on_delay: None,
             scheduler: None,
+            team: None,
         }
     }
 
@@ -103,6 +106,16 @@ impl Client {
     /// Sends the requests for jobs to a scheduler at `host:port` that runs apart from the masters.
     pub fn with_scheduler(self, scheduler: Option<String>) -> Self {
         Self { scheduler, ..self }
+    }
+
+    /// Selects the team of the jobs whose names have none, and lists only the jobs of this team.
+    pub fn with_team(self, team: Option<protocol::TeamName>) -> Self {
+        Self { team, ..self }
+    }
+
+    /// Returns the team that [`Self::with_team`] has selected.
+    pub fn selected_team(&self) -> Option<&protocol::TeamName> {
+        self.team.as_ref()
     }
 
     /// Returns a client for the same cluster that does not wait for a leader.

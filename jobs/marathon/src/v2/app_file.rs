@@ -3,12 +3,13 @@
 use std::sync::LazyLock;
 
 use jobs::core::{JobOrigin, Submission};
+use jobs::http::DefaultUser;
 use serde_json::{Map, Value, json};
 
 use super::{Fault, resolve};
+use crate::ApiCall;
 use crate::json::{fields, items, merged, text};
 use crate::shape::{conform, template};
-use crate::{ApiCall, spec_from};
 
 static APP: LazyLock<Value> = LazyLock::new(|| template(include_str!("app.json")));
 
@@ -294,7 +295,13 @@ impl ApiCall<'_> {
 
     /// Converts a [modernized](modernize) app whose ID is relative to a group. `path` is its place in the
     /// body.
-    pub(super) fn read_app(&mut self, app: &Value, group: &str, path: &str) -> Result<Submission, Fault> {
+    pub(super) fn read_app(
+        &mut self,
+        app: &Value,
+        group: &str,
+        path: &str,
+        default_user: DefaultUser<'_>,
+    ) -> Result<Submission, Fault> {
         let mut app = conform(app, &APP, path, &mut self.ignored)?;
         let name = resolve(group, text(&app["id"]))?;
         let network = network(&mut app)?;
@@ -331,10 +338,6 @@ impl ApiCall<'_> {
             *check = merged(defaults, check.take());
         }
         let app = crate::json::without_nulls(app);
-        Ok(self.caller.submission(
-            spec_from(job_file(&app, &name, network)?)?,
-            JobOrigin::App(app.to_string()),
-            None,
-        )?)
+        Ok(self.submission(job_file(&app, &name, network)?, JobOrigin::App(app.to_string()), default_user)?)
     }
 }

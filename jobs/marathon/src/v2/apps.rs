@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::job_file::CommandLine;
 use api::job_file::JobId;
 use jobs::core::{JobVersion, Submission};
+use jobs::http::DefaultUser;
 use jobs::time::{format_time, parse_time};
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
@@ -16,7 +17,7 @@ use super::deployments::ChangeSet;
 use super::selector::LabelSelector;
 use super::{Answered, Fault, ok, render, resolve};
 use crate::json::{fields, items, merged, text};
-use crate::{ApiCall, document};
+use crate::{ApiCall, app_id, document};
 
 pub(super) fn timestamp(text: &str) -> Result<Time, Fault> {
     let message = || format!("Invalid timestamp provided '{text}'. Expecting ISO-8601 datetime string.");
@@ -32,15 +33,21 @@ impl ApiCall<'_> {
                 let Value::Array(apps) = self.body()? else {
                     return Err(Fault::invalid("/", "error.expected.jsarray"));
                 };
-                let put = apps
-                    .into_iter()
-                    .map(|app| self.changed_app(&resolve("", text(&app["id"]))?.into(), app))
-                    .collect::<Result<_, _>>()?;
+                let mut names = BTreeSet::new();
+                let mut put = Vec::new();
+                for app in apps {
+                    let name = self.key(&resolve("", text(&app["id"]))?);
+                    // Each entry copies the whole description of its app.
+                    if !names.insert(name.clone()) {
+                        return Err(Fault::invalid("/", "the request names a job twice"));
+                    }
+                    put.push(self.changed_app(&name, app)?);
+                }
                 self.update(ChangeSet { put, ..ChangeSet::default() }, false)
             }
             (&Method::GET, [group @ .., "*"]) => ok(json!({ "*": self.list_apps(&group.join("/"))? })),
             (&Method::GET, [group @ .., "*", "tasks"]) => self.list_tasks(&group.join("/")),
-            (&Method::GET, [id @ .., "tasks"]) => self.list_tasks(&self.existing_app(id)?),
+            (&Method::GET, [id @ .., "tasks"]) => self.list_tasks(self.existing_app(id)?.base()),
             (&Method::GET, [id @ .., "versions"]) => {
                 ok(json!({ "versions": self.version_times(&self.existing_app(id)?) }))
             }
@@ -50,6 +57,7 @@ impl ApiCall<'_> {
             (&Method::GET, id) => ok(json!({ "app": self.app(&self.existing_app(id)?, true) })),
             (&Method::POST, [id @ .., "restart"]) => {
                 let name = self.existing_app(id)?;
+                self.caller.may_change(&name)?;
                 let before = self.lock(std::slice::from_ref(&name), false)?;
                 self.caller.jobs.restart(&name)?;
                 self.track(before).respond(false)
@@ -73,7 +81,7 @@ impl ApiCall<'_> {
                 .deploy(ChangeSet { delete: vec![self.existing_app(id)?], ..ChangeSet::default() }, true)?
                 .respond(false),
             (&Method::PUT | &Method::PATCH, id) => {
-                let name = JobId::from(resolve("", &id.join("/"))?);
+                let name = self.key(&resolve("", &id.join("/"))?);
                 let submission = self.changed_app(&name, self.body()?)?;
                 self.update(submission.into(), !self.is_app(&name))
             }
@@ -82,8 +90,8 @@ impl ApiCall<'_> {
     }
 
     fn existing_app(&self, id: &[&str]) -> Result<JobId, Fault> {
-        let name = JobId::from(id.join("/"));
-        if self.is_app(&name) { Ok(name) } else { Err(Fault::missing("App", &name)) }
+        let name = self.key(&id.join("/"));
+        if self.is_app(&name) { Ok(name) } else { Err(Fault::missing("App", name.base())) }
     }
 
     fn list_apps(&self, group: &str) -> Result<Value, Fault> {
@@ -97,7 +105,7 @@ impl ApiCall<'_> {
             let spec = &self.caller.jobs.current(name).spec;
             let command = if let Some(CommandLine::Shell(text)) = &spec.command { text } else { "" };
             self.is_app(name)
-                && has("id", &format!("/{name}"))
+                && has("id", &app_id(name))
                 && has("cmd", command)
                 && selector.matches(&spec.labels)
         };
@@ -105,18 +113,19 @@ impl ApiCall<'_> {
     }
 
     fn create_app(&mut self) -> Answered {
-        let submission = self.read_app(&modernize(self.body()?)?, "", "")?;
+        let submission = self.read_app(&modernize(self.body()?)?, "", "", DefaultUser::Submitter(None))?;
         let name = submission.spec.name.clone();
         if self.caller.jobs.is_active(&name) {
             return Err(Fault::new(
                 StatusCode::CONFLICT,
-                format!("An app with id [/{name}] already exists."),
+                format!("An app with id [{}] already exists.", app_id(&name)),
             ));
         }
         let response = self
             .deploy(submission.into(), false)?
             .respond_with(StatusCode::CREATED, Some(self.app(&name, true)))?;
-        Ok(response.with_header("location", &format!("/v2/apps/{name}")))
+        let list = self.request.path.trim_end_matches('/');
+        Ok(response.with_header("location", &format!("/{}{list}{}", self.request.actor, app_id(&name))))
     }
 
     /// Returns an app after a PUT or PATCH, which by default change only the given fields.
@@ -124,22 +133,22 @@ impl ApiCall<'_> {
         let body = modernize(body)?;
         let is_patch = self.request.method == Method::PATCH;
         if is_patch {
-            self.existing_app(&[name.as_str()])?;
+            self.existing_app(&[name.base()])?;
         }
         let has_only = |field: &str| {
             body.get(field).is_some() && fields(&body).all(|(other, _)| other == field || other == "id")
         };
         if has_only("version") {
-            return Ok(self
-                .version_at(&self.existing_app(&[name.as_str()])?, text(&body["version"]))?
-                .into());
+            return Ok(self.version_at(&self.existing_app(&[name.base()])?, text(&body["version"]))?.into());
         }
         let mut base = json!({});
+        let mut default_user = DefaultUser::Submitter(None);
         if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
             let current = self.caller.jobs.current(name);
             if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {
                 return Ok(self.scaled(name, instances));
             }
+            default_user = DefaultUser::Unchanged;
             base = merged(document(&current.origin), json!({ "instances": current.spec.size() }));
             match (body.get("cmd"), body["args"].get(0)) {
                 (Some(_), None) => base["args"] = Value::Null,
@@ -147,7 +156,7 @@ impl ApiCall<'_> {
                 _ => {}
             }
         }
-        self.read_app(&merged(merged(base, body), json!({ "id": name })), "", "")
+        self.read_app(&merged(merged(base, body), json!({ "id": name.base() })), "", "", default_user)
     }
 
     pub(super) fn scaled(&self, name: &JobId, instances: u64) -> Submission {
@@ -162,7 +171,7 @@ impl ApiCall<'_> {
         let subject = &self.caller.subject;
         let all = self.caller.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
         all.filter(move |version| {
-            version.origin.framework() == "marathon" && jobs::http::may_view(policy, subject, &version.spec)
+            version.origin.framework() == "marathon" && jobs::http::may_view(policy, subject, version)
         })
     }
 
@@ -177,8 +186,12 @@ impl ApiCall<'_> {
 
     pub(super) fn version_at(&self, name: &JobId, time: &str) -> Result<&JobVersion, Fault> {
         let at = timestamp(time)?;
-        let missing =
-            || Fault::new(StatusCode::NOT_FOUND, format!("App '/{name}' does not exist in version {time}"));
+        let missing = || {
+            Fault::new(
+                StatusCode::NOT_FOUND,
+                format!("App '{}' does not exist in version {time}", app_id(name)),
+            )
+        };
         self.versions(name).find(|version| version.at == at).ok_or_else(missing)
     }
 
@@ -230,7 +243,7 @@ impl ApiCall<'_> {
             let (name, task) =
                 task.ok_or_else(|| Fault::new(StatusCode::BAD_REQUEST, format!("Invalid task id '{id}'.")))?;
             let spec = &self.caller.jobs.current(name).spec;
-            self.caller.may_change(name)?;
+            self.caller.may_stop(name)?;
             if wipe {
                 self.caller.may_wipe(name)?;
             } else if scale && spec.has_data() {

@@ -9,12 +9,16 @@ use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode};
 use serde_json::{Value, json};
 
-use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
+use super::{Answered, Fault, ancestors, group_of, ok, render, resolve};
 use crate::json::{items, merged, text, without_nulls};
-use crate::{ApiCall, document};
+use crate::{ApiCall, app_id, document};
 
-/// Maximum number of services in one deployment, whose record must fit into a value of the store.
+/// Maximum number of services in one deployment.
 const MAX_SERVICES: usize = 5000;
+/// Maximum length of their names together, in bytes. The record must fit into a value of the store.
+const MAX_NAMES_BYTES: usize = 800_000;
+/// Maximum number of dependencies between the services of a request. One on a group counts for each of its services.
+const MAX_DEPENDENCIES: usize = 50_000;
 /// Reasons for unused offers, in the order in which Marathon applies them.
 const REASONS: [&str; 9] = [
     "UnfulfilledRole",
@@ -35,6 +39,8 @@ pub(super) struct ChangeSet {
     pub(super) delete: Vec<JobId>,
     /// Groups to create or change, and without a value to delete.
     pub(super) groups: BTreeMap<String, Option<AppGroup>>,
+    /// The groups that the body has described so far.
+    pub(super) described: BTreeSet<String>,
 }
 
 impl From<Submission> for ChangeSet {
@@ -67,8 +73,8 @@ impl Started {
 
 fn action(verb: &str, name: &JobId, origin: &JobOrigin) -> Value {
     match origin {
-        JobOrigin::Pod(_) => json!({ "action": format!("{verb}Pod"), "pod": format!("/{name}") }),
-        _ => json!({ "action": format!("{verb}Application"), "app": format!("/{name}") }),
+        JobOrigin::Pod(_) => json!({ "action": format!("{verb}Pod"), "pod": app_id(name) }),
+        _ => json!({ "action": format!("{verb}Application"), "app": app_id(name) }),
     }
 }
 
@@ -95,28 +101,20 @@ pub(super) fn actions(
 }
 
 impl ApiCall<'_> {
-    pub(super) fn deployments_of(&self, name: &JobId) -> impl Iterator<Item = &String> {
-        self.caller
-            .jobs
-            .tables()
-            .deployments
-            .iter()
-            .filter(move |(_, deployment)| deployment.jobs.contains_key(name))
-            .map(|(id, _)| id)
-    }
-
-    /// Checks that the client may change services now. Returns their current versions.
+    /// Checks that no deployment is changing some services. Returns their current versions.
     pub(super) fn lock(&self, names: &[JobId], force: bool) -> Result<BTreeMap<JobId, Option<u64>>, Fault> {
-        self.caller.require_owner(self.caller.principal().as_deref())?;
-        names.iter().try_for_each(|name| self.caller.may_change(name))?;
-        if names.len() > MAX_SERVICES {
-            return Err(Fault::invalid("/", &format!("a deployment can change at most {MAX_SERVICES} apps")));
+        if names.len() > MAX_SERVICES || names.iter().map(|name| name.len()).sum::<usize>() > MAX_NAMES_BYTES
+        {
+            let problem =
+                format!("a deployment can change at most {MAX_SERVICES} apps, and fewer with long names");
+            return Err(Fault::invalid("/", &problem));
         }
         let jobs = &self.caller.jobs.tables().jobs;
         let unfinished = names.iter().filter(|name| {
             jobs.get(*name).is_some_and(|job| job.update_failure.is_none() && job.is_active())
         });
-        let ids: BTreeSet<_> = unfinished.flat_map(|name| self.deployments_of(name)).collect();
+        let ids: BTreeSet<_> =
+            unfinished.filter_map(|name| self.caller.jobs.deployment_of(name)).map(JobId::base).collect();
         if !ids.is_empty() && !self.switch("force", force) {
             let message = "App is locked by one or more deployments. Override with the option '?force=true'. View details at \
                            '/v2/deployments/<DEPLOYMENT_ID>'.";
@@ -132,39 +130,51 @@ impl ApiCall<'_> {
 
     /// Starts a deployment for services that were changed after [`Self::lock`].
     pub(super) fn track(&mut self, before: BTreeMap<JobId, Option<u64>>) -> Started {
-        let id = self.caller.jobs.start_deployment(before);
+        let id = self.caller.jobs.start_deployment(&self.team, before);
         let at = self.caller.jobs.tables().deployments[&id].at;
-        Started { id, at }
+        Started { id: id.base().to_owned(), at }
     }
 
     /// Turns the dependencies of apps and of their groups into those of jobs. Marathon ignores unknown ones.
     fn link(&mut self, change: &mut ChangeSet) -> Result<(), Fault> {
-        let mut names: BTreeSet<JobId> =
-            self.services("").into_iter().filter(|name| !change.delete.contains(name)).collect();
-        names.extend(change.put.iter().map(|submission| submission.spec.name.clone()));
+        let mut keys: BTreeSet<JobId> = self.services("").into_iter().collect();
+        for name in &change.delete {
+            keys.remove(name);
+        }
+        keys.extend(change.put.iter().map(|submission| submission.spec.name.clone()));
+        let mut members: BTreeMap<&str, Vec<&JobId>> = BTreeMap::new();
+        for key in &keys {
+            for target in ancestors(key.base()).chain([key.base(), ""]) {
+                members.entry(target).or_default().push(key);
+            }
+        }
+        let mut count = 0;
         for Submission { spec, origin, .. } in &mut change.put {
+            let name = spec.name.base();
             // Versions of Marathon differ in whether a relative ID starts at the app or at its group.
-            let locate = |id| match resolve(&spec.name, id)? {
-                target if names.iter().any(|name| is_within(name, &target)) => Ok(target),
-                _ => resolve(group_of(&spec.name), id),
+            let locate = |id| match resolve(name, id) {
+                Ok(target) if members.contains_key(target.as_str()) => Ok(target),
+                _ => resolve(group_of(name), id),
             };
-            let own = items(&document(origin)["dependencies"])
+            let mut targets = items(&document(origin)["dependencies"])
                 .iter()
                 .map(|id| locate(text(id)))
                 .collect::<Result<Vec<_>, _>>()?;
-            let ancestors = spec.name.match_indices('/').map(|(end, _)| &spec.name[..end]);
-            let groups = ancestors.filter_map(|group| {
-                change.groups.get(group).map_or(self.caller.jobs.tables().groups.get(group), Option::as_ref)
-            });
-            let mut after = BTreeSet::new();
-            for target in own.iter().chain(groups.flat_map(|group| &group.dependencies)) {
-                let members: Vec<_> = names
-                    .range(JobId::from(target.as_str())..)
-                    .take_while(|name| name.starts_with(target))
-                    .filter(|name| is_within(name, target))
-                    .collect();
-                self.ignored.extend(members.is_empty().then(|| format!("/dependencies(/{target})")));
-                after.extend(members);
+            for group in ancestors(name) {
+                let record = change.groups.get(group).map_or(self.group_record(group), Option::as_ref);
+                targets.extend(record.iter().flat_map(|record| &record.dependencies).cloned());
+            }
+            let mut after: BTreeSet<&JobId> = BTreeSet::new();
+            for target in targets {
+                let found = members.get(target.as_str());
+                count += found.map_or(1, Vec::len);
+                if count > MAX_DEPENDENCIES {
+                    let problem =
+                        format!("a request can have at most {MAX_DEPENDENCIES} dependencies between apps");
+                    return Err(Fault::invalid("/dependencies", &problem));
+                }
+                self.ignored.extend(found.is_none().then(|| format!("/dependencies(/{target})")));
+                after.extend(found.into_iter().flatten());
             }
             spec.after =
                 after.iter().map(|name| name.parse()).collect::<Result<_, _>>().map_err(Refusal::from)?;
@@ -172,8 +182,29 @@ impl ApiCall<'_> {
         Ok(())
     }
 
+    /// Checks that the client may make all changes of a request.
+    fn authorize(&self, change: &ChangeSet) -> Result<(), Refusal> {
+        let own = self.caller.principal();
+        if change.delete.is_empty() {
+            self.caller.may_deploy(&self.team, own.as_deref())?;
+        }
+        for submission in &change.put {
+            self.caller.may_change(&submission.spec.name)?;
+        }
+        for name in &change.delete {
+            self.caller.may_stop(name)?;
+            self.caller.may_wipe(name)?;
+        }
+        for name in change.groups.keys() {
+            let creator = self.group_record(name).map_or(&own, |group| &group.owner);
+            self.caller.may_deploy(&self.team, creator.as_deref())?;
+        }
+        Ok(())
+    }
+
     /// Applies all changes or none. `force` is the default of the parameter.
     pub(super) fn deploy(&mut self, mut change: ChangeSet, force: bool) -> Result<Started, Fault> {
+        self.authorize(&change)?;
         self.link(&mut change)?;
         let versions = self.caller.jobs.check_submissions(change.put.clone())?;
         // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its
@@ -186,17 +217,15 @@ impl ApiCall<'_> {
             &changed.map(|version| &version.spec.name).chain(&change.delete).cloned().collect::<Vec<_>>(),
             force,
         )?;
-        change.delete.iter().try_for_each(|name| self.caller.may_wipe(name))?;
-        let mut groups = change.groups.keys().filter_map(|name| self.caller.jobs.tables().groups.get(name));
-        groups.try_for_each(|group| self.caller.require_owner(group.owner.as_deref()))?;
-        self.caller.jobs.check_room(change.groups.values().flatten().count())?;
+        let groups = change.groups.iter().filter_map(|(name, group)| Some((self.key(name), group.as_ref()?)));
+        self.caller.jobs.check_room(&self.team, &versions, groups)?;
         self.caller.jobs.submit(change.put)?;
         for name in &change.delete {
             self.caller.jobs.stop(name);
             self.caller.jobs.release_volumes(name);
         }
         for (name, group) in change.groups {
-            self.caller.jobs.set_group(name, group);
+            self.caller.jobs.set_group(self.key(&name), group);
         }
         Ok(self.track(before))
     }
@@ -206,6 +235,7 @@ impl ApiCall<'_> {
         if !self.switch("dryRun", false) {
             return self.deploy(change, false)?.respond(created);
         }
+        self.authorize(&change)?;
         self.link(&mut change)?;
         let mut actions: Vec<_> = change
             .delete
@@ -231,7 +261,9 @@ impl ApiCall<'_> {
     }
 
     pub(super) fn list_deployments(&self) -> Answered {
-        let listed = self.caller.jobs.tables().deployments.iter().filter_map(|(id, deployment)| {
+        let deployments = &self.caller.jobs.tables().deployments;
+        let listed = deployments.names_in(&self.team, "").filter_map(|id| {
+            let deployment = &deployments[id];
             let actions = actions(self.caller.jobs, deployment, |name| self.caller.is_visible(name));
             let affected =
                 |kind: &str| actions.iter().filter_map(|action| action.get(kind).cloned()).collect::<Value>();
@@ -239,7 +271,7 @@ impl ApiCall<'_> {
                 actions.iter().map(|action| merged(action.clone(), json!({ "readinessCheckResults": [] })));
             (!actions.is_empty()).then(|| {
                 json!({
-                    "id": id,
+                    "id": id.base(),
                     "version": format_time(deployment.at),
                     "affectedApps": affected("app"),
                     "affectedPods": affected("pod"),
@@ -256,10 +288,12 @@ impl ApiCall<'_> {
     /// Ends a deployment. Without `force`, its services return to their previous versions.
     pub(super) fn cancel_deployment(&mut self, id: &str) -> Answered {
         let missing = || Fault::new(StatusCode::NOT_FOUND, format!("DeploymentPlan {id} does not exist"));
-        let mut previous = self.caller.jobs.tables().deployments.get(id).ok_or_else(missing)?.jobs.clone();
+        let mut previous =
+            self.caller.jobs.tables().deployments.get(&self.key(id)).ok_or_else(missing)?.jobs.clone();
         previous.retain(|name, _| self.caller.jobs.tables().jobs.contains_key(name));
+        self.caller.may_deploy(&self.team, self.caller.principal().as_deref())?;
         previous.keys().try_for_each(|name| self.caller.may_change(name))?;
-        self.caller.jobs.cancel_deployment(id.to_owned());
+        self.caller.jobs.cancel_deployment(self.key(id));
         if self.switch("force", false) {
             return Ok(HttpResponse::empty(StatusCode::ACCEPTED));
         }
@@ -341,7 +375,7 @@ impl ApiCall<'_> {
         if !self.is_app(name) && !self.is_pod(name) {
             return Err(Fault::new(
                 StatusCode::NOT_FOUND,
-                format!("Application /{name} not found in tasks queue."),
+                format!("Application {} not found in tasks queue.", app_id(name)),
             ));
         }
         self.caller.may_change(name)?;

@@ -3,18 +3,19 @@
 
 use std::time::Duration;
 
-use access::{AccessPolicy, Subject};
+use access::{AccessPolicy, Action, ActionKind, Subject, decide};
 use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
 use jobs::http::may_view;
-use jobs::limits::MAX_REQUESTS;
+use jobs::limits::{MAX_REQUESTS, PRINCIPAL_PARTS};
 use jobs::time::format_time;
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};
+use protocol::TeamName;
 use serde_json::{Value, json};
 
 use super::{Answered, Fault, deployments, render};
-use crate::ApiCall;
 use crate::json::{merged, without_nulls};
+use crate::{ApiCall, app_id};
 
 const CONTENT_TYPE: &str = "text/event-stream";
 /// Interval of the empty lines that show that a stream is alive.
@@ -25,6 +26,7 @@ type Named = (&'static str, Value);
 struct EventClient {
     stream: StreamSender,
     subject: Subject,
+    team: TeamName,
     /// The wanted types; empty for all.
     types: Vec<String>,
 }
@@ -53,6 +55,13 @@ pub(crate) struct EventBus {
 }
 
 impl EventBus {
+    /// Reports whether a client may open another stream. Administrators have streams of their own.
+    fn has_room_for(&self, subject: &Subject) -> bool {
+        let rivals = self.clients.iter().filter(|client| client.subject.is_admin() == subject.is_admin());
+        let own = rivals.clone().filter(|client| client.subject.principal == subject.principal);
+        rivals.count() < MAX_REQUESTS && (subject.is_admin() || own.count() < MAX_REQUESTS / PRINCIPAL_PARTS)
+    }
+
     pub(super) fn subscribe(&mut self, call: &ApiCall<'_>) -> Answered {
         if !call.request.header("accept").is_some_and(|accept| accept.contains(CONTENT_TYPE)) {
             return Err(Fault::new(
@@ -60,16 +69,18 @@ impl EventBus {
                 format!("The request needs the header 'Accept: {CONTENT_TYPE}'"),
             ));
         }
-        if self.clients.len() >= MAX_REQUESTS {
+        self.clients.retain(|client| !client.stream.is_closed());
+        if !self.has_room_for(&call.caller.subject) {
             return Err(Fault::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("{MAX_REQUESTS} event streams are open already"),
+                "Too many event streams are open; close one",
             ));
         }
         let (stream, body) = stream(StreamLimits::default());
         let client = EventClient {
             stream,
             subject: call.caller.subject.clone(),
+            team: call.team.clone(),
             types: call.repeated("event_type").into_iter().map(Into::into).collect(),
         };
         if client.send(
@@ -93,9 +104,22 @@ impl EventBus {
     }
 
     pub(crate) fn publish(&mut self, jobs: &Jobs, policy: &AccessPolicy, event: &JobEvent) {
+        let team = match event {
+            JobEvent::Submitted(version)
+            | JobEvent::Ended(version)
+            | JobEvent::Task(version, _)
+            | JobEvent::Health(version, _) => version.spec.name.team(),
+            JobEvent::Deployment { id, .. } => id.team(),
+        };
         self.clients.retain(|client| {
+            if client.team != team {
+                return true;
+            }
+            if !decide(policy, &client.subject, &Action::all(ActionKind::ViewTeam).in_team(&team)).allowed {
+                return false;
+            }
             let is_visible = |version: &JobVersion| {
-                version.origin.framework() == "marathon" && may_view(policy, &client.subject, &version.spec)
+                version.origin.framework() == "marathon" && may_view(policy, &client.subject, version)
             };
             client.send(&translate(jobs, event, is_visible), jobs.now())
         });
@@ -107,7 +131,7 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
     let request = |kind: &str, version: &JobVersion| {
         json!({
             "clientIp": "",
-            "uri": format!("/v2/{kind}/{}", version.spec.name),
+            "uri": format!("/v2/{kind}/{}", version.spec.name.base()),
         })
     };
     match event {
@@ -129,11 +153,12 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
         )],
         JobEvent::Ended(version) if is_pod(version) => vec![("pod_deleted_event", request("pods", version))],
         JobEvent::Ended(version) => {
-            vec![("app_terminated_event", json!({ "appId": format!("/{}", version.spec.name) }))]
+            vec![("app_terminated_event", json!({ "appId": app_id(&version.spec.name) }))]
         }
         JobEvent::Task(version, task) => of_task(version, task),
         JobEvent::Health(version, task) => of_health(version, task),
         JobEvent::Deployment { id, deployment, stage } => {
+            let id = id.base();
             let step = json!({
                 "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))),
             });
@@ -165,7 +190,7 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
 }
 
 fn of_health(version: &JobVersion, task: &Instance) -> Vec<Named> {
-    let id = format!("/{}", version.spec.name);
+    let id = app_id(&version.spec.name);
     let at = format_time(version.at);
     vec![
         (
@@ -185,7 +210,7 @@ fn of_health(version: &JobVersion, task: &Instance) -> Vec<Named> {
 }
 
 fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
-    let id = format!("/{}", version.spec.name);
+    let id = app_id(&version.spec.name);
     let at = format_time(version.at);
     let state = render::state(task);
     let common =

@@ -1,11 +1,12 @@
 //! `/v2/groups`. A group exists if it was created, or if it contains a service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use api::job_file::JobId;
 use api::job_file::limits::MAX_LIST_ITEMS;
 use jobs::core::{AppGroup, JobOrigin, JobVersion};
+use jobs::http::DefaultUser;
 use jobs::time::format_time;
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 use super::app_file::modernize;
 use super::apps::timestamp;
 use super::deployments::ChangeSet;
-use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
+use super::{Answered, Fault, ancestors, group_of, is_within, ok, render, resolve};
 use crate::ApiCall;
 use crate::json::{items, text};
 use crate::shape::{conform, template};
@@ -25,13 +26,36 @@ static GROUP: LazyLock<Value> = LazyLock::new(|| {
     )
 });
 
+/// A group with its content, from which a response is rendered in one pass.
+#[derive(Default)]
+struct GroupNode<'a> {
+    services: Vec<&'a JobVersion>,
+    /// The direct subgroups by their whole names.
+    groups: BTreeMap<&'a str, GroupNode<'a>>,
+    /// The time of the newest version within the group, at any depth.
+    at: Time,
+}
+
+impl<'a> GroupNode<'a> {
+    /// Returns the node of a group within this one, whose name is `root`. The nodes on the way get at least the time `at`.
+    fn descend(&mut self, root: &str, group: &'a str, at: Time) -> &mut Self {
+        self.at = self.at.max(at);
+        let mut node = self;
+        for name in ancestors(group).chain([group]).filter(|name| name.len() > root.len()) {
+            node = node.groups.entry(name).or_default();
+            node.at = node.at.max(at);
+        }
+        node
+    }
+}
+
 impl ApiCall<'_> {
     pub(super) fn groups(&mut self, path: &[&str]) -> Answered {
         match (&self.request.method, path) {
             (&Method::GET, [id @ .., "versions"]) => {
                 let group = self.existing_group(id)?;
                 let mut times: BTreeSet<Time> =
-                    self.caller.jobs.tables().groups.get(&group).map(|group| group.at).into_iter().collect();
+                    self.group_record(&group).map(|group| group.at).into_iter().collect();
                 times.extend(
                     self.services(&group)
                         .iter()
@@ -68,19 +92,27 @@ impl ApiCall<'_> {
         }
     }
 
+    pub(super) fn group_record(&self, group: &str) -> Option<&AppGroup> {
+        self.caller.jobs.tables().groups.get(&self.key(group))
+    }
+
+    /// Returns the groups that were created within a group, including that one.
+    fn created_groups(&self, group: &str) -> Vec<&str> {
+        let names = self.caller.jobs.tables().groups.names_in(&self.team, group).map(JobId::base);
+        names.filter(|name| is_within(name, group)).collect()
+    }
+
     fn existing_group(&self, id: &[&str]) -> Result<String, Fault> {
         let group = id.join("/");
-        let is_created = self.caller.jobs.tables().groups.keys().any(|other| is_within(other, &group));
+        let is_created = !self.created_groups(&group).is_empty();
         let exists =
-            group.is_empty() || is_created || self.services(&group).iter().any(|name| name.as_str() != group);
+            group.is_empty() || is_created || self.services(&group).iter().any(|name| name.base() != group);
         if exists { Ok(group) } else { Err(Fault::missing("Group", &group)) }
     }
 
     /// Returns the direct subgroups of a group that contains these services.
     fn subgroups<'n>(&'n self, group: &str, services: impl Iterator<Item = &'n JobId>) -> BTreeSet<String> {
-        let all = services
-            .map(|name| group_of(name))
-            .chain(self.caller.jobs.tables().groups.keys().map(String::as_str));
+        let all = services.map(|name| group_of(name.base())).chain(self.created_groups(group));
         let depth = group.split_terminator('/').count() + 1;
         all.filter(|other| *other != group && is_within(other, group))
             .map(|other| other.split('/').take(depth).collect::<Vec<_>>().join("/"))
@@ -89,22 +121,26 @@ impl ApiCall<'_> {
 
     /// Returns the services that a group had at a time, as far as they are in the history.
     fn content_at(&self, group: &str, time: Time) -> Vec<&JobVersion> {
-        let jobs = self
-            .caller
-            .jobs
-            .tables()
-            .jobs
-            .iter()
-            .filter(|(name, job)| is_within(name, group) && job.ended_at.is_none_or(|end| end > time));
-        jobs.filter_map(|(name, _)| self.versions(name).find(|version| version.at <= time)).collect()
+        let jobs = &self.caller.jobs.tables().jobs;
+        let within = jobs.names_in(&self.team, group).filter(|name| is_within(name.base(), group));
+        let existing = within.filter(|name| jobs[*name].ended_at.is_none_or(|end| end > time));
+        existing.filter_map(|name| self.versions(name).find(|version| version.at <= time)).collect()
     }
 
     fn tree(&self, group: &str, content: &[&JobVersion]) -> Value {
-        let content: Vec<_> =
-            content.iter().copied().filter(|version| is_within(&version.spec.name, group)).collect();
-        let own = content.iter().copied().filter(|version| group_of(&version.spec.name) == group);
+        let mut root = GroupNode::default();
+        for created in self.created_groups(group) {
+            root.descend(group, created, Time::default());
+        }
+        for version in content.iter().filter(|version| version.spec.name.base() != group) {
+            root.descend(group, group_of(version.spec.name.base()), version.at).services.push(version);
+        }
+        self.render_group(group, root)
+    }
+
+    fn render_group(&self, group: &str, node: GroupNode<'_>) -> Value {
         let (apps, pods): (Vec<_>, Vec<_>) =
-            own.partition(|version| matches!(version.origin, JobOrigin::App(_)));
+            node.services.into_iter().partition(|version| matches!(version.origin, JobOrigin::App(_)));
         let app = |version: &JobVersion| {
             if self.caller.jobs.current(&version.spec.name).number == version.number {
                 self.app(&version.spec.name, false)
@@ -112,40 +148,30 @@ impl ApiCall<'_> {
                 render::definition(version)
             }
         };
-        let record = self.caller.jobs.tables().groups.get(group);
-        let subgroups = self.subgroups(group, content.iter().map(|version| &version.spec.name));
-        json!({
-            "id": format!("/{group}"),
-            "version": format_time(content.iter().map(|version| version.at).chain(record.map(|record| record.at)).max().unwrap_or_default()),
-            "apps": apps.into_iter().map(app).collect::<Value>(),
-            "pods": pods.into_iter().map(render::definition).collect::<Value>(),
-            "groups": subgroups.iter().map(|subgroup| self.tree(subgroup, &content)).collect::<Value>(),
-            "dependencies": record.iter().flat_map(|record| &record.dependencies).map(|name| format!("/{name}")).collect::<Value>(),
-        })
+        let record = self.group_record(group);
+        let at = record.map_or(node.at, |record| record.at.max(node.at));
+        let dependencies = record.iter().flat_map(|record| &record.dependencies);
+        // The macro would copy the nested values once for each level.
+        let mut shown = json!({ "id": format!("/{group}"), "version": format_time(at) });
+        shown["apps"] = apps.into_iter().map(app).collect();
+        shown["pods"] = pods.into_iter().map(render::definition).collect();
+        shown["groups"] = node.groups.into_iter().map(|(name, node)| self.render_group(name, node)).collect();
+        shown["dependencies"] = dependencies.map(|name| format!("/{name}")).collect();
+        shown
     }
 
     fn delete_group(&self, group: &str, change: &mut ChangeSet) {
         change.delete.extend(self.services(group));
-        change.groups.extend(
-            self.caller
-                .jobs
-                .tables()
-                .groups
-                .keys()
-                .filter(|other| is_within(other, group))
-                .map(|other| (other.clone(), None)),
-        );
+        change.groups.extend(self.created_groups(group).into_iter().map(|name| (name.to_owned(), None)));
     }
 
     fn restore_group(&mut self, group: &str, time: &str) -> Answered {
         let content = self.content_at(group, timestamp(time)?);
+        let restored: BTreeSet<&JobId> = content.iter().map(|version| &version.spec.name).collect();
         // A service whose early versions have left the history must not be taken for a later one, and be
         // deleted.
-        let delete: Vec<_> = self
-            .services(group)
-            .into_iter()
-            .filter(|name| content.iter().all(|version| version.spec.name != *name))
-            .collect();
+        let delete: Vec<_> =
+            self.services(group).into_iter().filter(|name| !restored.contains(name)).collect();
         if content.is_empty()
             || delete.iter().any(|name| self.versions(name).all(|version| version.number > 1))
         {
@@ -191,7 +217,8 @@ impl ApiCall<'_> {
             change.put = self.services(&group).iter().map(scaled).collect();
         }
         self.read_group(&body, &group, "", &mut change)?;
-        change.delete.retain(|name| change.put.iter().all(|submission| submission.spec.name != *name));
+        let kept: BTreeSet<&JobId> = change.put.iter().map(|submission| &submission.spec.name).collect();
+        change.delete.retain(|name| !kept.contains(name));
         self.update(change, !exists)
     }
 
@@ -203,7 +230,10 @@ impl ApiCall<'_> {
         path: &str,
         change: &mut ChangeSet,
     ) -> Result<(), Fault> {
-        let old = self.caller.jobs.tables().groups.get(group);
+        if !change.described.insert(group.to_owned()) {
+            return Err(Fault::invalid(&format!("{path}/id"), "the request names a group twice"));
+        }
+        let old = self.group_record(group);
         let services = self.services(group);
         let dependencies: Vec<String> = match body.get("dependencies") {
             Some(ids) => items(ids).iter().map(|id| resolve(group, text(id))).collect::<Result<_, _>>()?,
@@ -217,11 +247,14 @@ impl ApiCall<'_> {
         }
         let at = self.caller.jobs.version_time();
         let owner = old.map_or_else(|| self.caller.principal(), |old| old.owner.clone());
-        change.groups.insert(group.to_owned(), Some(AppGroup { at, owner, dependencies }));
+        // Scaling needs no new record, so that a team at its limits can still scale down.
+        if old.is_some() || body["scaleBy"].is_null() || !dependencies.is_empty() {
+            change.groups.insert(group.to_owned(), Some(AppGroup { at, owner, dependencies }));
+        }
         if body["apps"].is_array() {
-            change
-                .delete
-                .extend(services.iter().filter(|name| group_of(name) == group && self.is_app(name)).cloned());
+            change.delete.extend(
+                services.iter().filter(|name| group_of(name.base()) == group && self.is_app(name)).cloned(),
+            );
         }
         let require_within = |name: &str, path: &str| {
             let problem =
@@ -230,8 +263,9 @@ impl ApiCall<'_> {
         };
         for (index, app) in items(&body["apps"]).iter().enumerate() {
             let path = format!("{path}/apps({index})");
-            let submission = self.read_app(&modernize(app.clone())?, group, &path)?;
-            require_within(&submission.spec.name, &path)?;
+            let submission =
+                self.read_app(&modernize(app.clone())?, group, &path, DefaultUser::Submitter(None))?;
+            require_within(submission.spec.name.base(), &path)?;
             change.put.push(submission);
         }
         let mut omitted =
@@ -241,7 +275,9 @@ impl ApiCall<'_> {
             let subgroup = conform(subgroup, &GROUP, &path, &mut self.ignored)?;
             let name = resolve(group, text(&subgroup["id"]))?;
             require_within(&name, &path)?;
-            omitted.retain(|other| !is_within(&name, other));
+            for listed in ancestors(&name).chain([name.as_str()]) {
+                omitted.remove(listed);
+            }
             self.read_group(&subgroup, &name, &path, change)?;
         }
         for other in &omitted {

@@ -36,6 +36,10 @@ use crate::{ApiCall, status_of};
 const VERSION: &str = "1.11.24";
 /// Maximum number of constraints in a request. Each one may compile a regular expression.
 const MAX_CONSTRAINTS: usize = 2000;
+/// Maximum number of apps and groups in the request of a client other than an administrator.
+const MAX_OBJECTS: usize = 1000;
+/// Maximum number of parts of an ID. Each one is a group in responses.
+const MAX_DEPTH: usize = 10;
 
 /// An error response.
 #[derive(Debug)]
@@ -108,6 +112,9 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
             }
         }
     }
+    if segments.len() > MAX_DEPTH {
+        return Err(Fault::invalid("/id", &format!("can have at most {MAX_DEPTH} parts")));
+    }
     let name = segments.join("/");
     if name.len() > api::job_file::limits::MAX_NAME_BYTES
         || matches!(segments.last(), Some(&("restart" | "tasks" | "versions")))
@@ -123,8 +130,19 @@ fn count_constraints(body: &Value) -> usize {
     items(&body["constraints"]).len() + nested.map(count_constraints).sum::<usize>()
 }
 
+/// Counts the apps and groups within a list or a group.
+fn count_objects(body: &Value) -> usize {
+    let nested = [body, &body["apps"], &body["groups"]].into_iter().flat_map(items);
+    nested.filter(|one| one.is_object()).map(|one| 1 + count_objects(one)).sum()
+}
+
 fn group_of(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(group, _)| group)
+}
+
+/// Returns the groups that contain a name, from the outermost one, without the root.
+fn ancestors(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices('/').map(|(end, _)| &name[..end])
 }
 
 /// Reports whether a name is that of a group, or of something in it.
@@ -143,7 +161,7 @@ impl ApiCall<'_> {
             (&Method::GET, ["deployments"]) => self.list_deployments(),
             (&Method::DELETE, ["deployments", id]) => self.cancel_deployment(id),
             (&Method::GET, ["queue"]) => self.queue(),
-            (&Method::DELETE, ["queue", id @ .., "delay"]) => self.reset_delay(&id.join("/").into()),
+            (&Method::DELETE, ["queue", id @ .., "delay"]) => self.reset_delay(&self.key(&id.join("/"))),
             (&Method::GET, ["events"]) => events.subscribe(self),
             (&Method::GET, ["info"]) => self.info(),
             (&Method::GET, ["leader"]) => ok(json!({ "leader": self.address })),
@@ -196,6 +214,12 @@ impl ApiCall<'_> {
                 &format!("a request can have at most {MAX_CONSTRAINTS} constraints"),
             ));
         }
+        if count_objects(&body) > MAX_OBJECTS && !self.caller.subject.is_admin() {
+            return Err(Fault::invalid(
+                "/",
+                &format!("a request can have at most {MAX_OBJECTS} apps and groups"),
+            ));
+        }
         Ok(body)
     }
 
@@ -213,16 +237,17 @@ impl ApiCall<'_> {
     }
 
     fn is_app(&self, name: &JobId) -> bool {
-        self.caller.is_active(name) && matches!(self.caller.jobs.current(name).origin, JobOrigin::App(_))
+        matches!(self.origin(name), Some(JobOrigin::App(_)))
     }
 
     fn is_pod(&self, name: &JobId) -> bool {
-        self.caller.is_active(name) && matches!(self.caller.jobs.current(name).origin, JobOrigin::Pod(_))
+        matches!(self.origin(name), Some(JobOrigin::Pod(_)))
     }
 
     /// Returns the apps and pods in a group and its subgroups.
     fn services(&self, group: &str) -> Vec<JobId> {
-        let within = self.caller.jobs.active_jobs().filter(|name| is_within(name, group));
+        let names = self.caller.jobs.tables().jobs.names_in(&self.team, group);
+        let within = names.filter(|name| is_within(name.base(), group));
         within.filter(|name| self.is_app(name) || self.is_pod(name)).cloned().collect()
     }
 }

@@ -4,15 +4,16 @@
 use std::sync::LazyLock;
 
 use jobs::core::{JobOrigin, Submission};
+use jobs::http::DefaultUser;
 use serde_json::{Value, json};
 
 use super::app_file::{
     check_timing, constraint, environment, fetch, network, nonzero, secret, with_strategies,
 };
 use super::{Fault, resolve};
+use crate::ApiCall;
 use crate::json::{items, merged, text};
 use crate::shape::{conform, template};
-use crate::{ApiCall, spec_from};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
 
@@ -127,6 +128,6 @@ impl ApiCall<'_> {
             &scheduling["upgrade"],
             &scheduling["unreachableStrategy"],
         )?;
-        Ok(self.caller.submission(spec_from(file)?, JobOrigin::Pod(pod.to_string()), None)?)
+        Ok(self.submission(file, JobOrigin::Pod(pod.to_string()), DefaultUser::Submitter(None))?)
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::deployments::ChangeSet;
 use super::{Answered, Fault, ok, render};
 use crate::json::{items, text};
-use crate::{ApiCall, document};
+use crate::{ApiCall, app_id, document};
 
 /// Number of ended instances in the status of a pod.
 const TERMINATIONS: usize = 10;
@@ -18,16 +18,16 @@ const TERMINATIONS: usize = 10;
 impl ApiCall<'_> {
     pub(super) fn pods(&mut self, path: &str) -> Answered {
         let (name, view) = path.split_once("::").unwrap_or((path, ""));
-        let name = &JobId::from(name.trim_end_matches('/'));
+        let name = &self.key(name.trim_end_matches('/'));
         let view = view.split_once('/').unwrap_or((view, ""));
         let all = || self.services("").into_iter().filter(|name| self.is_pod(name));
-        match (&self.request.method, name.as_str(), view) {
+        match (&self.request.method, name.base(), view) {
             (&Method::GET | &Method::HEAD, "", ("", _)) => {
                 ok(all().map(|name| render::definition(self.caller.jobs.current(&name))).collect())
             }
             (&Method::GET, "", ("status", _)) => ok(all().map(|name| self.pod_status(&name)).collect()),
-            (&Method::POST, "", ("", _)) | (&Method::PUT, _, ("", _)) => self.put_pod(name),
-            _ if !self.is_pod(name) => Err(Fault::missing("Pod", name)),
+            (&Method::POST, "", ("", _)) | (&Method::PUT, _, ("", _)) => self.put_pod(name.base()),
+            _ if !self.is_pod(name) => Err(Fault::missing("Pod", name.base())),
             (&Method::GET, _, ("", _)) => ok(render::definition(self.caller.jobs.current(name))),
             (&Method::GET, _, ("status", _)) => ok(self.pod_status(name)),
             (&Method::GET, _, ("versions", "")) => ok(self.version_times(name)),
@@ -55,9 +55,10 @@ impl ApiCall<'_> {
     /// Creates a pod, or replaces the one that the path names.
     fn put_pod(&mut self, in_path: &str) -> Answered {
         let submission = self.read_pod(&self.body()?)?;
-        let name = submission.spec.name.clone();
+        let key = submission.spec.name.clone();
+        let name = key.base();
         let status = match in_path {
-            "" if self.is_pod(&name) => {
+            "" if self.is_pod(&key) => {
                 return Err(Fault::new(
                     StatusCode::CONFLICT,
                     format!("A pod with id [/{name}] already exists."),
@@ -73,7 +74,7 @@ impl ApiCall<'_> {
             }
         };
         self.deploy(submission.into(), false)?
-            .respond_with(status, Some(render::definition(self.caller.jobs.current(&name))))
+            .respond_with(status, Some(render::definition(self.caller.jobs.current(&key))))
     }
 
     fn pod_status(&self, name: &JobId) -> Value {
@@ -90,7 +91,7 @@ impl ApiCall<'_> {
             })
         });
         json!({
-            "id": format!("/{name}"),
+            "id": app_id(name),
             "spec": render::definition(version),
             "status": if is_stable { "STABLE" } else { "DEGRADED" },
             "statusSince": format_time(version.at),
@@ -137,7 +138,7 @@ impl ApiCall<'_> {
             "conditions": [],
             "networks": [{ "addresses": [task.ip] }],
             "containers": containers.collect::<Value>(),
-            "specReference": format!("/v2/pods/{name}::versions/{}", format_time(version.at)),
+            "specReference": format!("/v2/pods{}::versions/{}", app_id(name), format_time(version.at)),
         })
     }
 }

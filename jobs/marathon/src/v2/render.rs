@@ -7,7 +7,7 @@ use protocol::TaskState;
 use serde_json::{Value, json};
 
 use crate::json::merged;
-use crate::{ApiCall, document};
+use crate::{ApiCall, app_id, document};
 
 /// Returns the definition of an app or pod.
 pub(super) fn definition(version: &JobVersion) -> Value {
@@ -69,7 +69,7 @@ impl ApiCall<'_> {
         });
         json!({
             "id": task.id,
-            "appId": format!("/{name}"),
+            "appId": app_id(name),
             "host": task.host,
             "slaveId": task.agent_id,
             "state": state(task).name(),
@@ -97,11 +97,11 @@ impl ApiCall<'_> {
             "tasksRunning": running,
             "tasksHealthy": healthy,
             "tasksUnhealthy": unhealthy,
-            "deployments": self.deployments_of(name).map(|id| json!({ "id": id })).collect::<Value>(),
+            "deployments": self.caller.jobs.deployment_of(name).iter().map(|id| json!({ "id": id.base() })).collect::<Value>(),
             "tasks": (complete || self.embeds("tasks")).then(|| self.caller.jobs.tasks(name).map(|task| self.task(name, task)).collect::<Value>()),
             "taskStats": self.embeds("taskStats").then(|| self.task_statistics(name)),
             "lastTaskFailure": failure.map(|task| json!({
-                "appId": format!("/{name}"),
+                "appId": app_id(name),
                 "host": task.host,
                 "message": task.message,
                 "state": task.state.name(),

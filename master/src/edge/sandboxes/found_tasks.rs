@@ -37,7 +37,8 @@ fn select<'a>(query: &TaskQuery, snapshot: &'a Snapshot) -> Vec<Candidate<'a>> {
     if let Some(name) = query.name.as_deref() {
         let is_named = |one: &Candidate<'_>| {
             let task = &one.view.task;
-            task.task_id.as_str() == name || task.name == name || job(task) == Some(name)
+            let is_of_job = job(task).is_some_and(|job| job == name || job.split('@').next() == Some(name));
+            task.task_id.as_str() == name || task.name == name || is_of_job
         };
         if tasks.iter().any(is_named) {
             tasks.retain(is_named);
@@ -103,6 +104,7 @@ fn describe(snapshot: &Snapshot, &Candidate { framework, view }: &Candidate<'_>)
         id: task.task_id.clone(),
         name: task.name.clone(),
         job: job(task).map(str::to_owned),
+        team: protocol::Owner::of(&task.labels, &framework.info).team,
         state: task.state,
         exit_status: status.and_then(|status| status.exit_status),
         healthy: status.and_then(|status| status.healthy),

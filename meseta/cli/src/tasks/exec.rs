@@ -18,7 +18,7 @@ use protocol::{CommandInfo, TaskState};
 use super::console::{ConsoleEnd, RemoteConsole, call_of, window_size};
 use super::flags::Assignments;
 use super::lookup::{FrameworkArg, NamedTasks, is_active, short_state};
-use crate::connection::ConnectionArgs;
+use super::scheduler::SchedulerArgs;
 use crate::exit::{self, ExitError, not_found, usage};
 use crate::output::print_progress;
 
@@ -71,7 +71,7 @@ struct ContainerArgs {
     #[arg(long, value_enum)]
     via: Option<Via>,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: SchedulerArgs,
 }
 
 /// The server that a session connects to.

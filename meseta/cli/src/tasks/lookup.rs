@@ -85,6 +85,7 @@ impl TaskEntry {
             id: report.id,
             name: job.task_name(),
             job: Some(job.to_string()),
+            team: job.team(),
             state: report.state,
             exit_status: report.exit_status,
             healthy: None,
@@ -131,8 +132,12 @@ impl TaskEntry {
         self.task.job.is_some() && self.task.id.as_str() != self.task.executor_id.as_str()
     }
 
-    fn is_named(&self, name: &str) -> bool {
-        self.task.id.as_str() == name || self.task.job.as_deref() == Some(name) || self.task.name == name
+    /// Reports whether a name that stands for a job also stands for this task. Any team can choose the name, the ID and
+    /// the label of a task, so only those of the job's team count.
+    fn is_named(&self, name: &str, job: &JobId) -> bool {
+        let task = &self.task;
+        task.team == job.team()
+            && (task.id.as_str() == name || task.job.as_deref() == Some(job.as_str()) || task.name == name)
     }
 }
 
@@ -167,13 +172,16 @@ impl NamedTasks {
             return Err(usage("the name of the task is empty"));
         }
         let query = TaskQuery {
-            name: Some(name.to_owned()),
+            name: Some(JobId::from(name).canonical().to_string()),
             framework: framework.map(str::to_owned),
             all: true,
             ..TaskQuery::default()
         };
         let all = search(client, &query)?.into_iter().map(|task| TaskEntry { task, history: None }).collect();
         let mut named = Self { name: name.to_owned(), all };
+        if let Some(team) = client.selected_team().filter(|_| JobId::from(name).named_team().is_none()) {
+            named.all.retain(|entry| entry.task.team == *team || entry.task.id.as_str() == name);
+        }
 
         // A master forgets ended tasks sooner than their jobs do, and does not know the names of runs. But
         // the tasks of other frameworks must not depend on the scheduler of jobs.
@@ -181,6 +189,7 @@ impl NamedTasks {
         let scheduler = if is_only_source { client.clone() } else { client.without_retries() };
         match scheduler.job_tasks(name) {
             Ok(history) => named.add_history(history, framework),
+            Err(error) if error.code() == ErrorCode::Conflict && !named.is_id() => return Err(error.into()),
             Err(error)
                 if is_only_source && !error.is_not_found() && error.code() != ErrorCode::UnknownEndpoint =>
             {
@@ -194,11 +203,13 @@ impl NamedTasks {
         Ok(named)
     }
 
-    fn add_history(&mut self, JobTasks { jobs }: JobTasks, framework: Option<&str>) {
-        let of_job = jobs.get(self.name.as_str());
-        if of_job.is_some() && framework.is_none() {
+    fn add_history(&mut self, JobTasks { named, jobs }: JobTasks, framework: Option<&str>) {
+        let of_job = named.as_ref().and_then(|job| jobs.get(job));
+        if let Some(job) = &named
+            && framework.is_none()
+        {
             // The name of a job does not stand for the start of other jobs' tasks.
-            self.all.retain(|entry| entry.is_named(&self.name));
+            self.all.retain(|entry| entry.is_named(&self.name, job));
         }
         // A scheduled job lists the tasks of its last run, and each run its own.
         let of_last_run: Option<BTreeSet<TaskId>> =

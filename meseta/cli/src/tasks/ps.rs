@@ -7,6 +7,7 @@ use clap::Args;
 use protocol::TaskState;
 
 use super::lookup::{FrameworkArg, search, short_state};
+use super::scheduler::JobTeamArg;
 use crate::connection::ConnectionArgs;
 use crate::output::units::{age, date, megabytes, optional, pairs};
 use crate::output::{ListArgs, Listing, is_terminal};
@@ -32,6 +33,8 @@ pub struct PsArgs {
     list: ListArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
+    #[command(flatten)]
+    team: JobTeamArg,
 }
 
 impl PsArgs {
@@ -46,8 +49,11 @@ impl PsArgs {
             limit: self.last,
         };
         let client = self.connection.connect()?;
+        let team = self.team.selected()?;
         self.list.show(|| {
-            let mut listing = task_listing(&search(&client, &query)?);
+            let mut tasks = search(&client, &query)?;
+            tasks.retain(|task| team.as_ref().is_none_or(|team| task.team == *team));
+            let mut listing = task_listing(&tasks);
             if listing.rows.is_empty() && !query.all && is_terminal() {
                 listing
                     .notes

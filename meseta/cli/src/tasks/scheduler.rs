@@ -7,9 +7,32 @@ use api::jobs::{JobId, JobUpdate, SubmitRequest, WatchQuery};
 use clap::Args;
 use client::{Client, ClientError};
 use nix::unistd::{Uid, User};
+use protocol::TeamName;
 
 use crate::connection::ConnectionArgs;
 use crate::exit::usage;
+
+/// The variable that selects a team if no flag does.
+const TEAM_VARIABLE: &str = "MESETA_TEAM";
+
+/// The flag that selects the team of jobs and tasks.
+#[derive(Clone, Debug, Args)]
+pub struct JobTeamArg {
+    /// Team of the jobs; the same as JOB@TEAM (default: MESETA_TEAM; new jobs go to your personal team)
+    #[arg(long, value_name = "TEAM", help_heading = "Cluster")]
+    team: Option<TeamName>,
+}
+
+impl JobTeamArg {
+    pub(super) fn selected(&self) -> anyhow::Result<Option<TeamName>> {
+        match std::env::var(TEAM_VARIABLE) {
+            Ok(name) if self.team.is_none() && !name.is_empty() => {
+                name.parse().map(Some).map_err(|error| usage(format!("{TEAM_VARIABLE}: {error}")))
+            }
+            Ok(_) | Err(_) => Ok(self.team.clone()),
+        }
+    }
+}
 
 /// The flags that select a cluster and its scheduler.
 #[derive(Clone, Debug, Args)]
@@ -19,26 +42,22 @@ pub struct SchedulerArgs {
     /// Address of 'meseta jobs', if the scheduler runs apart from the masters
     #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
     scheduler: Option<String>,
+    #[command(flatten)]
+    team: JobTeamArg,
 }
 
 impl SchedulerArgs {
     pub(super) fn connect(&self) -> anyhow::Result<Client> {
-        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()))
+        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()).with_team(self.team.selected()?))
     }
-}
 
-/// Returns the request for a job, whose tasks run as the user of this process unless it names another one.
-///
-/// # Errors
-/// The job names no user, and that of this process has no name.
-pub(super) fn submission(job: JobSpec) -> anyhow::Result<SubmitRequest> {
-    let mut request = SubmitRequest::new(job);
-    if request.job.user.is_empty() {
-        let advice = "set --user to a user of the agents' hosts";
-        let unnamed = || usage(format!("your user ID {} has no name; {advice}", Uid::effective()));
-        request.default_user = Some(own_user().ok_or_else(unnamed)?);
+    /// Returns the request for a job. The flag `--team` replaces the team of its file.
+    pub(super) fn submission(&self, mut job: JobSpec) -> SubmitRequest {
+        job.team = self.team.team.clone().or(job.team);
+        // Without any name, the job of an administrator would run as root.
+        let own = || own_user().unwrap_or_else(|| Uid::effective().to_string());
+        SubmitRequest { default_user: job.user.is_empty().then(own), ..SubmitRequest::new(job) }
     }
-    Ok(request)
 }
 
 /// Returns the name of the user that runs this process, if it has one.
@@ -70,6 +89,7 @@ impl JobWatch {
     pub(super) fn next(&mut self) -> Result<JobUpdate, ClientError> {
         let update = self.client.watch_job(&self.query)?;
         self.query.after = Some(update.revision.clone());
+        self.query.name = update.summary.name.exact();
         Ok(update)
     }
 }

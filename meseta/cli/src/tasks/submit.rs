@@ -9,7 +9,6 @@ use client::Client;
 
 use super::flags::{LifetimeFlags, TaskFlags};
 use super::job::{self, JobReportArgs};
-use super::scheduler::submission;
 use crate::exit;
 use crate::output::{Format, print, print_progress};
 
@@ -46,7 +45,7 @@ impl PlanArgs {
         if let Some(path) = &self.path {
             task.set_job_file(path.clone())?;
         }
-        submission(task.job(&self.lifetime, &self.program)?)
+        Ok(self.report.scheduler.submission(task.job(&self.lifetime, &self.program)?))
     }
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
@@ -84,5 +83,5 @@ pub(super) fn submit(
     if let Some(warning) = &receipt.warning {
         print_progress("submit", warning);
     }
-    if wait { job::wait_for_all(client, &[receipt.name], format) } else { Ok(ExitCode::SUCCESS) }
+    if wait { job::wait_for_all(client, &[receipt.name.exact()], format) } else { Ok(ExitCode::SUCCESS) }
 }

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use client::SandboxClient;
 
 use super::lookup::{FrameworkArg, NamedTasks};
+use super::scheduler::SchedulerArgs;
 use super::{cp, exec, kill, logs, ps, run, why};
-use crate::connection::ConnectionArgs;
 use crate::output::{ListArgs, Listing, units};
 
 /// The verbs of `meseta task`.
@@ -46,7 +46,7 @@ pub struct ShowTaskArgs {
     #[command(flatten)]
     list: ListArgs,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: SchedulerArgs,
 }
 
 /// The arguments of `meseta task files`.

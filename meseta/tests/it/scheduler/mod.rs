@@ -147,13 +147,6 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
     let (_master, address) = start_master_with(directory.path(), &["--no-jobs"]);
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     JobsUser::of(&address).expect(&["status"], 66, "--no-jobs");
-    let passwords = directory.path().join("passwords");
-    std::fs::write(&passwords, "alice secret").unwrap();
-    JobsUser::of(&address).expect(
-        &["jobs", &format!("--credentials={}", passwords.display())],
-        64,
-        "same --acls",
-    );
     for instances in 1..=2 {
         let mut user = JobsUser::of(&address);
         let mut scheduler = user.start(&["jobs", "--port=0"]);

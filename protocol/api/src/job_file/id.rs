@@ -15,6 +15,7 @@ const RUN_SEPARATOR: char = ':';
 const TEAM_SEPARATOR: char = '@';
 
 /// The name of a job, such as `shop/web`, or of a run of a scheduled job, such as `backup:3`.
+/// In a team other than `default`, these are `shop/web@ml` and `backup@ml:3`.
 ///
 /// Any text can be converted, because a lookup needs no valid name.
 /// [`JobSpec::validate`](super::JobSpec::validate) checks the names of new jobs.
@@ -31,8 +32,51 @@ impl JobId {
 
     /// Returns the team that owns the job. A name without a valid team is one of the team `default`.
     pub fn team(&self) -> TeamName {
-        let (job, _) = self.split_once(RUN_SEPARATOR).unwrap_or((self.as_str(), ""));
-        job.split_once(TEAM_SEPARATOR).and_then(|(_, team)| team.parse().ok()).unwrap_or_default()
+        self.named_team().and_then(|team| team.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns the text that names the team, if there is one.
+    pub fn named_team(&self) -> Option<&str> {
+        let job = self.split(RUN_SEPARATOR).next()?;
+        job.split_once(TEAM_SEPARATOR).map(|(_, team)| team)
+    }
+
+    /// Returns the name without the team, and without the number of a run.
+    pub fn base(&self) -> &str {
+        self.split([TEAM_SEPARATOR, RUN_SEPARATOR]).next().unwrap_or_default()
+    }
+
+    fn run_suffix(&self) -> &str {
+        self.find(RUN_SEPARATOR).map_or("", |start| &self[start..])
+    }
+
+    /// Returns the name under which a team stores a job or run of this name.
+    #[must_use]
+    pub fn in_team(&self, team: &TeamName) -> Self {
+        let local = Self::from(format!("{}{}", self.base(), self.run_suffix()));
+        if team.is_default() { local } else { local.or_team(team) }
+    }
+
+    /// Adds a team, also the team `default`, unless the name has one. A lookup of the result searches no other team.
+    #[must_use]
+    pub fn or_team(&self, team: &TeamName) -> Self {
+        if self.named_team().is_some() {
+            return self.clone();
+        }
+        format!("{}{TEAM_SEPARATOR}{team}{}", self.base(), self.run_suffix()).into()
+    }
+
+    /// Converts a name from a response into one that means the same job in every request.
+    #[must_use]
+    pub fn exact(&self) -> Self {
+        self.or_team(&TeamName::default())
+    }
+
+    /// Returns the name as the scheduler stores it, which is without `@default`.
+    #[must_use]
+    pub fn canonical(&self) -> Self {
+        let default = TeamName::default();
+        if self.named_team() == Some(default.as_str()) { self.in_team(&default) } else { self.clone() }
     }
 
     /// Returns the name of a run of this scheduled job.
@@ -60,12 +104,13 @@ impl JobId {
 
     /// Returns the part of the IDs of the job's tasks that precedes their index.
     pub fn task_id_prefix(&self) -> String {
-        self.replace('/', "_").replace(RUN_SEPARATOR, "-")
+        self.in_team(&TeamName::default()).replace('/', "_").replace(RUN_SEPARATOR, "-")
     }
 
     /// Returns the name of the job's tasks, from which DNS names are derived. Source: Marathon.
     pub fn task_name(&self) -> String {
-        let groups: Vec<&str> = self.rsplit('/').collect();
+        let local = self.in_team(&TeamName::default());
+        let groups: Vec<&str> = local.rsplit('/').collect();
         groups.join(".")
     }
 }

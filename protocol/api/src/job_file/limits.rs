@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
 pub const MAX_NAME_BYTES: usize = 128;
+/// Maximum length of the name of a job's team, in bytes: keys of the store contain it.
+pub const MAX_TEAM_BYTES: usize = 256;
 /// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value
 /// of the store.
 pub const MAX_SPEC_BYTES: usize = 256 << 10;

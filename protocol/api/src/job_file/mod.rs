@@ -19,6 +19,7 @@ mod id;
 pub mod limits;
 mod parse;
 mod policies;
+mod team;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -28,7 +29,7 @@ mod written;
 use std::collections::BTreeMap;
 
 use protocol::notation::{ByteSize, Span};
-use protocol::{Resource, Resources, Role, Scalar};
+use protocol::{Resource, Resources, Role, Scalar, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,7 +43,7 @@ pub use written::{Notation, Written};
 
 /// The JSON schema of job files.
 pub const SCHEMA: &str = include_str!("../../../../docs/job.schema.json");
-/// The default role of jobs with persistent volumes, which cannot be reserved for `*`.
+/// The role for persistent volumes in the team `default`, because nothing can be reserved for `*`.
 const VOLUME_ROLE: &str = "jobs";
 
 /// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they
@@ -59,6 +60,10 @@ pub struct JobSpec {
     /// Required. Letters, digits, '-', '_' and '.', with '/' between groups.
     #[cfg_attr(test, schemars(with = "String"))]
     pub name: JobId,
+    /// The team that owns the job. Default: the personal team of the submitter.
+    #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub team: Option<TeamName>,
     /// Required. A service runs until it is stopped, a batch job runs to completion, and a scheduled job
     /// starts batch runs.
     #[serde(rename = "type")]
@@ -96,7 +101,8 @@ pub struct JobSpec {
     /// The user of the tasks; in an image also "UID:GID". Default: the user of the image, or else the
     /// submitter.
     pub user: String,
-    /// The role whose resources the job uses. Default: "*", or "jobs" with persistent volumes.
+    /// The role whose resources the job uses. Default: that of its team. For administrators, it is "*", or
+    /// "jobs" with persistent volumes.
     pub role: Option<String>,
     /// Jobs of a user with a higher priority start first.
     pub priority: i32,

@@ -52,7 +52,10 @@ impl JobSpec {
         let rules = format!(
             "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
         );
-        require(self.name.len() <= MAX_NAME_BYTES && self.name.split('/').all(is_word), "name", &rules)?;
+        let name = self.name.base();
+        let is_valid = name.len() <= MAX_NAME_BYTES && name.split('/').all(is_word) && !self.name.is_run();
+        require(is_valid, "name", &rules)?;
+        self.validate_team()?;
         require(
             self.kind.is_some(),
             "type",

@@ -1,12 +1,15 @@
 //! Requests and responses of the scheduler of jobs. Times are seconds since 1970.
 //!
 //! A name may contain slashes, so it travels in the query or in the body, and never in the path.
+//!
+//! In a lookup, `NAME@TEAM` means the job of that team. A name without a team means the job of the client's personal
+//! team, or else the only job of this name that the client may see.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use protocol::{AgentId, FrameworkId, Reason, Role, TaskId, TaskState};
+use protocol::{AgentId, FrameworkId, Reason, Role, TaskId, TaskState, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -18,6 +21,8 @@ mod reason_name;
 
 /// `GET` returns a [`JobList`].
 pub const LIST: &str = "/meseta/v1/jobs";
+/// `GET` returns a list of [`QueueEntry`].
+pub const QUEUE: &str = "/meseta/v1/jobs/queue";
 /// `GET` with a [`JobQuery`] returns [`JobDetails`].
 pub const STATUS: &str = "/meseta/v1/jobs/status";
 /// `GET` with a [`JobQuery`] returns a [`JobSummary`].
@@ -62,6 +67,10 @@ pub struct JobQuery {
 pub struct JobTasksQuery {
     /// The name of a job, or the start of a task's ID up to at least its first dot.
     pub name: String,
+    /// The team of a job whose name has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[param(value_type = Option<String>)]
+    pub team: Option<TeamName>,
 }
 
 /// Selects the services whose addresses are listed.
@@ -72,6 +81,9 @@ pub struct EndpointsQuery {
     /// The name of one service; absent for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<JobId>,
+    /// Fail unless the client may see the services of all teams.
+    #[serde(default)]
+    pub all_teams: bool,
 }
 
 /// Asks for the state of a job as soon as the job or one of its tasks has changed.
@@ -118,7 +130,8 @@ pub struct SubmitRequest {
     #[schema(value_type = Object)]
     pub job: JobSpec,
     /// The account of the client, for a job without a user. Unlike that field, it does not replace the user
-    /// of an image.
+    /// of an image. It applies only to administrators and with `--permissions=mesos`: otherwise the cluster knows
+    /// the account of the submitter.
     #[serde(default)]
     pub default_user: Option<String>,
     /// Attaches a new batch job to the client, which reads its output. The job is stopped unless the client
@@ -298,6 +311,8 @@ pub enum WaitReason {
     Promotion,
     /// The master rejects the framework of the job.
     FrameworkRejected,
+    /// The job uses the account of a submitter who has left its team.
+    SubmitterLeft,
     /// The job needs resources. A long list does not inspect the agents for the exact reason.
     Resources,
     /// No agent is connected and active.
@@ -342,11 +357,35 @@ pub struct JobList {
     pub jobs: Vec<JobSummary>,
 }
 
+/// A job that waits for resources, as every client may see it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct QueueEntry {
+    /// The place by priority and time of submission, from 1. Between teams, their shares decide first.
+    pub position: usize,
+    /// The team that owns the job.
+    #[schema(value_type = String)]
+    pub team: TeamName,
+    /// The name of the job, if the client may see the job.
+    pub name: Option<JobId>,
+    /// Number of waiting tasks.
+    pub tasks: usize,
+    /// The resources of one task, such as `cpus:1; mem:128`.
+    pub resources: String,
+    /// The time at which the job was created, or started again.
+    pub submitted_at: f64,
+}
+
 /// A job in a list. The counts are those of tasks, or of a scheduled job's runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSummary {
     /// The name of the job.
     pub name: JobId,
+    /// The team that owns the job.
+    #[serde(default)]
+    #[schema(value_type = String)]
+    pub team: TeamName,
+    /// The principal that has submitted the current version; absent for administrators.
+    pub submitter: Option<String>,
     /// The type of the job.
     pub kind: JobKind,
     /// The state of the job as a whole.
@@ -416,6 +455,8 @@ pub struct JobDetails {
 /// The response to a [`JobTasksQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobTasks {
+    /// The job that the name stands for, if there is one.
+    pub named: Option<JobId>,
     /// The matching tasks by the name of their job or run.
     #[schema(value_type = BTreeMap<String, Vec<TaskReport>>)]
     pub jobs: BTreeMap<JobId, Vec<TaskReport>>,

@@ -63,7 +63,7 @@ pub(super) struct TaskFlags {
     /// Working directory on the agent (default: the sandbox with a copy of a ./script, or that of the image)
     #[arg(long, value_name = "PATH", help_heading = TASK)]
     cwd: Option<String>,
-    /// User that runs the tasks; in an image also UID:GID (default: that of the image, or your user name)
+    /// User that runs the tasks; in an image also UID:GID (default: that of the image, or your own account)
     #[arg(long, help_heading = TASK)]
     user: Option<String>,
     /// Time between SIGTERM and SIGKILL when a task is killed (default: 3s)

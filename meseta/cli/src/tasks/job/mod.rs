@@ -25,6 +25,11 @@ pub enum JobCommand {
         #[command(flatten)]
         view: JobViewArgs,
     },
+    /// List the waiting jobs of all teams
+    Queue {
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
     /// Describe a job with its tasks, and say why it waits
     Status {
         /// The job to describe (default: list all)
@@ -145,7 +150,7 @@ pub struct JobReportArgs {
     #[arg(long, help_heading = "Output")]
     json: bool,
     #[command(flatten)]
-    scheduler: SchedulerArgs,
+    pub(super) scheduler: SchedulerArgs,
 }
 
 /// The flags of the verbs that change a job.
@@ -165,6 +170,7 @@ impl JobCommand {
             Self::Status { name: Some(name), view } => {
                 view.show(|client| show::status(client, &name, &view.list))
             }
+            Self::Queue { view } => view.show(show::queue),
             Self::History { name: None, view } => view.show(show::ended_jobs),
             Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
             Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
@@ -228,9 +234,9 @@ impl JobChangeArgs {
                         .unwrap_or_else(|| format!("job {} {effect}\n", receipt.name)),
                 );
             } else if matches!(action, JobAction::Remove { .. }) {
-                wait_until_stopped(&client, &receipt.name)?;
+                wait_until_stopped(&client, &receipt.name.exact())?;
             } else {
-                awaited.push(receipt.name);
+                awaited.push(receipt.name.exact());
             }
         }
         wait_for_all(&client, &awaited, format)
@@ -248,8 +254,9 @@ impl JobChangeArgs {
 /// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
 pub(super) fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
     let receipt = client.change_job(name, JobAction::Stop)?;
+    let name = &receipt.name;
     if wait {
-        wait_until_stopped(client, name)?;
+        wait_until_stopped(client, &name.exact())?;
     }
     let state = if wait { "has ended" } else { "is being stopped" };
     print(&format.structured(&receipt).unwrap_or_else(|| format!("job {name} {state}\n")));

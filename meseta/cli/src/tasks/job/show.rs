@@ -71,23 +71,53 @@ pub(in crate::tasks) fn headline(job: &JobSummary) -> String {
 }
 
 fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
-    let mut listing =
-        Listing::new(&["NAME", "TYPE", "STATE", "TASKS", "USER", "AGE", "MESSAGE"], &["VERSION", "ENDED"]);
+    let jobs: Vec<&JobSummary> = jobs.collect();
+    // The cluster of one person shows nothing of teams.
+    let shows_owners = jobs.iter().any(|job| !job.team.is_default());
+    let mut headers = vec!["NAME", "TYPE", "STATE", "TASKS"];
+    if shows_owners {
+        headers.extend(["TEAM", "SUBMITTER"]);
+    }
+    headers.extend(["USER", "AGE", "MESSAGE"]);
+    let mut listing = Listing::new(&headers, &["VERSION", "ENDED"]);
     for job in jobs {
-        let cells = [
+        let mut cells = vec![
             job.name.to_string(),
             kind_name(job.kind).to_owned(),
             state_name(job.state).to_owned(),
             counts(job),
+        ];
+        if shows_owners {
+            cells.extend([job.team.to_string(), optional(job.submitter.as_ref())]);
+        }
+        cells.extend([
             job.user.clone(),
             age(Some(job.submitted_at)),
             job.message.clone(),
             job.version.to_string(),
             date(job.ended_at),
-        ];
+        ]);
         listing.push(cells, job);
     }
     listing
+}
+
+pub(super) fn queue(client: &Client) -> anyhow::Result<Listing> {
+    let mut listing = Listing::new(&["POSITION", "TEAM", "JOB", "TASKS", "AGE", "RESOURCES"], &[]);
+    let mut entries = client.job_queue()?;
+    entries.retain(|entry| client.selected_team().is_none_or(|team| entry.team == *team));
+    for entry in &entries {
+        let cells = [
+            entry.position.to_string(),
+            entry.team.to_string(),
+            optional(entry.name.as_ref()),
+            entry.tasks.to_string(),
+            age(Some(entry.submitted_at)),
+            entry.resources.clone(),
+        ];
+        listing.push(cells, entry);
+    }
+    Ok(listing)
 }
 
 /// Returns the jobs that have ended in that order, and then the active ones.

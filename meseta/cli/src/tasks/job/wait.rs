@@ -74,7 +74,8 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
         has_answered = true;
         if job.kind == JobKind::Scheduled {
             return Err(usage(format!(
-                "a scheduled job does not end; wait for one of its runs, such as {name}:1"
+                "a scheduled job does not end; wait for one of its runs, such as {}",
+                job.name.run(1)
             )));
         }
         if let Some(exit_status) = exit_status(&job) {

@@ -27,7 +27,7 @@ use protocol::notation::Span;
 use self::attached::{Attachment, rejection, run_attached};
 pub use self::signals::JobSignals;
 use super::flags::{TaskFlags, with_random_suffix};
-use super::scheduler::{SchedulerArgs, own_user, submission};
+use super::scheduler::{SchedulerArgs, own_user};
 use super::submit::submit;
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, ExitError, invalid_flag, usage};
@@ -128,7 +128,7 @@ impl RunArgs {
     fn try_run(&self) -> anyhow::Result<ExitCode> {
         self.rejected.check()?;
         let lease = self.lease()?;
-        let request = submission(self.task.batch_job(&self.program)?)?;
+        let request = self.scheduler.submission(self.task.batch_job(&self.program)?);
         let client = self.scheduler.connect()?;
         if self.detach {
             let submitted = submit(&client, request, false, Format::Table);

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use api::jobs::{JobAction, JobId, JobSummary, JobUpdate, SubmitRequest, WaitReason};
+use api::jobs::{JobAction, JobId, JobReceipt, JobSummary, JobUpdate, SubmitRequest, WaitReason};
 use client::{Client, ClientError};
 use tokio::sync::mpsc;
 
@@ -54,20 +54,26 @@ impl JobSession {
         let (event_sender, events) = mpsc::channel(MAX_QUEUED);
         let (actions, action_receiver) = sync_channel(MAX_QUEUED);
         let (submitted, is_submitted) = sync_channel(1);
-        let link = JobLink { client: client.clone(), name: request.job.name.clone(), events: event_sender };
+        let mut link =
+            JobLink { client: client.clone(), name: request.job.name.clone(), events: event_sender };
         let for_control = link.clone();
         thread::Builder::new().name("watch".into()).spawn(move || {
-            if let Err(error) = link.submit(request.with_lease(lease)) {
-                link.report(SessionEvent::Rejected(error));
-            } else if submitted.send(()).is_ok() && link.report(SessionEvent::Submitted) {
+            match link.submit(request.with_lease(lease)) {
+                Ok(receipt) => link.name = receipt.name.exact(),
+                Err(error) => {
+                    link.report(SessionEvent::Rejected(error));
+                    return;
+                }
+            }
+            if submitted.send(link.name.clone()).is_ok() && link.report(SessionEvent::Submitted) {
                 link.watch();
             }
         })?;
         thread::Builder::new().name("lease".into()).spawn(move || {
             // If the submission fails, the name may belong to the job of someone else, which must not be
             // touched.
-            if is_submitted.recv().is_ok() {
-                for_control.control(&action_receiver, lease / RENEWALS_PER_LEASE);
+            if let Ok(name) = is_submitted.recv() {
+                JobLink { name, ..for_control }.control(&action_receiver, lease / RENEWALS_PER_LEASE);
             }
         })?;
         Ok(Self { events, actions })
@@ -98,18 +104,14 @@ impl JobLink {
         self.events.blocking_send(event).is_ok()
     }
 
-    fn submit(&self, request: SubmitRequest) -> Result<(), ClientError> {
+    fn submit(&self, request: SubmitRequest) -> Result<JobReceipt, ClientError> {
         let error = match self.client.submit_job(request.clone()) {
             Err(error @ ClientError::NoMaster(_)) => error,
-            result => return result.map(drop),
+            result => return result,
         };
         // Other commands give up if no master runs. Scripts start this one together with their cluster.
         print_progress("", &format!("{error}; still trying"));
-        self.client
-            .without_retries()
-            .with_leader_timeout(DEFAULT_MASTER_TIMEOUT)
-            .submit_job(request)
-            .map(drop)
+        self.client.without_retries().with_leader_timeout(DEFAULT_MASTER_TIMEOUT).submit_job(request)
     }
 
     /// Reports the changes of the job until it has ended.

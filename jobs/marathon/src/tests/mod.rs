@@ -1,6 +1,8 @@
 //! The adapters on a model of a cluster, also together with Meseta's own API.
 
-use access::AccessPolicy;
+mod teams;
+
+use access::{AccessPolicy, Acls};
 use jobs::model::{self, ModelCluster, variable};
 use libactor::http::HttpRequest;
 use libactor::{Identity, Random};
@@ -18,7 +20,7 @@ impl ApiClient {
     fn new() -> Self {
         Self {
             cluster: ModelCluster::new(3),
-            policy: AccessPolicy::default(),
+            policy: AccessPolicy::mesos(Acls::default()),
             identity: Identity::Trusted,
             ignored: String::new(),
         }
@@ -236,7 +238,7 @@ fn jobs_need_the_permissions_of_a_framework() {
         client.identity = Identity::verified(role, Some("alice".into()));
         client.expect(status, "POST /meseta/v1/jobs/submit", file(user));
     }
-    assert_eq!(client.cluster.jobs.current(&"a".into()).tenant().principal.as_deref(), Some("alice"));
+    assert_eq!(client.cluster.jobs.current(&"a".into()).owner().submitter.as_deref(), Some("alice"));
     client.expect(403, "POST /v2/apps", json!({ "id": "b", "cmd": "x", "user": "root" }));
     client.expect(
         403,
@@ -246,7 +248,7 @@ fn jobs_need_the_permissions_of_a_framework() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [] }));
     client.expect(404, "GET /meseta/v1/jobs/status?name=a", Value::Null);
-    client.policy = AccessPolicy::default();
+    client.policy = AccessPolicy::mesos(Acls::default());
     client.expect(403, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));
     client.expect(403, "POST /meseta/v1/jobs/submit", file("bob"));
     client.identity = Identity::verified("viewer", Some("bob".into()));

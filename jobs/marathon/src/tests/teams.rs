@@ -1,0 +1,323 @@
+//! Teams in all three APIs. Alice and bob deploy in the team `ml`, carol views it, and eve is no member.
+
+use std::sync::Arc;
+
+use access::{AccessPolicy, PolicyChange, Team};
+use libactor::Identity;
+use serde_json::{Value, json};
+
+use super::{ApiClient, app, pod};
+use crate::json::{items, merged, text};
+
+fn cluster() -> ApiClient {
+    let mut client = ApiClient { policy: AccessPolicy::default(), ..ApiClient::new() };
+    let members = json!({ "alice": "manage", "bob": "deploy", "carol": "view" });
+    let team = json!({ "members": members, "roles": ["ml"], "accounts": ["svc"], "host_paths": ["/x"] });
+    client.change_policy(json!({ "create_team": { "name": "ml", "team": team } }));
+    client
+}
+
+fn routed(label: &str, value: &str) -> Value {
+    json!({ "ports": [{}], "labels": { format!("HAPROXY_0_{label}"): value } })
+}
+
+fn large(seed: usize) -> Value {
+    json!({ "instances": 2, "env": { "A": format!("{seed:020000}") } })
+}
+
+impl ApiClient {
+    fn by(&mut self, name: &str) -> &mut Self {
+        let role = if ["admin", "operator"].contains(&name) { name } else { "framework" };
+        self.identity = Identity::verified(role, Some(name.into()));
+        self
+    }
+
+    fn change_policy(&mut self, change: Value) {
+        self.policy.apply(&serde_json::from_value::<PolicyChange>(change).unwrap()).unwrap();
+        self.cluster.jobs.set_policy(&self.policy);
+    }
+
+    fn ml(&mut self) -> &mut Team {
+        Arc::make_mut(&mut self.policy.directory).teams.values_mut().next().unwrap()
+    }
+
+    #[track_caller]
+    fn submit(&mut self, status: u16, name: &str, fields: Value) -> Value {
+        let job = merged(json!({ "name": name, "type": "service", "command": "x" }), fields);
+        let receipt = self.expect(
+            status,
+            "POST /meseta/v1/jobs/submit",
+            json!({ "job": job, "default_user": "laptop" }),
+        );
+        self.cluster.run(6);
+        receipt
+    }
+
+    #[track_caller]
+    fn act(&mut self, status: u16, name: &str, action: impl Into<Value>) {
+        self.expect(status, "POST /meseta/v1/jobs/change", json!({ "name": name, "action": action.into() }));
+        self.cluster.run(6);
+    }
+
+    #[track_caller]
+    fn job(&mut self, name: &str) -> Value {
+        self.get(&format!("/meseta/v1/jobs/status?name={name}"))
+    }
+}
+
+#[test]
+fn names_are_unique_within_a_team() {
+    let mut client = cluster();
+    assert_eq!(client.by("alice").submit(200, "web", json!({ "team": "ml" }))["name"], "web@ml");
+    assert_eq!(client.job("web")["name"], "web@ml");
+    assert_eq!(client.submit(200, "web", json!({}))["name"], "web@alice");
+    client.submit(400, "web@alice", json!({ "team": "ml" }));
+    client.cluster.fail_over();
+    let job = client.job("web");
+    assert_eq!([&job["team"], &job["user"], &job["spec"]["role"]], ["alice", "alice", "users/alice"]);
+    assert!(text(&job["tasks"][0]["id"]).starts_with("web.0."));
+    let error = client.by("admin").expect(409, "GET /meseta/v1/jobs/status?name=web", Value::Null);
+    assert!(text(&error["message"]).ends_with("web@alice, web@ml"), "{error}");
+    assert_eq!(client.submit(200, "web", json!({}))["name"], "web");
+    assert_eq!(client.job("web@default")["user"], "laptop");
+    client.submit(400, "web@typo", json!({}));
+}
+
+#[test]
+fn rights_in_the_team_decide_who_sees_and_changes_a_job() {
+    let mut client = cluster();
+    client.by("alice").submit(200, "web@ml", json!({ "resources": { "cpus": 99 } }));
+    for (name, status) in [("eve", 404), ("carol", 403), ("operator", 403), ("bob", 200)] {
+        client.by(name).act(status, "web@ml", "restart");
+    }
+    assert_eq!(client.get("/meseta/v1/jobs/queue")[0]["name"], "web@ml");
+    let queue = client.by("eve").get("/meseta/v1/jobs/queue");
+    assert_eq!([&queue[0]["team"], &queue[0]["name"]], [&json!("ml"), &Value::Null]);
+    assert_eq!(client.get("/meseta/v1/jobs")["jobs"], json!([]));
+    assert_eq!(client.submit(403, "web@ml", json!({})), client.submit(403, "absent@ml", json!({})));
+    client.expect(403, "GET /meseta/v1/jobs/endpoints?all_teams=true", Value::Null);
+    client.by("operator").get("/meseta/v1/jobs/endpoints?all_teams=true");
+    client.act(200, "web", "stop");
+    client.act(409, "web", json!({ "remove": {} }));
+    client.act(200, "web@ml", json!({ "remove": {} }));
+}
+
+#[test]
+fn dependencies_stay_within_the_team() {
+    let mut client = cluster();
+    client.by("alice").submit(200, "db@ml", json!({}));
+    client.submit(400, "web", json!({ "after": ["db"] }));
+    client.submit(400, "web", json!({ "after": ["db@ml"] }));
+    client.submit(200, "web@ml", json!({ "after": ["ok:db"] }));
+    assert_eq!(client.job("web")["running"], 1);
+    client.submit(400, "db@ml", json!({ "after": ["web"] }));
+}
+
+#[test]
+fn commands_of_a_member_never_get_the_account_of_another() {
+    let mut client = cluster();
+    for fields in [json!({ "user": "root" }), json!({ "user": "alice" }), json!({ "role": "users/alice" })] {
+        client.by("bob").submit(403, "a@ml", fields);
+    }
+    client.submit(403, "a@ml", json!({ "sidecars": [{ "name": "s", "command": "x", "user": "alice" }] }));
+    client.submit(400, "a@ml", json!({ "labels": { "meseta.submitter": "alice" } }));
+    client.by("alice").expect(201, "POST /teams/ml/v2/apps", json!({ "id": "a", "cmd": "x" }));
+    let update = "PUT /teams/ml/v2/apps/a?force=true";
+    client.by("bob").expect(403, update, json!({ "cmd": "steal" }));
+    client.expect(200, update, json!({ "instances": 2 }));
+    client.expect(200, &format!("{update}&partialUpdate=false"), json!({ "cmd": "steal" }));
+    client.by("alice").expect(403, update, json!({ "mem": 64 }));
+    client.act(200, "a", "restart");
+    assert_eq!(client.job("a")["user"], "bob");
+
+    let nightly = json!({ "name": "c", "command": "x", "schedule": "R/2030-01-01T00:00:00Z/P1D" });
+    client.expect(204, "POST /teams/ml/v1/scheduler/iso8601", nightly);
+    client.by("bob").expect(403, "PUT /teams/ml/v1/scheduler/job/c?arguments=steal", Value::Null);
+    client.expect(204, "PUT /teams/ml/v1/scheduler/job/c", Value::Null);
+    assert_eq!(client.job("c:1")["name"], "c@ml:1");
+}
+
+#[test]
+fn volume_has_the_role_of_its_team_and_survives_the_update_of_a_teammate() {
+    let mut client = cluster();
+    let db = |command| json!({ "command": command, "user": "svc", "volumes": [{ "path": "d", "size": 1 }] });
+    client.by("alice").submit(200, "db@ml", db("old"));
+    client.cluster.fail_over();
+    client.by("bob").submit(200, "db@ml", db("new"));
+    let [first, second] = &client.cluster.launched[..] else { panic!("both versions must have run") };
+    let volume = first.resources.filtered(|one| one.volume().is_some());
+    assert_eq!(volume.iter().next().unwrap().reservations[0].role.as_str(), "ml");
+    assert!(second.resources.contains(&volume));
+}
+
+#[test]
+fn jobs_follow_the_removal_of_users_and_teams() {
+    let mut client = cluster();
+    client.by("bob").submit(200, "own", json!({}));
+    client.submit(200, "lent@ml", json!({}));
+    client.submit(200, "shared@ml", json!({ "user": "svc" }));
+    client.change_policy(json!({ "remove_user": { "name": "bob" } }));
+    assert_eq!(client.by("admin").job("own")["message"], "the user 'bob' was removed");
+    assert_eq!(client.by("alice").job("lent")["waiting"], "submitter_left");
+    client.act(403, "lent", "restart");
+    client.act(200, "shared", "restart");
+    client.change_policy(json!({ "remove_team": { "name": "ml" } }));
+    client.cluster.run(3);
+    assert!(client.cluster.jobs.tables().tasks.is_empty());
+}
+
+#[test]
+fn team_that_was_removed_without_a_scheduler_is_noticed_by_the_sweep() {
+    let mut client = cluster();
+    client.by("bob").submit(200, "a@ml", json!({}));
+    client.submit(200, "own", json!({}));
+    client.policy = AccessPolicy::default();
+    client.cluster.jobs.set_policy(&client.policy);
+    client.cluster.fail_over();
+    assert_eq!(client.by("admin").job("a")["state"], "running");
+    client.cluster.run(65);
+    assert_eq!(client.job("a")["message"], "the team 'ml' was removed");
+    assert_eq!(client.job("own")["state"], "running");
+}
+
+#[test]
+fn submitter_sees_and_stops_a_job_that_is_older_than_the_teams() {
+    let mut client = ApiClient::new();
+    client.by("bob").submit(200, "old", json!({}));
+    client.policy = AccessPolicy::default();
+    assert_eq!(client.job("old")["waiting"], "submitter_left");
+    client.by("eve").act(404, "old", "stop");
+    client.by("bob").act(200, "old", "stop");
+}
+
+#[test]
+fn no_path_takes_the_host_name_of_another_team() {
+    let mut client = cluster();
+    let shop = || routed("VHOST", "shop.example");
+    client.by("eve").submit(200, "stopped", shop());
+    client.act(200, "stopped", "stop");
+    client.submit(200, "updated", shop());
+    let failing = json!({ "command": "sick", "health": { "command": "x" }, "update": { "deadline": 30 } });
+    client.submit(200, "updated", failing);
+    client.by("alice").submit(200, "shop", shop());
+    client.cluster.fail_over();
+    client.by("eve").submit(403, "late", routed("VHOST", "Shop.Example."));
+    client.act(403, "stopped", "restart");
+    client.act(403, "stopped", json!({ "scale": { "instances": 1 } }));
+    client.act(403, "updated", json!({ "rollback": {} }));
+    client.cluster.run(30);
+    assert!(client.job("updated")["events"].to_string().contains("cannot roll back: the host name"));
+}
+
+#[test]
+fn ports_respect_the_claims_and_grants_of_other_teams() {
+    let mut client = cluster();
+    client.ml().ports = [(10_002, 10_003)].into_iter().collect();
+    client.ml().host_names.insert("*.ml.example".to_owned());
+    client.by("eve").submit(200, "ahead", routed("PORT", "10001"));
+    for fields in [routed("PORT", "80"), routed("PORT", "10002"), routed("VHOST", "a.ml.example")] {
+        client.submit(403, "other", fields);
+    }
+    for (name, port) in [("wiki", 10_004), ("wiki@ml", 10_002)] {
+        client.by("alice").submit(200, name, json!({ "ports": [{}] }));
+        assert_eq!(client.job(name)["service_ports"], json!([port]));
+    }
+    let many: Vec<String> = (20..1100).map(|number| format!("1{number:04}")).collect();
+    client.by("eve").submit(409, "greedy", routed("PORT", &many.join(",")));
+}
+
+#[test]
+fn team_at_its_limit_can_shrink_and_does_not_hinder_others() {
+    let mut client = cluster();
+    client.ml().limits.stored_bytes = 60_000;
+    client.by("bob").submit(200, "a@ml", large(0));
+    client.submit(200, "b@ml", large(0));
+    client.submit(409, "c@ml", large(0));
+    client.submit(200, "c", large(0));
+    client.by("admin").submit(200, "c@ml", large(0));
+    client.act(200, "a", json!({ "scale": { "instances": 3 } }));
+    client.by("bob").act(409, "a", json!({ "scale": { "instances": 4 } }));
+    client.act(200, "a", json!({ "scale": { "instances": 1 } }));
+    client.act(200, "b", "stop");
+    client.act(200, "c@ml", "stop");
+    client.submit(200, "d@ml", large(0));
+}
+
+#[test]
+fn groups_and_runs_count_as_jobs() {
+    let mut client = cluster();
+    client.ml().limits.jobs = 3;
+    client.by("bob").submit(
+        200,
+        "cron@ml",
+        json!({ "type": "scheduled", "schedule": { "cron": "0 5 * * *" } }),
+    );
+    client.act(200, "cron", "trigger");
+    client.expect(409, "POST /teams/ml/v2/groups", json!({ "id": "g", "apps": [{ "id": "a", "cmd": "x" }] }));
+    client.expect(201, "POST /teams/ml/v2/groups", json!({ "id": "g" }));
+    client.act(409, "cron", "trigger");
+    client.act(200, "cron:1", "stop");
+    client.act(200, "cron", "trigger");
+}
+
+#[test]
+fn flood_evicts_only_the_history_of_its_own_team() {
+    let mut client = cluster();
+    client.ml().limits.stored_bytes = 100_000;
+    client.by("eve").submit(200, "done", json!({ "type": "batch", "command": "exit 0" }));
+    for seed in 0..15 {
+        client.by("bob").submit(200, "a@ml", large(seed));
+    }
+    assert!((2..5).contains(&items(&client.job("a")["versions"]).len()));
+    assert_eq!(client.by("eve").job("done")["state"], "succeeded");
+}
+
+#[test]
+fn marathon_shows_one_team_without_naming_it() {
+    let mut client = cluster();
+    let started =
+        client.by("bob").expect(201, "POST /teams/ml/v2/groups", json!({ "id": "shop", "apps": [app()] }));
+    client.expect(201, "POST /teams/ml/v2/pods", pod());
+    client.expect(
+        204,
+        "POST /teams/ml/v1/scheduler/iso8601",
+        json!({ "name": "c", "command": "x", "schedule": "R//P1D" }),
+    );
+    client.cluster.run(1);
+    for path in [
+        "v2/apps",
+        "v2/groups",
+        "v2/tasks",
+        "v2/deployments",
+        "v2/pods/::status",
+        "v1/scheduler/jobs/summary",
+    ] {
+        let shown = client.by("carol").get(&format!("/teams/ml/{path}"));
+        assert!(!shown.to_string().contains('@'), "{shown}");
+        assert_ne!(client.get(&format!("/{path}")), shown, "{path}");
+        client.by("eve").expect(403, &format!("GET /teams/ml/{path}"), Value::Null);
+    }
+    for path in ["apps/shop/web", "groups/shop", &format!("deployments/{}", text(&started["deploymentId"]))] {
+        client.by("eve").expect(404, &format!("DELETE /v2/{path}"), Value::Null);
+        client.by("admin").expect(404, &format!("DELETE /v2/{path}@ml"), Value::Null);
+        client.by("carol").expect(403, &format!("DELETE /teams/ml/v2/{path}"), Value::Null);
+    }
+    client.by("bob").expect(200, "DELETE /teams/ml/v2/groups/shop?force=true", Value::Null);
+}
+
+#[test]
+fn groups_of_one_request_are_bounded() {
+    let mut client = cluster();
+    let apps =
+        |count| (0..count).map(|number| json!({ "id": format!("a{number}"), "cmd": "x" })).collect::<Value>();
+    let dense = json!([{ "id": "a", "apps": apps(30) }, { "id": "b", "apps": apps(30), "dependencies": vec!["/g/a"; 64] }]);
+    for (groups, problem) in [
+        (json!([{ "id": "a/".repeat(60) }]), "at most 10 parts"),
+        (json!([{ "id": "a" }, { "id": "a" }]), "a group twice"),
+        (json!([{ "id": "a", "apps": apps(1000) }]), "at most 1000 apps"),
+        (dense, "dependencies between apps"),
+    ] {
+        let error = client.by("eve").expect(422, "PUT /v2/groups/g", json!({ "groups": groups }));
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+}

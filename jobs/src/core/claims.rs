@@ -1,0 +1,278 @@
+//! The host names and ports of services at load balancers, and their names in DNS.
+//!
+//! A job holds the claims of its current version until it has ended. The jobs of one team may share a host name, for
+//! example with different paths. A service port belongs to one active service, and stays over its updates.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use access::{Action, ActionKind, decide};
+use api::job_file::{JobId, JobKind, JobSpec};
+use protocol::TeamName;
+
+use super::{JobVersion, Jobs, Refusal};
+use crate::discovery::dns::dns_label;
+use crate::discovery::haproxy::{labeled_hosts, labeled_ports};
+use crate::limits::{MAX_TEAM_ROUTES, SERVICE_PORTS};
+
+/// A name or a number by which traffic reaches a job.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum TrafficClaim {
+    HostName(String),
+    Port(u16),
+    /// Only in the team `default`, which principals share with `--permissions=mesos`. Other teams have their own domains.
+    DnsLabel(String),
+}
+
+impl fmt::Display for TrafficClaim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HostName(name) => write!(f, "the host name '{name:.255}'"),
+            Self::Port(number) => write!(f, "the port {number}"),
+            Self::DnsLabel(label) => write!(f, "the DNS name '{label}'"),
+        }
+    }
+}
+
+/// Those who may share a claim: a team, or one principal in the team `default`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Claimant {
+    team: TeamName,
+    principal: Option<String>,
+}
+
+#[derive(Debug)]
+struct Holding {
+    claimant: Claimant,
+    claims: BTreeSet<TrafficClaim>,
+}
+
+/// The claims of all jobs that have not ended.
+#[derive(Debug, Default)]
+pub(super) struct ClaimIndex {
+    holdings: BTreeMap<JobId, Holding>,
+    holders: BTreeMap<TrafficClaim, BTreeMap<Claimant, BTreeSet<JobId>>>,
+    counts: BTreeMap<TeamName, u64>,
+}
+
+impl ClaimIndex {
+    fn insert(&mut self, name: &JobId, holding: Holding) {
+        if holding.claims.is_empty() {
+            return;
+        }
+        for claim in &holding.claims {
+            let holders = self.holders.entry(claim.clone()).or_default();
+            holders.entry(holding.claimant.clone()).or_default().insert(name.clone());
+        }
+        *self.counts.entry(name.team()).or_default() += holding.claims.len() as u64;
+        self.holdings.insert(name.clone(), holding);
+    }
+
+    pub(super) fn release(&mut self, name: &JobId) {
+        let Some(Holding { claimant, claims }) = self.holdings.remove(name) else { return };
+        for claim in &claims {
+            let holders = self.holders.entry(claim.clone()).or_default();
+            holders.entry(claimant.clone()).or_default().remove(name);
+            holders.retain(|_, names| !names.is_empty());
+            if holders.is_empty() {
+                self.holders.remove(claim);
+            }
+        }
+        let count = self.counts.entry(claimant.team.clone()).or_default();
+        *count -= claims.len() as u64;
+        if *count == 0 {
+            self.counts.remove(&claimant.team);
+        }
+    }
+
+    fn holds(&self, name: &JobId, claim: &TrafficClaim) -> bool {
+        self.holdings.get(name).is_some_and(|holding| holding.claims.contains(claim))
+    }
+
+    fn holders_of_port(&self, port: u16) -> impl Iterator<Item = &JobId> {
+        self.holders.get(&TrafficClaim::Port(port)).into_iter().flat_map(BTreeMap::values).flatten()
+    }
+}
+
+/// Returns the claims that a job file names. Automatic ports are not among them.
+fn requested_claims(spec: &JobSpec) -> BTreeSet<TrafficClaim> {
+    let mut claims = BTreeSet::new();
+    if spec.name.team().is_default() && !spec.name.is_run() {
+        claims.insert(TrafficClaim::DnsLabel(dns_label(&spec.name)));
+    }
+    if spec.kind() == JobKind::Service {
+        claims.extend(labeled_hosts(spec).map(TrafficClaim::HostName));
+        claims.extend(requested_ports(spec).map(TrafficClaim::Port));
+    }
+    claims
+}
+
+fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
+    labeled_ports(spec).chain(spec.ports.iter().filter_map(|port| port.service_port))
+}
+
+impl Jobs {
+    /// Replaces the claims of a job by those of its current version.
+    pub(super) fn update_claims(&mut self, name: &JobId) {
+        let version = self.current(name);
+        let mut claims = requested_claims(&version.spec);
+        claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
+        let holding = Holding { claimant: self.claimant(version), claims };
+        self.claims.release(name);
+        self.claims.insert(name, holding);
+    }
+
+    fn claimant(&self, version: &JobVersion) -> Claimant {
+        let team = version.spec.name.team();
+        let creator = self.tables.jobs.get(&version.spec.name).map_or(&version.principal, |job| &job.owner);
+        Claimant { principal: creator.clone().filter(|_| team.is_default()), team }
+    }
+
+    /// Checks the claims of a team's new versions, and gives each port of a service its number.
+    pub(super) fn settle_claims(&self, team: &TeamName, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+        self.check_claim_count(team, versions)?;
+        for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
+            for claim in requested_claims(&version.spec) {
+                self.check_grant(version, &claim)?;
+                self.check_holders(version, &claim)?;
+            }
+        }
+        self.check_service_ports(versions)?;
+        self.assign_service_ports(team, versions)
+    }
+
+    fn check_claim_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        if self.serves_admin || team.is_default() {
+            return Ok(());
+        }
+        let before = self.claims.counts.get(team).copied().unwrap_or(0);
+        let mut after = before;
+        for JobVersion { spec, .. } in
+            versions.iter().filter(|version| version.spec.kind() == JobKind::Service)
+        {
+            let automatic = spec.ports.iter().filter(|port| port.service_port.is_none()).count();
+            after += (requested_claims(spec).len() + automatic) as u64;
+            after -= self.claims.holdings.get(&spec.name).map_or(0, |holding| holding.claims.len() as u64);
+        }
+        let limit = MAX_TEAM_ROUTES + self.policy.directory.team(team).ports.count();
+        if after > before.max(limit) && !versions.iter().all(|version| self.is_shrinking(version)) {
+            return Err(Refusal::Conflict(format!(
+                "the team '{team}' can have at most {limit} host names and service ports; stop some of its services"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check_grant(&self, version: &JobVersion, claim: &TrafficClaim) -> Result<(), Refusal> {
+        let (kind, object) = match claim {
+            TrafficClaim::HostName(name) => (ActionKind::ClaimHostName, name.clone()),
+            TrafficClaim::Port(number) => (ActionKind::ClaimPort, number.to_string()),
+            TrafficClaim::DnsLabel(_) => return Ok(()),
+        };
+        let name = &version.spec.name;
+        let decision =
+            decide(&self.policy, &version.subject(), &Action::on(kind, &object).in_team(&name.team()));
+        if decision.allowed || self.serves_admin {
+            return Ok(());
+        }
+        Err(Refusal::Forbidden(decision.explained(format!("the job '{name}' cannot have {claim}"))))
+    }
+
+    fn check_holders(&self, version: &JobVersion, claim: &TrafficClaim) -> Result<(), Refusal> {
+        // An administrator may choose to share a claim, but does not do so by restarting the job of somebody else.
+        let is_chosen_by_admin = self.serves_admin && version.principal.is_none();
+        if is_chosen_by_admin || self.claims.holds(&version.spec.name, claim) {
+            return Ok(());
+        }
+        let own = self.claimant(version);
+        let mut claimants = self.claims.holders.get(claim).into_iter().flat_map(BTreeMap::keys);
+        let Some(Claimant { team, .. }) = claimants.find(|other| **other != own) else { return Ok(()) };
+        let holder =
+            if team.is_default() { "another principal".to_owned() } else { format!("the team '{team}'") };
+        Err(Refusal::Forbidden(format!("{claim} belongs to a service of {holder}; choose another one")))
+    }
+
+    /// Checks that no two active services would have the same service port.
+    fn check_service_ports(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let mut requested = BTreeMap::new();
+        for JobSpec { name, ports, .. } in versions.iter().map(|version| &version.spec) {
+            for port in ports.iter().filter_map(|port| port.service_port) {
+                let has_port = |other: &&JobId| {
+                    *other != name
+                        && self.is_active(other)
+                        && self.current(other).service_ports.contains(&port)
+                };
+                let other =
+                    requested.insert(port, name).or_else(|| self.claims.holders_of_port(port).find(has_port));
+                if let Some(other) = other {
+                    let problem = format!("the service port {port} belongs to '{other}'; choose another one");
+                    return Err(Refusal::Invalid(problem));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn assign_service_ports(&self, team: &TeamName, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+        let requested: BTreeSet<u16> =
+            versions.iter().flat_map(|version| requested_ports(&version.spec)).collect();
+        let ports = versions.iter().flat_map(|version| &version.spec.ports);
+        let mut taken: BTreeSet<u16> = ports.filter_map(|port| port.service_port).collect();
+        let mut candidates = self.automatic_ports(team).filter(|port| !requested.contains(port));
+        for version in versions.iter_mut().filter(|version| version.spec.kind() == JobKind::Service) {
+            let spec = &version.spec;
+            let mut chosen = Vec::new();
+            for (position, port) in spec.ports.iter().enumerate() {
+                let is_free = |number: &u16| !taken.contains(number) && self.is_free_port(team, *number);
+                let can_stay = |number: &u16| {
+                    (self.retains_port(&spec.name, *number) && !taken.contains(number)) || is_free(number)
+                };
+                let previous = self.previous_service_port(spec, position).filter(can_stay);
+                let Some(number) = port.service_port.or(previous).or_else(|| candidates.find(is_free)) else {
+                    let problem = "all automatic service ports are used; set service_port";
+                    return Err(Refusal::Conflict(problem.to_owned()));
+                };
+                taken.insert(number);
+                chosen.push(number);
+            }
+            version.service_ports = chosen;
+        }
+        Ok(())
+    }
+
+    /// Returns the ports that were granted to a team, or else the common ones.
+    fn automatic_ports(&self, team: &TeamName) -> impl Iterator<Item = u16> + use<> {
+        let granted = &self.policy.directory.team(team).ports;
+        let mut ranges = vec![SERVICE_PORTS];
+        if !team.is_default() && !granted.is_empty() {
+            let port = |number: u64| u16::try_from(number.max(1)).unwrap_or(u16::MAX);
+            ranges = granted.iter().map(|(first, last)| port(first)..=port(last)).collect();
+        }
+        ranges.into_iter().flatten()
+    }
+
+    /// Reports whether no job has a port, and it was not granted to another team.
+    fn is_free_port(&self, team: &TeamName, port: u16) -> bool {
+        let directory = &self.policy.directory;
+        // The ports that all personal teams get must not restrict the administrators.
+        let is_exempt = team.is_default() && !directory.team(team).ports.is_empty();
+        self.claims.holders_of_port(port).next().is_none()
+            && (is_exempt || directory.may_claim_port(team, port))
+    }
+
+    /// Reports whether a job still has a port of its current version. While it stops, another job may get the port.
+    fn retains_port(&self, name: &JobId, port: u16) -> bool {
+        self.is_active(name) || self.claims.holders_of_port(port).eq([name])
+    }
+
+    /// Returns the number that the current version has for a port: by its name, or else by its position.
+    fn previous_service_port(&self, spec: &JobSpec, position: usize) -> Option<u16> {
+        let old = self.find_current(&spec.name)?;
+        let name = &spec.ports[position].name;
+        let old_position = match name {
+            Some(_) => old.spec.ports.iter().position(|other| other.name == *name)?,
+            None => position,
+        };
+        old.service_ports.get(old_position).copied()
+    }
+}

@@ -1,0 +1,212 @@
+//! The limits of what a team can store. All of its records count, but its history makes room for new ones.
+
+use std::collections::BTreeSet;
+
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::TeamName;
+
+use super::submissions::is_scaling;
+use super::table::record_bytes;
+use super::{AppGroup, Instance, JobRecord, JobVersion, Jobs, Refusal, TaskKey, VersionKey};
+use crate::limits::{
+    ADMIN_RESERVE_BYTES, CROWDED_BYTES, HISTORY_BYTES, MAX_JOBS, MAX_STORED_BYTES, SWEEP_INTERVAL,
+};
+
+/// A record that no decision needs any more.
+enum HistoryKey {
+    Task(TaskKey),
+    Version(VersionKey),
+    /// An ended job with its last version.
+    Job(JobId),
+}
+
+struct HistoryItem {
+    key: HistoryKey,
+    at: Time,
+    bytes: u64,
+}
+
+/// The effect of a request on the records of its team.
+#[derive(Default)]
+struct Growth {
+    jobs: u64,
+    added_bytes: u64,
+    replaced_bytes: u64,
+}
+
+impl Jobs {
+    /// Reports whether a version only reduces the number of an active job's tasks. No limit or grant prevents that.
+    pub(super) fn is_shrinking(&self, version: &JobVersion) -> bool {
+        let spec = &version.spec;
+        let Some(old) = self.find_current(&spec.name).filter(|_| self.is_active(&spec.name)) else {
+            return false;
+        };
+        if old.template != version.template || old.origin != version.origin {
+            return false;
+        }
+        if let Some((before, after)) = old.spec.array.as_ref().zip(spec.array.as_ref()) {
+            let mut limited = old.spec.clone();
+            limited.array.clone_from(&spec.array);
+            return limited == *spec && after.limit.unwrap_or(u32::MAX) <= before.limit.unwrap_or(u32::MAX);
+        }
+        spec.size() <= old.spec.size() && is_scaling(&old.spec, spec)
+    }
+
+    fn byte_limit(&self, team: &TeamName) -> u64 {
+        if team.is_default() {
+            return CROWDED_BYTES;
+        }
+        let own = self.policy.directory.team(team).limits.stored_bytes;
+        let equal_part = CROWDED_BYTES / self.tables.jobs.teams().len().max(1) as u64;
+        if self.stored_bytes > CROWDED_BYTES { own.min(equal_part) } else { own }
+    }
+
+    /// Checks that a team can store new versions, together with new or changed groups.
+    ///
+    /// # Errors
+    /// The team would exceed one of its limits, or the store is full.
+    pub fn check_room<'a>(
+        &self,
+        team: &TeamName,
+        versions: &[JobVersion],
+        groups: impl IntoIterator<Item = (JobId, &'a AppGroup)>,
+    ) -> Result<(), Refusal> {
+        let mut growth = Growth::default();
+        for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
+            let name = &version.spec.name;
+            growth.added_bytes += record_bytes(&VersionKey::new(name, version.number), version);
+            if let Some(job) = self.tables.jobs.get(name).filter(|job| job.ended_at.is_none()) {
+                growth.replaced_bytes += self.tables.versions.bytes_of(&VersionKey::new(name, job.version));
+            } else {
+                growth.jobs += 1;
+                growth.added_bytes += record_bytes(name, &JobRecord::default());
+            }
+        }
+        for (name, group) in groups {
+            let old = self.tables.groups.get(&name);
+            growth.jobs += u64::from(old.is_none());
+            let old_bytes = old.map_or(0, |old| record_bytes(&name, old));
+            growth.added_bytes += record_bytes(&name, group).saturating_sub(old_bytes);
+        }
+        if growth.added_bytes == 0 {
+            return Ok(());
+        }
+        let reserve = if self.serves_admin { ADMIN_RESERVE_BYTES } else { 0 };
+        if self.stored_bytes > MAX_STORED_BYTES + reserve {
+            let problem = "the store of the scheduler is full; an administrator must remove jobs";
+            return Err(Refusal::Conflict(problem.to_owned()));
+        }
+        if self.serves_admin {
+            return Ok(());
+        }
+        self.check_job_count(team, growth.jobs)?;
+        self.check_bytes(team, &growth)
+    }
+
+    fn check_job_count(&self, team: &TeamName, further: u64) -> Result<(), Refusal> {
+        let limit = if team.is_default() { MAX_JOBS } else { self.policy.directory.team(team).limits.jobs };
+        let jobs = &self.tables.jobs;
+        let count = jobs.count_in(team) + self.tables.groups.count_in(team) + further;
+        let ended = jobs.names_in(team, "").filter(|name| jobs[*name].ended_at.is_some());
+        if further > 0 && count > limit && count - ended.count() as u64 > limit {
+            return Err(Refusal::Conflict(format!(
+                "the team '{team}' can have at most {limit} unfinished jobs and groups; stop jobs, use arrays, or ask an \
+                 administrator for a higher limit"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check_bytes(&self, team: &TeamName, growth: &Growth) -> Result<(), Refusal> {
+        let limit = self.byte_limit(team);
+        let bytes = self.tables.bytes_in(team) + growth.added_bytes - growth.replaced_bytes;
+        if bytes > limit && bytes - limit > self.history_of(team).iter().map(|item| item.bytes).sum() {
+            return Err(Refusal::Conflict(format!(
+                "the jobs of the team '{team}' can have at most {limit} bytes; stop jobs, download large files with \
+                 'fetch', or ask an administrator for a higher limit"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Lets the continuing tasks of a job refer to its new version if the team is over its limit. Otherwise each step of
+    /// scaling down, which is always accepted, could retain one more version.
+    pub(super) fn release_equal_versions(&mut self, version: &JobVersion) {
+        let name = &version.spec.name;
+        let team = name.team();
+        if self.tables.bytes_in(&team) > self.byte_limit(&team) {
+            let is_equal = |task: &Instance| {
+                task.template == version.template
+                    && self.version(name, task.version).principal == version.principal
+            };
+            for key in self.tables.tasks.keys_of_where(name, is_equal) {
+                self.tables.tasks.edit(&key).version = version.number;
+            }
+        }
+    }
+
+    /// Returns the records of a team that can be removed. A job follows its tasks and its older versions.
+    fn history_of(&self, team: &TeamName) -> Vec<HistoryItem> {
+        let tables = &self.tables;
+        let awaited = self.awaited_jobs(team);
+        let mut items = Vec::new();
+        for name in tables.jobs.names_in(team, "") {
+            let job = &tables.jobs[name];
+            // The client of an attached job has yet to read its results.
+            let is_unread = |end: Time| self.current(name).lease.is_some() && self.now < end + SWEEP_INTERVAL;
+            for (key, task) in tables.ended.of(name) {
+                if let Some(at) = task.ended_at.filter(|end| !is_unread(*end)) {
+                    items.push(HistoryItem {
+                        key: HistoryKey::Task(key.clone()),
+                        at,
+                        bytes: tables.ended.bytes_of(key),
+                    });
+                }
+            }
+            let used: BTreeSet<u64> = self.tasks(name).map(|task| task.version).chain(job.stable).collect();
+            let mut own_bytes = tables.jobs.bytes_of(name);
+            for (key, version) in tables.versions.of(name) {
+                let bytes = tables.versions.bytes_of(key);
+                if version.number == job.version || used.contains(&version.number) {
+                    own_bytes += bytes;
+                } else {
+                    items.push(HistoryItem { key: HistoryKey::Version(key.clone()), at: version.at, bytes });
+                }
+            }
+            let is_needed = awaited.contains(name) || tables.volumes.has_any(name);
+            if let Some(at) = job.ended_at.filter(|end| !is_needed && !is_unread(*end)) {
+                items.push(HistoryItem { key: HistoryKey::Job(name.clone()), at, bytes: own_bytes });
+            }
+        }
+        items
+    }
+
+    /// Removes the oldest history of a team that is over its limit. It frees an eighth more, so that this is rare.
+    pub(super) fn trim_history(&mut self, team: &TeamName) {
+        let limit = if team.is_default() { HISTORY_BYTES } else { self.byte_limit(team) };
+        if self.tables.bytes_in(team) <= limit {
+            return;
+        }
+        let mut items = self.history_of(team);
+        items.sort_by_key(|item| item.at);
+        for item in items {
+            if self.tables.bytes_in(team) <= limit - limit / 8 {
+                break;
+            }
+            match item.key {
+                HistoryKey::Task(key) => drop(self.tables.ended.remove(&key)),
+                HistoryKey::Version(key) => drop(self.tables.versions.remove(&key)),
+                HistoryKey::Job(name) => self.forget(&name),
+            }
+        }
+    }
+
+    pub(super) fn trim_grown_teams(&mut self) {
+        for team in std::mem::take(&mut self.grown) {
+            if self.tables.bytes_in(&team) > self.byte_limit(&team) {
+                self.trim_history(&team);
+            }
+        }
+    }
+}

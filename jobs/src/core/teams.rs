@@ -1,0 +1,87 @@
+//! The effects of the policy on jobs that exist already.
+
+use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
+use api::job_file::JobId;
+use protocol::TeamName;
+use protocol::user::user_of;
+
+use super::{JobRecord, JobResult, JobVersion, Jobs};
+
+impl JobVersion {
+    /// Returns the subject whose rights the tasks of this version have.
+    pub(super) fn subject(&self) -> Subject {
+        match &self.principal {
+            Some(principal) => Subject { level: Some(Level::Framework), principal: Some(principal.clone()) },
+            None => Subject::ADMIN,
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns the policy by which submissions are checked.
+    pub fn policy(&self) -> &AccessPolicy {
+        &self.policy
+    }
+
+    /// Replaces the policy, and stops the jobs of the teams and users that the change removes.
+    ///
+    /// The first policy of a new leader may lack the newest teams. So the jobs of a team that it lacks are left to the
+    /// next sweep.
+    pub fn set_policy(&mut self, policy: &AccessPolicy) {
+        let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
+        let new = &policy.directory;
+        if std::sync::Arc::ptr_eq(&old, new) {
+            return;
+        }
+        let is_removed = |team: &&TeamName| {
+            new.is_removed(team.as_str()) || (old.teams.contains_key(*team) && !new.teams.contains_key(*team))
+        };
+        let removed: Vec<TeamName> = self.tables.jobs.teams().filter(is_removed).cloned().collect();
+        for team in removed {
+            self.stop_orphans(&team);
+            self.is_due = true;
+        }
+    }
+
+    /// Exempts the changes until the next call of [`Self::at`] from the limits of teams, if they are an administrator's.
+    pub fn serve(&mut self, subject: &Subject) {
+        self.serves_admin = subject.is_admin();
+    }
+
+    /// Stops the jobs of a team if that team, or its person, was removed.
+    pub(super) fn stop_orphans(&mut self, team: &TeamName) {
+        let directory = &self.policy.directory;
+        if team.is_default() || directory.teams.contains_key(team) {
+            return;
+        }
+        let has_left = directory.is_removed(team.as_str());
+        let is_orphan = |job: &JobRecord| job.is_active() && (has_left || job.in_shared_team);
+        let names = self.tables.jobs.names_in(team, "");
+        let orphans: Vec<JobId> = names.filter(|name| is_orphan(&self.tables.jobs[*name])).cloned().collect();
+        let noun = if has_left { "user" } else { "team" };
+        for name in orphans {
+            self.decide(&name, JobResult::Stopped, format!("the {noun} '{team}' was removed"));
+        }
+    }
+
+    /// Explains why the master rejects the tasks of a version, if the cause is that its submitter is not in its team.
+    pub(super) fn why_disowned(&self, version: &JobVersion) -> Option<String> {
+        let submitter = version.principal.as_deref()?;
+        let team = version.spec.name.team();
+        let allows =
+            |action: Action<'_>| decide(&self.policy, &version.subject(), &action.in_team(&team)).allowed;
+        let user = user_of(None, &version.spec.user);
+        if allows(Action::all(ActionKind::Deploy)) || allows(Action::on(ActionKind::RunTask, user)) {
+            return None;
+        }
+        if team.is_default() {
+            return Some(format!(
+                "cannot start tasks: it is older than the teams of this cluster; '{submitter}' must submit it again"
+            ));
+        }
+        Some(format!(
+            "cannot start tasks as '{user}': its submitter '{submitter}' has left the team '{team}', or may no longer \
+             deploy there; a member must submit it again"
+        ))
+    }
+}

@@ -1,0 +1,46 @@
+//! The team of a job, and of the jobs that it depends on.
+
+use protocol::TeamName;
+
+use super::limits::MAX_TEAM_BYTES;
+use super::validate::{Validity, require};
+use super::{Dependency, JobSpec, SpecError, Written};
+
+impl JobSpec {
+    pub(super) fn validate_team(&self) -> Validity {
+        let Some(named) = self.name.named_team() else { return Ok(()) };
+        let is_valid = named.len() <= MAX_TEAM_BYTES && named.parse::<TeamName>().is_ok();
+        require(is_valid, "name", "must have the name of a team after its '@'")?;
+        let agrees = self.team.as_ref().is_none_or(|team| team.as_str() == named);
+        require(agrees, "name", "names another team than the selected one: remove its '@' and the rest")
+    }
+
+    /// Moves the team into the name of the job, and into the names of the jobs that it waits for. `home` is the team of
+    /// a job that names none.
+    ///
+    /// # Errors
+    /// The job names two teams, or waits for a job of another team.
+    pub fn settle_team(&mut self, home: &TeamName) -> Result<(), SpecError> {
+        self.validate_team()?;
+        self.name = self.name.or_team(self.team.take().as_ref().unwrap_or(home)).canonical();
+        let team = self.name.team();
+        for dependency in &mut self.after {
+            qualify("after", dependency, &team)?;
+        }
+        for dependency in self.schedule.iter_mut().flat_map(|schedule| &mut schedule.parents) {
+            qualify("schedule.parents", dependency, &team)?;
+        }
+        Ok(())
+    }
+}
+
+fn qualify(field: &str, dependency: &mut Written<Dependency>, team: &TeamName) -> Validity {
+    let is_own = dependency.job.named_team().is_none_or(|named| named == team.as_str());
+    require(is_own, field, "can only name jobs of the same team")?;
+    let text = dependency.to_string();
+    let condition = text.split_inclusive(':').next().filter(|start| start.ends_with(':'));
+    let qualified = format!("{}{}", condition.unwrap_or_default(), dependency.job.in_team(team));
+    let invalid = |error| SpecError { field: field.to_owned(), problem: format!("is invalid: {error}") };
+    *dependency = qualified.parse().map_err(invalid)?;
+    Ok(())
+}
