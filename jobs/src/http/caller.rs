@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use access::launch::{authorize_task, user_of};
 use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use api::job_file::{JobId, JobSpec};
-use protocol::container::has_group;
+use protocol::container::{IMAGE_USER_VARIABLE, has_group};
 use protocol::{FrameworkInfo, Operation, Owner, TeamName};
 
 use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission};
@@ -228,6 +228,36 @@ impl<'a> Caller<'a> {
 )))
     }
 
+    /// Applies the users that are no accounts of the client only inside their images, where they need no grant.
+    fn confine_users(&self, spec: &mut JobSpec, running: Option<&JobVersion>) {
+        if !self.policy.separates_teams() || self.subject.is_admin() {
+            return;
+        }
+        let team = spec.name.team();
+        // The account under which the job runs already is that of a teammate, and no user of the image.
+        let is_of_image = |user: &str| {
+            running.is_none_or(|running| running.spec.user != user)
+                && protocol::validate::user_in_image(user).is_ok()
+                && self.require(ActionKind::RunTask, Some(user), &team).is_err()
+        };
+        let mut of_job = None;
+        if spec.image.is_some() && !spec.env.contains_key(IMAGE_USER_VARIABLE) && is_of_image(&spec.user) {
+            let user = std::mem::take(&mut spec.user);
+            spec.env.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
+            of_job = Some(user);
+        }
+        for sidecar in &mut spec.sidecars {
+            if sidecar.image.is_some()
+                && !sidecar.env.contains_key(IMAGE_USER_VARIABLE)
+                && let Some(user) = sidecar.user.clone().or_else(|| of_job.clone())
+                && is_of_image(&user)
+            {
+                sidecar.user = None;
+                sidecar.env.insert(IMAGE_USER_VARIABLE.to_owned(), user);
+            }
+        }
+    }
+
     /// Sets the user of a job that names none. Returns whether that user replaces the one of the job's images.
     fn choose_user(
         &self,
@@ -281,6 +311,7 @@ impl<'a> Caller<'a> {
             spec.role = self.default_role(&spec.name);
         }
         let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
+        self.confine_users(&mut spec, running);
         let is_named = !spec.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
         self.authorize(&spec)?;
         if let Some(running) = running

@@ -321,3 +321,17 @@ fn groups_of_one_request_are_bounded() {
         assert!(error.to_string().contains(problem), "{error}");
     }
 }
+
+#[test]
+fn user_of_an_image_needs_no_grant_and_is_no_account() {
+    let mut client = cluster();
+    client.by("bob").submit(200, "web@ml", json!({ "image": "i", "user": "1000:1000" }));
+    for user in ["postgres", "root"] {
+        let sidecars = json!([{ "name": "s", "image": "i", "user": "www" }]);
+        client.by("bob").submit(200, "db@ml", json!({ "image": "i", "user": user, "sidecars": sidecars }));
+        let spec = &client.job("db@ml")["spec"];
+        assert_eq!([&spec["user"], &spec["env"]["MESETA_IMAGE_USER"]], ["bob", user]);
+        assert_eq!(spec["sidecars"][0]["env"]["MESETA_IMAGE_USER"], "www");
+    }
+    client.by("alice").submit(403, "db@ml", json!({ "image": "i", "user": "bob" }));
+}
