@@ -395,14 +395,16 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
 }
 
-/// Submits a job, and returns the command of its first task.
-fn first_command(line: &str, body: Value) -> protocol::CommandInfo {
+/// Submits a job, and returns the user with which its first task replaces that of the image.
+fn first_user(line: &str, body: Value) -> Option<String> {
     let mut client = ApiClient::new();
     client.identity = Identity::verified("framework", Some("alice".into()));
     let (status, text) = client.send(line, body);
     assert!(status < 300, "{text}");
     client.cluster.run(2);
-    client.cluster.launched[0].command.clone().unwrap()
+    let task = &client.cluster.launched[0];
+    let has_image_user = task.labels.iter().any(|label| label.key == protocol::container::IMAGE_USER_LABEL);
+    task.command.clone().unwrap().user.filter(|_| !has_image_user)
 }
 
 #[test]
@@ -416,14 +418,13 @@ fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
     ] {
         let file = format!("name = 'a'\ntype = 'service'\nimage = 'app'\n{fields}");
         let job = api::job_file::JobSpec::parse(&file).unwrap();
-        let command =
-            first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
-        assert_eq!(command.user.as_deref(), expected, "{fields}");
+        let user = first_user("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
+        assert_eq!(user.as_deref(), expected, "{fields}");
     }
     for kind in ["MESOS", "DOCKER"] {
         for user in [Some("nobody"), None] {
             let app = json!({ "id": "a", "user": user, "container": { "type": kind, "docker": { "image": "app" } } });
-            assert_eq!(first_command("POST /v2/apps", app).user.as_deref(), user);
+            assert_eq!(first_user("POST /v2/apps", app).as_deref(), user);
         }
     }
 }

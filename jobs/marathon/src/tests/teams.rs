@@ -275,8 +275,9 @@ fn flood_evicts_only_the_history_of_its_own_team() {
 #[test]
 fn marathon_shows_one_team_without_naming_it() {
     let mut client = cluster();
+    let unready = merged(app(), json!({ "cmd": "sick" }));
     let started =
-        client.by("bob").expect(201, "POST /teams/ml/v2/groups", json!({ "id": "shop", "apps": [app()] }));
+        client.by("bob").expect(201, "POST /teams/ml/v2/groups", json!({ "id": "shop", "apps": [unready] }));
     client.expect(201, "POST /teams/ml/v2/pods", pod());
     client.expect(
         204,

@@ -157,6 +157,11 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
             "running",
         );
         assert_eq!(user.until("nap", |_| true)["tasks"].as_array().unwrap().len(), instances);
+        let team = format!("team{instances}");
+        let submit = ["submit", "--name=idle", "--instances=0", "--team", &team, "--", "true"];
+        assert!(user.run(&submit).1.contains("there is no team"));
+        JobsUser::of(&address).expect(&["team", "create", &team], 0, "");
+        crate::support::wait_until("the scheduler must follow the policy", || user.run(&submit).0 == 0);
     }
 }
 
