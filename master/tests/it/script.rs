@@ -13,6 +13,7 @@
 //! | `remember 2 3` | restarts with a master that remembers 2 completed frameworks, and 3 completed tasks of each |
 //! | `set limit=50 rate=1/600s` | restarts with these settings |
 //! | `acls {"run_tasks": []}` | restarts with these ACLs |
+//! | `policy {"remove_user": {"name": "bob"}}` | changes teams or users |
 //! | `as framework alice`, `as admin` | sends the following calls of schedulers and operators with this level and principal |
 //! | `failover` | replaces the master: held operations are lost, and the next master starts with the registry. IDs of the n-th master are then written as `m1-0000` |
 //! | `failover ahead 9s` | the same, and the clock of the next master is ahead |
@@ -177,6 +178,7 @@ impl Script {
             }
             ["exit", name] => self.input(Input::Exited { pid: pid(name) }),
             ["silence", name] => self.input(Input::Unresponsive { pid: pid(name) }),
+            ["policy", json @ ..] => self.change_policy(&json.join(" "))?,
             ["show"] => self.show(),
             ["counters", names @ ..] => names
                 .iter()
@@ -223,6 +225,14 @@ impl Script {
             _ => return Err("unknown command".to_owned()),
         };
         Ok(lines.into_iter().map(|line| self.abbreviate(line)).collect())
+    }
+
+    fn change_policy(&mut self, json: &str) -> Lines {
+        let change = serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let policy = &mut Arc::make_mut(&mut self.registry.access).policy;
+        policy.apply(&change).map_err(|rejection| rejection.to_string())?;
+        let directory = policy.directory.clone();
+        Ok(self.input(Input::Directory(directory)))
     }
 
     fn why(&mut self, about: &str, rest: &[&str]) -> Lines {

@@ -8,8 +8,10 @@ fn can_i_explains_the_permissions_of_a_principal() {
     let acls = directory.path().join("acls.json");
     let list = r#"{"run_tasks": [{"principals": {"values": ["alice"]}, "users": {"type": "NONE"}}]}"#;
     std::fs::write(&acls, list).unwrap();
-    let (_master, address) =
-        start_master_with(directory.path(), &[&format!("--acls={}", acls.display()), "--authorizers=local"]);
+    let (_master, address) = start_master_with(
+        directory.path(),
+        &[&format!("--acls={}", acls.display()), "--authorizers=local", "--permissions=mesos"],
+    );
     let master = format!("--master={address}");
     let can_i = |arguments: &[&str]| {
         let command = Meseta::start(&[&["auth", "can-i", &master], arguments].concat());

@@ -21,5 +21,6 @@ mod secrets;
 mod security;
 mod signals;
 mod support;
+mod teams;
 mod tokens;
 mod web;

@@ -46,6 +46,8 @@ pub mod policy_change;
 pub mod realm;
 pub mod team;
 #[cfg(test)]
+mod team_tests;
+#[cfg(test)]
 mod tests;
 mod tokens;
 mod view;

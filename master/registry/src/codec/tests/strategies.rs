@@ -105,6 +105,12 @@ fn access_change() -> impl Strategy<Value = AccessChange> {
     prop_oneof![
         2 => secret,
         1 => id().prop_map(|name| AccessChange::RemoveSecret { name }),
+        1 => id().prop_map(|name| {
+            let members = [(format!("{name}-user"), access::Right::Manage)].into();
+            let team = access::Team { members, roles: vec![name.as_str().into()], ..access::Team::default() };
+            let name = protocol::TeamName::personal(&name.to_lowercase());
+            AccessChange::Policy(Box::new(access::PolicyChange::CreateTeam { name, team }))
+        }),
         3 => (id(), token).prop_map(|(id, token)| AccessChange::CreateToken { id, token }),
         1 => id().prop_map(|id| AccessChange::RevokeToken { id }),
         2 => (id(), time()).prop_map(|(id, at)| AccessChange::UseToken { id, at }),

@@ -1,0 +1,100 @@
+//! People join teams, work in them, and leave.
+
+use serde_json::json;
+
+use super::{University, account, send};
+use crate::support::{start_master_with, wait_until};
+
+#[track_caller]
+fn assert_refused(result: Result<String, String>, expected: &str) {
+    assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{result:?}");
+}
+
+#[test]
+fn ordinary_token_runs_tasks_only_as_its_own_account_or_that_of_a_team() {
+    let cluster = University::start();
+    let account = account();
+    assert_eq!(cluster.command(&cluster.owner, "run -q -- id -un"), Ok(account.clone()));
+    assert_refused(cluster.command(&cluster.owner, "run --user=root -- id"), "as user 'root'");
+    let as_alice = format!("run -q --team=ml --user={account} -- id -un");
+    assert_refused(cluster.command(&cluster.teammate, &as_alice), "--accounts=");
+    let grant = format!("team add ml --accounts={account}");
+    assert_refused(cluster.command(&cluster.owner, &grant), "only administrators");
+    cluster.command("", &grant).unwrap();
+    assert_eq!(cluster.command(&cluster.teammate, &as_alice), Ok(account));
+    assert_refused(cluster.command(&cluster.viewer, &as_alice), "deploy");
+}
+
+#[test]
+fn task_gets_the_secret_of_its_own_team() {
+    let cluster = University::start();
+    for (token, team) in [(&cluster.teammate, "ml"), (&cluster.stranger, "web")] {
+        let secret = json!({ "name": "db", "team": team, "value": format!("of-{team}") });
+        cluster.call(token, "/meseta/v1/secrets/set", Some(secret));
+    }
+    let read = |flags: &str| cluster.command(&cluster.owner, &format!("run {flags} -- printenv X"));
+    assert_eq!(read("--team=ml --secret_env=X=db"), Ok("of-ml".to_owned()));
+    for name in ["db", "web:db", "db@web"] {
+        assert_refused(read(&format!("--secret_env=X={name}")), "There is no secret");
+    }
+    assert_eq!(cluster.command(&cluster.owner, "secret list -o name"), Ok("db@ml".to_owned()));
+    assert_refused(cluster.command("", "team delete web"), "the secret 'db@web'");
+    cluster.command(&cluster.stranger, "secret rm db@web").unwrap();
+    cluster.command("", "team delete web").unwrap();
+    assert_refused(cluster.command("", "user add web"), "not that of a team");
+}
+
+#[test]
+fn user_who_leaves_loses_logins_and_personal_work_but_the_team_keeps_its_service() {
+    let cluster = University::start();
+    let shared = cluster.start_service("api", "ml", "true");
+    cluster.start_service("notebook", "alice", "true");
+    let report = cluster.command("", "user rm alice").unwrap();
+    assert!(report.contains("api@ml still runs as alice") && !report.contains("notebook"), "{report}");
+    wait_until("the token is still valid", || cluster.command(&cluster.owner, "status").is_err());
+    wait_until("the personal job still runs", || cluster.active_task("notebook").is_null());
+    assert_eq!(cluster.active_task("api")["id"], shared["id"]);
+    cluster.command(&cluster.teammate, "stop api@ml").unwrap();
+}
+
+#[test]
+fn open_streams_follow_the_membership() {
+    let cluster = University::start();
+    cluster.start_service("topsecret", "ml", "true");
+    let open = |method, path, body| send(&cluster.address, &cluster.teammate, method, path, body);
+    let mut events = open("POST", "/api/v1", r#"{"type": "SUBSCRIBE"}"#);
+    assert!(events.record().to_string().contains("topsecret"));
+    let mut page = open("GET", r#"/ui/api/watch?queries=[{"view":"tasks"}]"#, "");
+    assert!(page.line().contains("topsecret"));
+    let mut scheduler = cluster.subscribe(&cluster.teammate, "ml", "ml");
+    assert_eq!(scheduler.record()["type"], "SUBSCRIBED");
+
+    cluster.command(&cluster.owner, "team remove ml --members=bob").unwrap();
+    assert!(scheduler.text().contains("Not authorized"));
+    // The read fails after its timeout if the stream stays open.
+    events.text();
+    let mut lines = std::iter::repeat_with(|| page.line()).take_while(|line| !line.is_empty());
+    assert!(lines.any(|line| line.contains(r#""total":0"#) || line.contains(r#"["total"],0"#)));
+}
+
+#[test]
+fn teams_survive_a_restart_and_rules_follow_the_flags() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, address) = start_master_with(directory.path(), &[]);
+    super::command(
+        &address,
+        "",
+        "team create ml --members=alice --privileges=root --weight=2 --limit=gpus:8",
+    )
+    .unwrap();
+    let shown = super::command(&address, "", "team show ml").unwrap();
+    assert!(shown.contains("alice:deploy") && shown.contains("gpus:8"), "{shown}");
+    let question = "auth can-i run_tasks root --team=ml --as=alice";
+    super::command(&address, "", question).unwrap();
+    drop(master);
+
+    let (_master, address) = start_master_with(directory.path(), &["--no-root_submissions"]);
+    assert_eq!(super::command(&address, "", "team show ml"), Ok(shown));
+    assert!(super::command(&address, "", question).is_err());
+    assert_refused(super::command(&address, "", "run --user=root true"), "--no-root_submissions");
+}
