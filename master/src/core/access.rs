@@ -6,7 +6,7 @@
 
 use access::change::prohibition;
 use access::launch::{acting_subject, authorize_task};
-use access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use access::{Action, ActionKind, Level, Reason, Requirement, Subject, decide};
 use protocol::validate::Invalid;
 use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
 
@@ -56,7 +56,7 @@ impl Master {
         let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
         let mut sentence =
             format!("Not authorized to register framework {id} with roles {{ {} }}", roles.join(", "));
-        if self.policy.separates_teams() {
+        if matches!(denial.reason, Reason::Right(_) | Reason::Grant(_)) {
             sentence.push_str(&format!(" in the team '{team}' (the label meseta.team selects another one)"));
         }
         Err(Invalid(denial.explained(sentence)))
@@ -91,6 +91,7 @@ impl Master {
                 return Err(Invalid(decision.explained(format!("Not authorized to use the role '{used}'"))));
             }
         }
+        self.task_memory.check_room(&owner.team)?;
         self.check_charged_role(&owner.team, role)
     }
 

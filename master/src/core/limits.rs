@@ -65,6 +65,12 @@ pub const MAX_TEAM_OPERATIONS_PER_AGENT: usize = MAX_OPERATIONS_PER_AGENT / 10;
 pub const MAX_TEAM_RESERVATION_BYTES: usize = protocol::limits::MAX_CHANGED_RESOURCES_BYTES / 10;
 /// Time after which a released reservation no longer counts towards the limit of its team. Not in Mesos.
 pub const RESERVATION_COUNT_INTERVAL: Duration = Duration::from_secs(1);
+/// Size of the records of a team's tasks in memory, as a multiple of its limit of stored bytes. Not in Mesos.
+pub const TASK_BYTES_PER_STORED_BYTE: u64 = 16;
+/// Growth of the records of tasks below which they are not counted again, in bytes. Not in Mesos.
+pub const MIN_UNCOUNTED_TASK_BYTES: u64 = 4 << 20;
+/// Size above which the record of a task is shortened if its team exceeds the limit, in bytes. Not in Mesos.
+pub const LARGE_TASK_BYTES: usize = 8 << 10;
 /// Subscriptions and updates of one framework that wait for the registry. Not in Mesos.
 pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
 /// Roles and members of gangs in the calls that wait for an update of their framework. Not in Mesos.

@@ -69,6 +69,7 @@ mod operator;
 mod output;
 mod quotas;
 mod requests;
+mod task_memory;
 pub mod tasks;
 mod teams;
 mod turn;
@@ -91,6 +92,7 @@ use frameworks::table::Frameworks;
 use gangs::Gangs;
 use offers::{InverseOffers, Offers};
 use requests::PendingRequests;
+use task_memory::TaskMemory;
 use teams::ReservationCounts;
 use turn::Turn;
 
@@ -121,6 +123,7 @@ pub struct Master {
     interner: Interner,
     sampler: Sampler,
     reservation_counts: ReservationCounts,
+    task_memory: TaskMemory,
     allocator: Box<dyn Allocator>,
     timers: Timers<Timer>,
     counters: Counters,
@@ -195,6 +198,7 @@ impl Master {
             gangs: Gangs::default(),
             interner: Interner::default(),
             reservation_counts: ReservationCounts::default(),
+            task_memory: TaskMemory::default(),
             sampler: Sampler::default(),
             allocator,
             timers,
@@ -281,6 +285,7 @@ impl Machine for Master {
             Input::Inspect => {}
         }
         self.finish_drains(turn);
+        self.limit_task_memory(turn);
         self.next_ticket = turn.next_ticket;
     }
 
@@ -309,6 +314,7 @@ impl Machine for Master {
                 Timer::Heartbeat(id) => self.heartbeat(turn, &id),
             }
             self.finish_drains(turn);
+            self.limit_task_memory(turn);
             self.next_ticket = turn.next_ticket;
         }
     }

@@ -64,7 +64,9 @@ const OPEN: [&str; 9] = [
 ];
 
 /// Endpoints that filter their content, or whose calls are checked one by one.
-const FILTERED: [&str; 19] = [
+const FILTERED: [&str; 21] = [
+    "/master/meseta/v1/teams",
+    "/master/meseta/v1/users",
     "/masters/status",
     "/master/api/v1",
     "/master/meseta/v1/can-i",

@@ -196,6 +196,7 @@ impl Script {
                     labels =
                         protocol::Owner { team: protocol::TeamName::personal(team), submitter: None }.labels()
                 }
+                Some(("label", key)) => labels.push(Label { key: key.to_owned(), value: None }),
                 Some(("problem", why)) => problem = Some(why.replace('_', " ")),
                 Some(("create_disk", id)) => operations.push(create_disk(id)),
                 None if CHANGES.iter().any(|kind| word.starts_with(kind)) => {

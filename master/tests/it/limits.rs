@@ -50,3 +50,34 @@ fn rejection_does_not_repeat_an_invalid_id() {
     let output = output.expect("a valid line").join("\n");
     assert!(output.contains("is no longer valid") && output.len() < 1_000, "{output}");
 }
+
+#[test]
+fn large_records_of_tasks_are_charged_to_their_team() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line").join("\n");
+    feed(
+        r#"policy {"update_team": {"name": "users", "expected": {}, "team": {"limits": {"stored_bytes": 10000}}}}"#,
+    );
+    feed("a1 register h1 cpus:4");
+    feed("as framework bob");
+    feed("s1 subscribe user=bob");
+    let tasks = many(6, |number| format!("t{number}@S0{{cpus:0.1}}"));
+    feed(&format!("s1 0000 accept O0 label={} {tasks} refuse=0s", "x".repeat(900_000)));
+    let rejected = feed("s1 0000 accept O1 t@S0{cpus:0.1} refuse=600s");
+    assert!(rejected.contains("need too much of the master's memory"), "{rejected}");
+
+    feed("as framework alice");
+    feed("s2 subscribe user=alice");
+    assert!(feed("s2 0001 accept O2 t@S0{cpus:0.1} refuse=600s").contains("run 0001/t"));
+    feed("s2 0001 suppress");
+
+    // The ended tasks are still in the history, which has to make room.
+    feed("as framework bob");
+    for number in 0..6 {
+        feed(&format!("a1 update 0000 t{number} FINISHED u{number}"));
+        feed(&format!("s1 0000 ack S0 t{number} u{number}"));
+    }
+    feed("+10s");
+    let output = feed("s1 0000 accept O3 t@S0{cpus:0.1}");
+    assert!(output.contains("run 0000/t"), "{output}");
+}

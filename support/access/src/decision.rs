@@ -110,7 +110,9 @@ fn check_team(directory: &Directory, subject: &Subject, action: &Action<'_>) -> 
         let member = principal.filter(|_| right >= Some(Right::Deploy));
         let team = action.team.filter(|team| !team.is_reserved() && !directory.is_dissolved(team));
         let is_granted = team.is_some_and(|team| has_grant(directory, team, member, grant, action.object));
-        if is_granted { Ok(()) } else { Err(Reason::Grant(grant)) }
+        let needs_root = grant == Grant::Account && action.object.is_some_and(is_root);
+        let missing = if needs_root { Grant::Privilege(Privilege::Root) } else { grant };
+        if is_granted { Ok(()) } else { Err(Reason::Grant(missing)) }
     };
     let is_operator = subject.level >= Some(Level::Operator);
     match action.kind.scope() {

@@ -93,6 +93,10 @@ fn levels_limit_what_acls_can_permit() {
     };
     for kind in ActionKind::ALL.iter().copied() {
         assert!(decide(&open, "admin", kind) && decide(&closed, "admin", kind), "{kind}");
+        // No ACL names the actions of teams, and without teams, only administrators have the powerful ones.
+        if kind.objects().is_none() && kind.depends_on_teams() {
+            continue;
+        }
         assert!(!decide(&closed, "operator", kind), "{kind}");
         // Agents are authenticated by their certificates and have no level.
         let is_open_to_all = kind == ActionKind::RegisterAgent;
@@ -101,7 +105,13 @@ fn levels_limit_what_acls_can_permit() {
         assert_eq!(decide(&open, "viewer", kind), expected <= Some(Level::Viewer), "{kind}");
         assert_eq!(decide(&open, "operator", kind), expected <= Some(Level::Operator), "{kind}");
     }
-    for kind in [ActionKind::ManageMasters, ActionKind::ManageTokens, ActionKind::ManageSecrets] {
+    for kind in [
+        ActionKind::ManageMasters,
+        ActionKind::ManageTokens,
+        ActionKind::ManageSecrets,
+        ActionKind::ManageMembers,
+        ActionKind::ActForOthers,
+    ] {
         assert!(!decide(&open, "operator", kind));
     }
     assert!(!decide(&open, "viewer", ActionKind::RunTask) && decide(&open, "framework", ActionKind::RunTask));

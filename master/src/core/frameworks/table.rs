@@ -135,6 +135,11 @@ impl Frameworks {
         self.known.len() + self.pending.len() >= max && self.known.len() + new() >= max
     }
 
+    /// Drops a removed framework from the history.
+    pub(in crate::core) fn forget(&mut self, id: &FrameworkId) {
+        self.completed.remove(id);
+    }
+
     /// Returns the descriptions of all frameworks, pending ones included.
     pub(in crate::core) fn descriptions(&self) -> impl Iterator<Item = &FrameworkInfo> {
         let new = self.pending.iter().filter(|(id, _)| !self.known.contains_key(*id));

@@ -184,6 +184,9 @@ impl Master {
             preemption: None,
             unreachable_since: None,
         };
+        if let Some(framework) = self.frameworks.get(framework_id) {
+            self.task_memory.add(&framework.info, &record.task);
+        }
         turn.changed(Change::TaskAdded(record.task.clone()));
         self.add_task(record);
     }

@@ -53,6 +53,11 @@ impl Master {
         if known {
             self.counters.count("valid_status_updates");
             self.update_task(turn, &framework_id, status, latest_state);
+            if let Some(framework) = self.frameworks.get(&framework_id)
+                && let Some(record) = framework.tasks.get(&task_id)
+            {
+                self.task_memory.add(&framework.info, &record.task);
+            }
             return;
         }
         self.counters.count("invalid_status_updates");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use access::launch::user_of;
-use access::{AccessPolicy, ActionKind, Directory, PolicyChange, PolicyRejection, Team};
+use access::{AccessPolicy, ActionKind, Directory, Level, PolicyChange, PolicyRejection, Team};
 use api::teams::{
     ADD_USER, AddUser, CREATE, ChangeTeam, LIST, POLICY, REMOVE, REMOVE_USER, RemovedUser, TeamDescription,
     TeamList, TeamOrUser, UPDATE, USERS, UserDescription, UserList,
@@ -39,10 +39,10 @@ pub(crate) async fn list_teams(client: RegistryClient) -> Result<Json<TeamList>,
     Ok(Json(TeamList { teams: names.iter().map(|name| describe(&directory, name)).collect() }))
 }
 
-/// Returns the client's principal, unless the client may see all teams.
+/// Returns the client's principal, unless the client is an operator or an administrator.
 fn restricted_principal(client: &RegistryClient) -> Option<String> {
-    let sees_all = client.require(ActionKind::ViewTeam, &TeamName::default()).is_ok();
-    client.subject().principal.filter(|_| !sees_all)
+    let subject = client.subject();
+    (subject.level < Some(Level::Operator)).then(|| subject.principal.unwrap_or_default())
 }
 
 /// Creates a shared team. Unless the request names roles, the team gets the role of its own name.

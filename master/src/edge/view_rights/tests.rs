@@ -114,7 +114,8 @@ fn events_of_hidden_frameworks_are_not_sent() {
 #[test]
 fn unrestricted_subjects_need_no_filter() {
     let viewer = Subject::new("viewer", Some("alice"));
-    assert!(ViewRights::of(&Arc::default(), &viewer).is_none());
+    assert!(ViewRights::of(&AccessPolicy::mesos(Default::default()), &viewer).is_none());
+    assert!(ViewRights::of(&AccessPolicy::default(), &viewer).is_some());
     let closed = AccessPolicy::mesos(r#"{"permissive": false}"#.parse().unwrap());
     assert!(ViewRights::of(&closed, &Subject::ADMIN).is_none());
     let other = AccessPolicy::mesos(
