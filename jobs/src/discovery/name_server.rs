@@ -180,8 +180,11 @@ fn serving_tasks(client: &Client) -> Result<BTreeMap<TaskId, bool>, ClientError>
 
 /// Checks that the master shows this client the tasks of all teams. A scheduler checks that with each list of services.
 fn require_whole_view(client: &Client) -> Result<(), ClientError> {
-    let question =
-        PermissionQuestion { action: ActionKind::ViewTeam.to_string(), ..PermissionQuestion::default() };
+    let question = PermissionQuestion {
+        action: ActionKind::ViewTeam.to_string(),
+        team: Some(protocol::TeamName::default().to_string()),
+        ..PermissionQuestion::default()
+    };
     match client.can_i(&question) {
         Ok(answer) if !answer.allowed => Err(ApiError::new(ErrorCode::Forbidden, super::PARTIAL_VIEW).into()),
         // A client without a login cannot ask. It sees the state only if that is open to everyone, and then all of it.
