@@ -21,6 +21,8 @@ use scheduler_driver::core::{self as session, Session, SessionConfig};
 
 use super::Message;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
+use super::master::MasterHost;
+use super::teams::{TeamsWorld, use_jobs};
 
 /// Request IDs from this one on belong to the scheduler of jobs.
 pub(super) const FIRST_REQUEST: u64 = 1 << 63;
@@ -42,6 +44,24 @@ pub struct JobsWorld {
     pub renewed: Option<JobId>,
     /// Number of starts from the store.
     pub terms: u64,
+    /// The teams whose people send requests once a second.
+    pub teams: Option<Rc<RefCell<TeamsWorld>>>,
+}
+
+impl JobsWorld {
+    pub(super) fn list_agents(&mut self, master: &MasterHost) {
+        self.agents.clear();
+        for view in master.agents() {
+            let agent = &master.machine().agents()[&view.id];
+            let capacity = Capacity {
+                info: agent.info.clone(),
+                free: view.total - view.used,
+                connected: agent.connected,
+                deactivated: agent.connected && !view.active,
+            };
+            self.agents.insert(view.id, capacity);
+        }
+    }
 }
 
 /// Reads the records of the scheduler from a registry.
@@ -210,6 +230,9 @@ impl JobsHost {
         };
         self.step(now, Some(Input::Agents(agents)), cx);
         let Some((jobs, _)) = &mut self.term else { return };
+        if let Some(teams) = &self.world.borrow().teams {
+            use_jobs(jobs.at(now), &mut teams.borrow_mut(), &mut self.random);
+        }
         if let Some(name) = &self.world.borrow().renewed
             && jobs.is_active(name)
         {

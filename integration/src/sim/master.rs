@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Subject;
+use access::{Directory, Subject};
 use allocator::{AllocatorConfig, Hierarchical};
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time};
@@ -52,8 +52,11 @@ impl MasterSetup {
         agent_reregister_timeout: Duration,
         history: SharedHistory,
     ) -> Self {
-        let config =
+        let mut config =
             MasterConfig { pid: pid.to_string(), agent_reregister_timeout, ..MasterConfig::default() };
+        if let Some(teams) = &history.borrow().teams {
+            config.rules = teams.borrow().policy.rules.clone();
+        }
         let full_queue_thousandths = if operator_phase.is_some() { 3 } else { 0 };
         Self { pid, replica, config, operator_phase, full_queue_thousandths, history }
     }
@@ -100,7 +103,8 @@ impl Host for Standby {
             }
             // Messages of an earlier term, or of peers that do not know yet that this master has been
             // deposed.
-            Message::Group(_) | Message::Scheduler(_) | Message::Agent(_) => {}
+            Message::Group(_) | Message::Scheduler(_) | Message::Agent(_) | Message::OperatorRequested(_) => {
+            }
             other => panic!("masters do not accept {other:?}"),
         }
     }
@@ -131,6 +135,8 @@ pub struct MasterHost {
     proposed: VecDeque<(Ticket, Operation)>,
     /// Inputs that replace the responses to messages that could not be sent.
     substitutes: VecDeque<Input>,
+    /// The teams that the machine has received.
+    directory: Arc<Directory>,
 }
 
 /// An agent as the master knows it.
@@ -174,6 +180,7 @@ impl MasterHost {
             random,
             proposed: VecDeque::new(),
             substitutes: VecDeque::new(),
+            directory: Arc::default(),
         }
     }
 
@@ -260,7 +267,7 @@ impl MasterHost {
         };
         if let Some(request) = request {
             cx.send(&super::operator::address(), Message::OperatorRequested(request.clone()));
-            let input = self.streams.operator_request(request);
+            let input = self.streams.operator_request(Subject::ADMIN, request);
             self.feed(now, input, cx);
         }
     }
@@ -294,6 +301,25 @@ impl MasterHost {
         let (ticket, proposed) = self.proposed.pop_front().expect("the operation must have been proposed");
         assert_eq!(proposed, *operation, "the responses are out of order");
         ticket
+    }
+
+    fn subject(&self, client: &Pid) -> Subject {
+        self.setup
+            .history
+            .borrow()
+            .teams
+            .as_ref()
+            .map_or(Subject::ADMIN, |teams| teams.borrow().subject(client))
+    }
+
+    /// Passes a change of the teams to the machine.
+    fn follow_teams(&mut self, now: Time, cx: &mut Context<Message>) {
+        let current =
+            self.setup.history.borrow().teams.as_ref().map(|teams| teams.borrow().policy.directory.clone());
+        if let Some(directory) = current.filter(|current| !Arc::ptr_eq(current, &self.directory)) {
+            self.directory = directory.clone();
+            self.feed(now, Input::Directory(directory), cx);
+        }
     }
 
     fn feed(&mut self, now: Time, input: Input, cx: &mut Context<Message>) {
@@ -381,12 +407,16 @@ impl Host for MasterHost {
     fn start(&mut self, _now: Time, _me: &Pid, _cx: &mut Context<Message>) {}
 
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
+        self.follow_teams(now, cx);
         let inputs = match message {
             Message::Group(group) => return self.handle_group_message(now, group, cx),
             Message::HttpLeaderQuery => {
                 return cx.send(&from, Message::HttpRedirect(Some(self.setup.pid.clone())));
             }
-            Message::Scheduler(call) => vec![Input::Scheduler { from, subject: Subject::ADMIN, call }],
+            Message::Scheduler(call) => vec![Input::Scheduler { subject: self.subject(&from), from, call }],
+            Message::OperatorRequested(request) => {
+                vec![self.streams.operator_request(self.subject(&from), request)]
+            }
             Message::Agent(call) => vec![Input::Agent { from, node: None, call }],
             Message::SchedulerHttpCall { stream_id, request, call } => {
                 self.streams.call(from, stream_id, (request, call), &mut self.random, cx)
@@ -410,6 +440,7 @@ impl Host for MasterHost {
     }
 
     fn tick(&mut self, now: Time, cx: &mut Context<Message>) {
+        self.follow_teams(now, cx);
         let mut out = Vec::new();
         self.machine.tick(now, &mut out);
         self.execute(out, cx);

@@ -77,7 +77,7 @@ pub enum Message {
     MembershipRequest { id: replication::RequestId, request: MembersRequest },
     /// Sent by a replica to the operator.
     MembershipResponse { id: replication::RequestId, response: ReplicaResponse },
-    /// Informs the operator that a random request was made in its name.
+    /// Informs the operator that a random request was made in its name. Sent to a master, it is a person's request.
     OperatorRequested(OperatorRequest),
     /// Sent by a master to the operator.
     OperatorResponse { request: OperatorRequest, response: Response },

@@ -28,6 +28,7 @@
 //! trace lines that are printed.
 //!
 //! In a [`SimulatedCluster::stateful`] cluster, frameworks and operators also change reservations, volumes and quotas.
+//! In [`SimulatedCluster::with_teams`], several [`teams`] share the cluster, and one of them is hostile.
 //! [`SimulatedCluster::calm`] builds clusters for directed scenarios. [`drill`] has fake masters that exercise one kind of component each.
 
 pub mod agent;
@@ -51,6 +52,7 @@ pub mod replica;
 mod resource_changes;
 mod scheduler_actions;
 pub mod scheduler_http;
+pub mod teams;
 mod workload;
 
 pub use cluster::{RunPhase, SimulatedCluster};

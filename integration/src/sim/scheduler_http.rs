@@ -73,9 +73,9 @@ impl SchedulerStreams {
     }
 
     /// Registers an operator's request, and returns the input for the master machine.
-    pub fn operator_request(&mut self, request: OperatorRequest) -> Input {
+    pub fn operator_request(&mut self, subject: Subject, request: OperatorRequest) -> Input {
         let request_id = self.register(Caller::Operator(request.clone()));
-        Input::Operator { request_id, subject: Subject::ADMIN, request }
+        Input::Operator { request_id, subject, request }
     }
 
     /// Removes a client that has disconnected, and returns its streams.

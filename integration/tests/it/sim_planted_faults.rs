@@ -6,6 +6,7 @@ use agent::core::checkpoint::{Change, Record, RecordKey, Records, UpdateRecord};
 use integration::sim::SimulatedCluster;
 use integration::sim::framework::Behavior;
 use integration::sim::history::Excuse;
+use integration::sim::teams::{Attack, OpenDoor};
 use libactor::Random;
 use libactor::sim::Fault;
 use protocol::{Capability, FrameworkInfo, Reason, Source, TaskState, TaskStatus, Uuid};
@@ -130,4 +131,31 @@ fn agent_that_loses_its_id_is_caught() {
     cluster.run_for(20);
     cluster.restart_agent(1, no_change);
     cluster.restart_agent(1, |records| records.0.clear());
+}
+
+#[test]
+#[should_panic(expected = "crossing by")]
+fn crossing_between_teams_is_noticed_with_the_permissions_of_mesos() {
+    SimulatedCluster::with_teams(1, 0, Some(OpenDoor::MesosModel)).run();
+}
+
+#[test]
+fn each_attack_on_a_team_is_noticed_if_nothing_checks_it() {
+    for attack in Attack::ALL {
+        let expected = match attack {
+            Attack::ForgeOwner => "owner",
+            Attack::UseRole => "role",
+            Attack::UseAccount => "account",
+            Attack::ChangeResources => "resources",
+            Attack::Kill => "kill",
+            Attack::Teardown => "teardown",
+            Attack::TakeOver => "takeover",
+            Attack::ChangeJob => "job",
+            Attack::ClaimRoute => "route",
+        };
+        let run = || SimulatedCluster::with_teams(1, 0, Some(OpenDoor::Unchecked(attack))).run();
+        let panic = std::panic::catch_unwind(run).expect_err(expected);
+        let message = panic.downcast_ref::<String>().unwrap();
+        assert!(message.starts_with(&format!("crossing by {expected}")), "{attack:?}: {message}");
+    }
 }

@@ -158,12 +158,25 @@ fn sim_replay() {
 
 #[test]
 fn jobs_converge_to_their_files_after_faults() {
+    run_with_jobs(SimulatedCluster::with_jobs);
+}
+
+#[test]
+fn nothing_crosses_between_teams_and_honest_work_runs() {
+    let counters = run_with_jobs(|seed, keep| SimulatedCluster::with_teams(seed, keep, None));
+    for event in ["attacks", "honest tasks", "reservations and volumes"] {
+        assert!(counters.get(event) > Some(&0), "the simulation does not cover: {event}");
+    }
+}
+
+/// Runs clusters with the scheduler of jobs, and returns the sums of their counters.
+fn run_with_jobs(build: fn(u64, usize) -> SimulatedCluster) -> BTreeMap<&'static str, u64> {
     let mut failed = Vec::new();
     let mut counters = BTreeMap::<&str, u64>::new();
     let mut excuses = ExcuseCounts::default();
-    // `MESETA_JOB_SEEDS` sets the number of seeds for this test alone.
+    // `MESETA_JOB_SEEDS` sets the number of seeds for these tests alone.
     for seed in number("MESETA_JOB_SEEDS").map_or_else(|| seeds(0..3), |count| 0..count) {
-        let mut cluster = SimulatedCluster::with_jobs(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
+        let mut cluster = build(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
         if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
             cluster.sim().trace().lines().for_each(|line| println!("{line}"));
             failed.push(seed);
@@ -173,4 +186,5 @@ fn jobs_converge_to_their_files_after_faults() {
     }
     println!("{counters:?}\n{excuses}");
     assert_eq!(failed, [0; 0], "repeat a seed with MESETA_SIM_SEEDS=N..N+1 and MESETA_SIM_LINES=200");
+    counters
 }

@@ -18,11 +18,12 @@ use crate::sim::history::SharedHistory;
 use crate::sim::invariants::{
     AgentLosses, ConsistentViews, Draining, Failovers, Invariant, JobFiles, Kills, MasterAgreement,
     OfferDemand, OfferUse, OneLeaderPerTerm, QuotaDurability, RegistryDurability, ResourceChanges,
-    ResourceLimits, StatusUpdates, TaskLosses, TaskOutcomes, TaskStates,
+    ResourceLimits, StatusUpdates, TaskLosses, TaskOutcomes, TaskStates, TeamBorders,
 };
-use crate::sim::jobs_host::{self, JobsHost};
+use crate::sim::jobs_host::{self, JobsHost, JobsWorld};
 use crate::sim::leader_finder::MasterAddresses;
 use crate::sim::master_group::MasterGroup;
+use crate::sim::teams::{OpenDoor, SCHEDULERS, TeamScheduler, TeamsWorld};
 
 /// Time in which disconnected agents must return, in the clusters of directed scenarios and in most random ones. It is
 /// short, so that some agents come back too late.
@@ -75,29 +76,71 @@ impl SimulatedCluster {
     /// Builds a cluster with random faults whose only framework is the scheduler of jobs.
     pub fn with_jobs(seed: u64, keep: usize) -> Self {
         let mut random = Random::new(!seed);
+        let mut cluster = Self::for_jobs(seed, keep, SharedHistory::default(), &mut random);
+        let files = JobFiles::new(cluster.start, &mut random);
+        cluster.add_jobs_scheduler(files.world.clone(), Box::new(files));
+        cluster.plan_faults(seed, &mut random);
+        cluster
+    }
+
+    /// Builds a cluster with random faults that several [teams](crate::sim::teams) share. With an open door, that is
+    /// the only fault besides those of the masters.
+    pub fn with_teams(seed: u64, keep: usize, open_door: Option<OpenDoor>) -> Self {
+        let mut random = Random::new(!seed);
+        let teams = Rc::new(RefCell::new(TeamsWorld::new(open_door)));
         let history = SharedHistory::default();
+        history.borrow_mut().teams = Some(teams.clone());
+        let mut cluster = Self::for_jobs(seed, keep, history, &mut random);
+        let jobs = Rc::new(RefCell::new(JobsWorld { teams: Some(teams.clone()), ..JobsWorld::default() }));
+        let members_change_at =
+            cluster.start + WARM_UP + Duration::from_secs(random.below(FAULT_PERIOD.as_secs()));
+        cluster.add_jobs_scheduler(
+            jobs.clone(),
+            Box::new(TeamBorders::new(teams.clone(), jobs, members_change_at)),
+        );
+        for (member, host) in SCHEDULERS.into_iter().zip(2..) {
+            let pid: Pid = format!("{}@10.0.2.{host}:6000", member.0).parse().expect("address must be valid");
+            let masters = MasterAddresses::Elected(cluster.master_group.masters());
+            let teams = teams.clone();
+            cluster.sim.add(
+                &pid,
+                Box::new(move |incarnation| {
+                    Box::new(TeamScheduler::new(member, teams.clone(), &masters, incarnation))
+                }),
+            );
+            cluster.frameworks.push((pid, Rc::default()));
+        }
+        if open_door.is_none() {
+            cluster.plan_faults(seed, &mut random);
+        }
+        cluster
+    }
+
+    /// Builds the masters and agents for a scheduler of jobs.
+    fn for_jobs(seed: u64, keep: usize, history: SharedHistory, random: &mut Random) -> Self {
         let mut sim = Simulation::new(seed, Network { shared_fate: true, ..Network::default() });
         sim.keep_trace_lines(keep);
         let first_fault = sim.now() + WARM_UP;
         let masters =
             MasterGroup::new(random.next_u64(), first_fault, first_fault + FAULT_PERIOD, history.clone());
+        // The random requests of an operator would look like successful attacks.
+        let has_operator = random.chance(300) && history.borrow().teams.is_none();
         let mut cluster = Self::with_masters(sim, masters, history, SHORT_REREGISTER_TIMEOUT);
-        let phase = random.chance(300).then(|| cluster.phase.clone());
+        let phase = has_operator.then(|| cluster.phase.clone());
         cluster.master_group.start(&mut cluster.sim, phase, SHORT_REREGISTER_TIMEOUT);
-        (0..3).for_each(|_| cluster.add_agent("cpus:2;mem:2048;disk:1000;ports:[31000-32000]", &mut random));
-        let files = JobFiles::new(cluster.start, &mut random);
-        let masters = MasterAddresses::Elected(cluster.master_group.masters());
-        let world = files.world.clone();
-        cluster.sim.add(
+        (0..3).for_each(|_| cluster.add_agent("cpus:2;mem:2048;disk:1000;ports:[31000-32000]", random));
+        cluster
+    }
+
+    fn add_jobs_scheduler(&mut self, world: Rc<RefCell<JobsWorld>>, invariant: Box<dyn Invariant>) {
+        let masters = MasterAddresses::Elected(self.master_group.masters());
+        self.sim.add(
             &jobs_host::address(),
             Box::new(move |incarnation| Box::new(JobsHost::new(world.clone(), &masters, incarnation))),
         );
         // The other invariants need the records of the random frameworks.
-        *cluster.invariants.borrow_mut() =
-            vec![Box::new(MasterAgreement), Box::new(ResourceLimits), Box::new(files)];
-        cluster.frameworks.push((jobs_host::address(), Rc::default()));
-        cluster.plan_faults(seed, &mut random);
-        cluster
+        *self.invariants.borrow_mut() = vec![Box::new(MasterAgreement), Box::new(ResourceLimits), invariant];
+        self.frameworks.push((jobs_host::address(), Rc::default()));
     }
 
     /// Builds a cluster without faults, and without agents and frameworks.

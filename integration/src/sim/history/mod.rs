@@ -39,6 +39,8 @@ pub struct History {
     pub faults: FaultLog,
     /// Whether frameworks and operators change reservations, volumes and quotas.
     pub stateful: bool,
+    /// The teams, unless all schedulers are administrators.
+    pub teams: Option<Rc<RefCell<super::teams::TeamsWorld>>>,
     /// Subscriptions by master and scheduler.
     sessions: BTreeMap<(Pid, Pid), Session>,
     /// Subscriptions that a master has received and not confirmed yet.

@@ -5,11 +5,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec};
-use jobs::core::{Capacity, JobResult, Submission};
+use jobs::core::{JobResult, Submission};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
 use protocol::messages::{Call, Event, ExecutorCallKind};
@@ -47,7 +46,7 @@ pub struct JobFiles {
 impl JobFiles {
     /// Plans the files for two minutes from `start`.
     pub fn new(start: Time, random: &mut Random) -> Self {
-        let gangs = if random.chance(200) { "nodes=2" } else { "" };
+        let gangs = if random.chance(400) { "nodes=2" } else { "" };
         let batch = format!("command='sleep 3';retries=100;{gangs}");
         let mut files = vec![
             format!(
@@ -62,7 +61,7 @@ impl JobFiles {
             format!("name='{FOLLOWED}';type='batch';command='sleep 30';retries=100;{gangs}"),
             format!("name='{ORPHANED}';type='batch';command='sleep 1000000';retries=100;{gangs}"),
         ];
-        for version in (0..3).filter(|_| gangs.is_empty()) {
+        for version in 0..3 {
             let service = format!(
                 "type='service';command='sleep 1000000';env.VERSION='{version}';update.deadline='1h'"
             );
@@ -156,22 +155,9 @@ impl Invariant for JobFiles {
         {
             assert_ne!(job.result(), Some(JobResult::Stopped), "a lease has expired although it is renewed");
         }
-        let Some(master) = cluster.master() else { return };
-        let agents = master.agents().into_iter().filter_map(|view| {
-            let agent = master.machine().agents().get(&view.id)?;
-            let info = Arc::clone(&agent.info);
-            let connected = agent.connected;
-            Some((
-                view.id,
-                Capacity {
-                    info,
-                    free: view.total - view.used,
-                    connected,
-                    deactivated: connected && !view.active,
-                },
-            ))
-        });
-        self.world.borrow_mut().agents = agents.collect();
+        if let Some(master) = cluster.master() {
+            self.world.borrow_mut().list_agents(master);
+        }
     }
 
     fn converged(&self, cluster: &SimulatedCluster) -> Result<(), String> {

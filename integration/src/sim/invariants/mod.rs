@@ -20,6 +20,7 @@
 //! | `resource_changes.rs` | an agent has exactly the reservations and volumes of its finished operations |
 //! | `quotas.rs` | acknowledged quotas survive their leader, and no offer exceeds a limit |
 //! | `job_files.rs` | what runs is what the job files ask for |
+//! | `team_borders.rs` | nothing crosses between teams, and the work of honest teams runs |
 //! | `kills.rs` | a kill that has reached the leader ends its task |
 //!
 //! Deposed masters must be ignored: the hosts of agents and frameworks check this, and so does `offers.rs`.
@@ -48,6 +49,7 @@ mod resource_changes;
 mod resources;
 mod states;
 mod task_losses;
+mod team_borders;
 mod updates;
 mod views;
 
@@ -73,6 +75,7 @@ pub use resource_changes::ResourceChanges;
 pub use resources::ResourceLimits;
 pub use states::TaskStates;
 pub use task_losses::TaskLosses;
+pub use team_borders::TeamBorders;
 pub use updates::StatusUpdates;
 pub use views::ConsistentViews;
 
