@@ -151,7 +151,7 @@ fn a_job_runs_as_its_caller_and_may_use_gpus() {
     let page: serde_json::Value = serde_json::from_str(body).unwrap();
     let framework = &page["frameworks"][0];
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap().unwrap();
-    assert_eq!(framework["user"], user.name);
+    assert_eq!(framework["tasks"][0]["user"], user.name);
     let capabilities = framework["capabilities"].as_array().unwrap();
     assert!(
         capabilities.contains(&"GPU_RESOURCES".into()) && capabilities.contains(&"PARTITION_AWARE".into())

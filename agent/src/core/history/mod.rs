@@ -5,11 +5,12 @@
 //! there may be many frameworks, the total is limited too. Entries are shared with snapshots, because they hardly ever
 //! change.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use protocol::{ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Task, TaskId};
+use protocol::{ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Task, TaskId};
 
 use crate::core::Output;
 use crate::core::limits::{
@@ -189,9 +190,16 @@ impl Agent {
         }
     }
 
+    /// Evicts the oldest run of the owner with the most runs, so that a team cannot displace the logs of another one in
+    /// a framework that they share.
     fn evict_oldest_run(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let Some(run) = framework.completed_executors.pop_front() else { return };
+        let mut positions: BTreeMap<Owner, Vec<usize>> = BTreeMap::new();
+        for (position, run) in framework.completed_executors.iter().enumerate() {
+            positions.entry(Owner::of(&run.info.labels, &framework.info)).or_default().push(position);
+        }
+        let most = positions.into_values().min_by_key(|own| (Reverse(own.len()), own[0]));
+        let Some(run) = most.and_then(|own| framework.completed_executors.remove(own[0])) else { return };
         let last = !framework.executors.contains_key(&run.info.executor_id)
             && !framework
                 .completed_executors

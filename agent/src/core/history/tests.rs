@@ -184,3 +184,18 @@ fn unacknowledged_task_stays_with_its_run() {
     assert!(run.unacknowledged.is_empty());
     harness.agent.check();
 }
+
+#[test]
+fn flood_of_one_owner_evicts_no_run_of_another() {
+    let mut harness = Harness::new();
+    let framework = FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") };
+    let mut task =
+        TaskInfo::command("quiet", "S".into(), "cpus:0.1".parse().unwrap(), CommandInfo::shell("true"));
+    task.labels = Owner { team: "lab".parse().unwrap(), submitter: None }.labels();
+    harness.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+    let container_id = harness.launched.take().unwrap();
+    harness.feed(Input::ContainerLaunched { container_id, result: Err("no".into()) });
+    let flood: Vec<ContainerId> =
+        (0..MAX_COMPLETED_EXECUTORS_PER_FRAMEWORK).map(|_| harness.run_and_fail("F", "e")).collect();
+    assert_eq!(harness.detached, [(flood[0].clone(), false)]);
+}

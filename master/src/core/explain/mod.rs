@@ -10,7 +10,7 @@ mod sentences;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use access::{Subject, Visibility};
+use access::{ActionKind, Subject, Visibility};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId};
 
@@ -88,7 +88,15 @@ impl Master {
     ) -> Result<Vec<Explanation>, (RejectionKind, String)> {
         let about = question.about.as_str();
         let visibility = Visibility::new(&self.policy, subject);
-        let visible = self.frameworks().values().filter(|framework| visibility.framework(&framework.info));
+        // Every team can have jobs in the role `*`. Their scheduler has no principal, and shows its ID to their owners.
+        let is_public = |framework: &Framework| {
+            framework.id.as_str() == about
+                && framework.info.principal.is_none()
+                && question.role.as_ref().is_some_and(Role::is_default)
+                && !self.policy.has_acls_for(ActionKind::ViewFramework)
+        };
+        let visible =
+            self.frameworks().values().filter(|one| visibility.framework(&one.info) || is_public(one));
         let visible: Vec<&Framework> = visible.collect();
         let is_named = |framework: &Framework| framework.id.as_str() == about || framework.info.name == about;
         let is_framework = visible.iter().any(|framework| is_named(framework));
