@@ -40,10 +40,12 @@ struct RoleUse {
 }
 
 impl Jobs {
-    /// Reports whether the master accepts a role.
+    /// Reports whether the master accepts a role. The roles of teams need not be listed.
     pub(super) fn is_permitted(&self, role: &Role) -> bool {
         let is_listed = self.listed_roles.is_empty() || role.is_default() || self.listed_roles.contains(role);
-        is_listed && validate::role(role).is_ok()
+        let has_team =
+            || self.policy.separates_teams() && !self.policy.directory.team_of_role(role).is_default();
+        (is_listed || has_team()) && validate::role(role).is_ok()
     }
 
     pub(super) fn set_listed_roles(&mut self, roles: BTreeSet<Role>) {

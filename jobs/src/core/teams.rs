@@ -30,6 +30,7 @@ impl Jobs {
     pub fn set_policy(&mut self, policy: &AccessPolicy) {
         let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
         let new = &policy.directory;
+        self.subscription.has_stale_roles |= !std::sync::Arc::ptr_eq(&old, new);
         if std::sync::Arc::ptr_eq(&old, new) {
             return;
         }

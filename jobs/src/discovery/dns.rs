@@ -186,6 +186,9 @@ impl DnsZone {
                 && let Some(agent) = agents.get(task.agent_id.as_str())
                 && let Some(name) = scope_in_team(given, &state.team_of(&info, &task.labels))
             {
+                if api.is_some() {
+                    self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
+                }
                 self.add_task(&name, task, *agent);
             }
         }

@@ -123,6 +123,7 @@ impl JobsUser<'_> {
 
 /// Makes the requests of all people for one second.
 pub(in crate::sim) fn use_jobs(jobs: &mut Jobs, world: &mut TeamsWorld, random: &mut Random) {
+    jobs.set_policy(&world.policy);
     for person in ["dan", "eve"] {
         if let Some(attack) = world.attack(person, random) {
             JobsUser { jobs, world, person }.attack(attack, random);

@@ -65,6 +65,15 @@ fn role_that_the_master_does_not_list_delays_only_its_jobs() {
 }
 
 #[test]
+fn roles_of_teams_need_not_be_listed() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_policy(&access::AccessPolicy::default());
+    cluster.inputs.push_back(Input::ListedRoles(["one".into()].into()));
+    cluster.submit("a", "batch", "command='a';role='users/ann'", 2);
+    assert_eq!(cluster.census(command), "a");
+}
+
+#[test]
 fn numerous_roles_of_one_owner_leave_room_for_others() {
     let cluster = &mut ModelCluster::new(1);
     for number in 10..50 {
