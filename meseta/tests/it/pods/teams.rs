@@ -43,14 +43,16 @@ fn get(login: &str, url: &str) -> (u16, String) {
 
 impl TeamCluster {
     fn start() -> Self {
-        let mut cluster = PodCluster::start(&["--no-switch_user"]);
+        let mut cluster =
+            PodCluster::start(if nix::unistd::geteuid().is_root() { &[] } else { &["--no-switch_user"] });
+        cluster.administer("user add alice --account=nobody");
         cluster.administer("team create ml --members=alice,bob,carol:view");
         cluster.token = cluster.token_of("alice", "framework");
         let mut run = cluster.meseta(&[
             "run",
             "--team=ml",
             "--name=p",
-            "--user=alice",
+            "--user=nobody",
             "--command=echo up; exec sleep 600",
         ]);
         run.wait_for("up");
