@@ -1,6 +1,6 @@
 // Logs in, and shows the page of the current address.
 
-import { loadUser, logIn } from './lib/api.js';
+import { loadUser, logIn, returnFromProvider } from './lib/api.js';
 import { h, replace } from './lib/dom.js';
 import { connect, successiveSignals } from './lib/live.js';
 import { SECTIONS, address, parse } from './lib/routes.js';
@@ -50,6 +50,7 @@ async function render(section, page, ids) {
 
 async function start() {
   document.documentElement.dataset.theme = localStorage.getItem('meseta.theme') ?? '';
+  const providerError = await returnFromProvider().catch((error) => error);
   const [path, { ticket, ...parameters }] = parse(location.hash);
   history.replaceState(null, '', address(path, parameters));
   const ticketError = ticket && (await logIn(`Ticket ${ticket}`).catch((error) => error));
@@ -57,7 +58,7 @@ async function start() {
     await loadUser();
   } catch (error) {
     const { askForLogin } = await import('./pages/login.js');
-    await askForLogin(error.status === 401 ? ticketError?.message : error.message);
+    await askForLogin(error.status === 401 ? (providerError ?? ticketError)?.message : error.message);
   }
   showFrame(main);
   addEventListener('hashchange', showPage);

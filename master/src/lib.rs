@@ -17,12 +17,14 @@ mod shell;
 pub use edge::undelivered;
 
 pub use edge::NAME;
+pub use edge::admin::tokens::describe as describe_token;
 pub use edge::mirror::SharedMap;
 #[doc(hidden)]
 pub use edge::operator::fuzzing::operator_request;
 pub use edge::own_api::openapi;
 pub use edge::responses::InvalidCall;
 pub use edge::scheduler::hooks::{Hook, HookError};
+pub use edge::scheduler::rate_limits::{InvalidRateLimits, RateLimits};
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
 pub use edge::web::{BrowserSessions, WebFile, WebSettings};
 pub use group::{GroupHandle, MasterStart, Start, TerminationReason, start};

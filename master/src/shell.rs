@@ -20,6 +20,7 @@ use crate::edge::metrics::MasterMetrics;
 use crate::edge::metrics::measured_allocator::MeasuredAllocator;
 use crate::edge::mirror::Mirror;
 use crate::edge::scheduler::hooks::DriverQueues;
+use crate::edge::scheduler::rate_limits;
 use crate::edge::undelivered::Substitute;
 use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
@@ -164,6 +165,11 @@ impl MasterEdge {
         tasks.map(end).into_iter().flatten().for_each(|input| self.report(input));
     }
 
+    /// Returns the exit of a peer, unless it must wait behind calls of that peer.
+    fn pass_exit(&self, peer: &Pid, exit: Input) -> Option<Input> {
+        self.drivers.pass(peer, lock(&self.api.throttle).pass_exit(peer, exit)?)
+    }
+
     fn undelivered(&self, to: Pid, error: &libactor::SendError, substitute: Option<Substitute>) {
         tracing::warn!(%to, %error, "cannot send a message");
         if let Some(substitute) = substitute {
@@ -194,6 +200,9 @@ impl Edge<Master> for MasterEdge {
     }
 
     fn execute(&mut self, output: Output, me: &Me) {
+        if let Output::Unlink { pid } | Output::ToScheduler { to: pid, event: Event::Error(_) } = &output {
+            lock(&self.api.throttle).forget(pid);
+        }
         match output {
             Output::ToScheduler { to, event } => {
                 if let Some(id) = to.stream_id() {
@@ -252,11 +261,11 @@ impl Edge<Master> for MasterEdge {
     }
 
     fn exited(&mut self, pid: Pid) -> Option<Input> {
-        self.drivers.pass(&pid.clone(), Input::Exited { pid })
+        self.pass_exit(&pid.clone(), Input::Exited { pid })
     }
 
     fn unresponsive(&mut self, pid: Pid) -> Option<Input> {
-        self.drivers.pass(&pid.clone(), Input::Unresponsive { pid })
+        self.pass_exit(&pid.clone(), Input::Unresponsive { pid })
     }
 
     fn after(&mut self, machine: &Master, now: Time) {
@@ -280,7 +289,16 @@ impl Accept<SchedulerCall, Master> for MasterEdge {
 
     fn input_from(&mut self, from: Pid, identity: &Identity, call: SchedulerCall) -> Option<Input> {
         let subject = Subject::new(identity.role(), identity.principal());
-        self.drivers.pass(&from.clone(), Input::Scheduler { from, subject, call })
+        match rate_limits::pass_call(&self.api, Input::Scheduler { from: from.clone(), subject, call }) {
+            Ok(input) => self.drivers.pass(&from, input?),
+            Err(exceeded) => {
+                if let Err(error) = self.shell.as_ref()?.me().tell(&from, Event::Error(exceeded.to_string()))
+                {
+                    self.undelivered(from, &error, None);
+                }
+                None
+            }
+        }
     }
 }
 

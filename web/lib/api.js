@@ -4,6 +4,7 @@
 export const API = 'meseta/v1';
 
 const SESSION_KEY = 'meseta.session';
+const GRANT_KEY = 'meseta.grant';
 
 /** The response of /ui/api/session. */
 export const user = { actions: [] };
@@ -72,6 +73,26 @@ export async function logIn(authorization) {
   const response = await request('ui/api/login', {}, { method: 'POST', headers: { Authorization: authorization } });
   const { session } = await response.json();
   if (session) localStorage.setItem(SESSION_KEY, session);
+}
+
+/** Leaves for the identity provider, which sends the browser back to this page. */
+export async function visitProvider() {
+  const grant = await (await post('login/browser/start', { redirect_uri: location.origin + location.pathname })).json();
+  sessionStorage.setItem(GRANT_KEY, JSON.stringify({ grant, page: location.hash }));
+  location.assign(grant.url);
+}
+
+/** Exchanges the provider's code for a session, if the address contains its answer. */
+export async function returnFromProvider() {
+  const { state, code, error, error_description } = Object.fromEntries(new URLSearchParams(location.search));
+  if (!state) return;
+  const { grant, page = '' } = JSON.parse(sessionStorage.getItem(GRANT_KEY)) ?? {};
+  sessionStorage.removeItem(GRANT_KEY);
+  history.replaceState(null, '', location.pathname + page);
+  if (grant?.state !== state) throw new Error('This login was not started here. Log in again.');
+  if (error) throw new Error(error_description ?? error);
+  const { session } = await (await post('login/browser/finish', { grant, code })).json();
+  localStorage.setItem(SESSION_KEY, session);
 }
 
 export async function logOut() {

@@ -14,6 +14,8 @@ function outcome({ status }) {
   return h('span.badge', { class: tone }, text, h('span.minor', ` ${status}`));
 }
 
+const objects = ({ object = {} }) => Object.entries(object).map(([kind, names]) => h('div', quiet(`${kind} `), names.join(', ')));
+
 export function index(page) {
   const request = ({ call, method, path }) =>
     call ? twoLines(words(call), path && `${method} ${path}`) : twoLines(`${method} ${path}`);
@@ -29,6 +31,7 @@ export function index(page) {
         principal ? twoLines(principal, role) : quiet(role || 'anonymous'),
       ),
       column('Request', 'path', request),
+      column('Object', null, objects),
       column('Result', '-status', outcome),
       column('Client', 'client', ({ client }) => client, 'minor'),
     ],

@@ -1,16 +1,26 @@
 // The login to a closed cluster.
 
-import { loadUser, logIn, toBase64 } from '../lib/api.js';
+import { get, loadUser, logIn, toBase64, visitProvider } from '../lib/api.js';
 import { h, replace } from '../lib/dom.js';
-import { code, notice } from '../parts/basics.js';
+import { code, notice, problem } from '../parts/basics.js';
 import { field, form } from '../parts/dialog.js';
 
+function providerButton(provider) {
+  const failure = h('div');
+  const button = h('button.primary', { type: 'button' }, `Log in with ${new URL(provider).hostname}`);
+  button.onclick = () => visitProvider().catch((error) => replace(failure, problem(error.message)));
+  return [h('div', h('div.actions', button), failure), h('p.quiet', 'Or use a token or a password:')];
+}
+
 /** Shows the page until a login has succeeded. */
-export function askForLogin(reason) {
+export async function askForLogin(reason) {
+  // A local cluster does not have this endpoint.
+  const { provider } = await get('login/methods').catch(() => ({}));
   const content = [
     h('img', { src: 'ui/icon.svg', alt: '', width: 44, height: 44 }),
     h('h1', 'Log in to Meseta'),
     reason && notice('warn', reason),
+    ...(provider ? providerButton(provider) : []),
     field('Token or password', { name: 'secret', type: 'password', required: true, autocomplete: 'current-password' }),
     field('Principal', { name: 'principal', autocomplete: 'username', autocapitalize: 'off' }, 'Needed only with a password.'),
     !isSecureContext &&
@@ -30,7 +40,7 @@ export function askForLogin(reason) {
   addEventListener('hashchange', () => location.hash.includes('ticket=') && location.reload());
   document.title = 'Log in · Meseta';
   return new Promise((resolve) => {
-    const login = form(content, h('button.primary', 'Log in'), async ({ principal, secret }) => {
+    const login = form(content, h(provider ? 'button' : 'button.primary', 'Log in'), async ({ principal, secret }) => {
       await logIn(`Basic ${toBase64(`${principal}:${principal ? secret : secret.trim()}`)}`).catch((error) => {
         const reasons = {
           401: 'The token or password is wrong, or has expired.',
@@ -42,6 +52,6 @@ export function askForLogin(reason) {
       resolve();
     });
     replace(document.body, h('main.login', h('div.card', login), advice));
-    login.elements.secret.focus();
+    (provider ? login.querySelector('.primary') : login.elements.secret).focus();
   });
 }

@@ -56,6 +56,7 @@ pub(crate) fn check(
 fn requirement(actor: &str, route: &str, request: &HttpRequest) -> Requirement {
     match (request.actor.as_str(), route) {
         ("", route) => Requirement::of_node(route, !request.query.is_empty()),
+        (::api::login::ACTOR, _) => Requirement::Nothing,
         (name, _) if name != actor => Requirement::Level(Level::Admin),
         // Executors have no level: the machine identifies them.
         (_, "/health" | "/version" | "/api/v1/executor") => Requirement::Nothing,

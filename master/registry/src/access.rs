@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use access::{AccessState, AccessToken, PolicyChange, PolicyRejection};
+use access::{AccessState, AccessToken, PolicyChange, PolicyRejection, ProviderLogin};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
 use super::{HostChange, MAX_ASSIGNED_ATTRIBUTES, SealedValue, State};
 
 /// Maximum number of tokens. Expired ones make room for new ones. Not in Mesos: every agent receives the list.
-pub const MAX_TOKENS: usize = 1000;
+pub const MAX_TOKENS: usize = 40_000;
+/// Number of tokens from which on only administrators can create further ones.
+const MAX_TOKENS_FOR_LOGINS: usize = 30_000;
 /// Maximum number of revoked nodes. Not in Mesos: every agent receives the list.
 pub const MAX_REVOKED_NODES: usize = 10_000;
 
@@ -62,6 +64,8 @@ pub enum AccessRejection {
     TokenExists,
     #[error("there are already {MAX_TOKENS} valid tokens: revoke some of them first")]
     TooManyTokens,
+    #[error("the cluster has too many valid tokens for a further login: an administrator must revoke some")]
+    TooManyLogins,
     #[error("there is no such token, or it was revoked: 'meseta token list' shows all")]
     UnknownToken,
     #[error("the token has expired: create another one")]
@@ -124,11 +128,43 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
     {
         return Err(PolicyRejection::NameTaken.into());
     }
+    if let PolicyChange::LogIn(login) = change {
+        return log_in(access, change, login);
+    }
     access.policy.apply(change)?;
     if let PolicyChange::RemoveUser { name } = change {
         access.tokens.retain(|_, token| !is_login_of(token, name));
     }
     Ok(())
+}
+
+/// Records a login and stores its token. Removes the tokens of logins that it replaces, or that have expired.
+fn log_in(
+    access: &mut AccessState,
+    change: &PolicyChange,
+    login: &ProviderLogin,
+) -> Result<(), AccessRejection> {
+    let Some((id, token)) = &login.token else { return Ok(access.policy.apply(change)?) };
+    if access.tokens.contains_key(id) {
+        return Err(AccessRejection::TokenExists);
+    }
+    if access.tokens.values().filter(|old| !old.has_expired(token.created)).count() >= MAX_TOKENS_FOR_LOGINS {
+        return Err(AccessRejection::TooManyLogins);
+    }
+    let before = access.policy.directory.clone();
+    access.policy.apply(change)?;
+    let remaining = &access.policy.directory.users[&login.name].logins;
+    for (name, user) in &before.users {
+        for old in &user.logins {
+            let is_replaced = *name == login.name && !remaining.contains(old);
+            if is_replaced
+                || access.tokens.get(&old.token_id).is_some_and(|old| old.has_expired(token.created))
+            {
+                access.tokens.remove(&old.token_id);
+            }
+        }
+    }
+    create_token(access, id, token)
 }
 
 fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Result<(), AccessRejection> {
@@ -192,6 +228,41 @@ mod tests {
             remaining_uses: uses,
         };
         AccessChange::CreateToken { id: id.into(), token }
+    }
+
+    fn log_in_at(state: &mut State, minute: u64) -> Result<(), AccessRejection> {
+        let AccessChange::CreateToken { id, mut token } = create(&format!("login{minute}"), None, None)
+        else {
+            unreachable!()
+        };
+        token.created = UnixTime(minute * 60_000_000_000);
+        let identity = access::ProviderIdentity::new("issuer", "1");
+        let login = ProviderLogin {
+            name: "p".into(),
+            identity,
+            groups: BTreeSet::new(),
+            account: None,
+            token: Some((id, token)),
+        };
+        state.change_access(&AccessChange::Policy(Box::new(PolicyChange::LogIn(login))))
+    }
+
+    #[test]
+    fn logins_replace_only_their_own_tokens_and_leave_room_for_administrators() {
+        let mut state = State::default();
+        state.change_access(&create("given", None, None)).unwrap();
+        for minute in 0..8 {
+            log_in_at(&mut state, minute).unwrap();
+        }
+        assert_eq!(log_in_at(&mut state, 9), Err(PolicyRejection::TooManyLogins.into()));
+        log_in_at(&mut state, 10).unwrap();
+        let exists =
+            ["given", "login0", "login1", "login9", "login10"].map(|id| state.access.tokens.contains_key(id));
+        assert_eq!(exists, [true, false, true, false, true]);
+        for number in 0..MAX_TOKENS_FOR_LOGINS {
+            state.change_access(&create(&number.to_string(), None, None)).unwrap();
+        }
+        assert_eq!(log_in_at(&mut state, 60), Err(AccessRejection::TooManyLogins));
     }
 
     #[test]

@@ -53,6 +53,7 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
         NAME => own_api::requirement(route)
             .unwrap_or_else(|| of_master(route.strip_suffix(".json").unwrap_or(route), reads)),
         replication::NAME if route == "/status" => Requirement::Level(Level::Viewer),
+        api::login::ACTOR => Requirement::Nothing,
         STORE => Requirement::Level(Level::Framework),
         // The built-in scheduler decides about each job.
         router::ACTOR | "jobs" | "v1" | "v2" | "ping" | "teams" => Requirement::Level(Level::Viewer),

@@ -50,7 +50,7 @@ pub(crate) mod view_rights;
 pub(crate) mod web;
 mod wire_json;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ::access::SharedPolicy;
 use ::files::Files;
@@ -70,6 +70,7 @@ use pages::Pages;
 use process_info::ProcessInfo;
 use responses::unavailable_reason;
 use scheduler::hooks::Hooks;
+use scheduler::rate_limits::{CallThrottle, RateLimits};
 use scheduler::streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
 use web::WebSettings;
@@ -96,6 +97,7 @@ pub(crate) struct MasterContext {
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) hooks: Hooks,
     pub(crate) policy: SharedPolicy,
     pub(crate) replica: Arc<ReplicaRequests>,
@@ -129,6 +131,7 @@ impl MasterContext {
             leader,
             files,
             web: WebSettings::default(),
+            rate_limits: Arc::default(),
             hooks: Hooks::new(Vec::new()),
             policy,
             replica,
@@ -152,6 +155,8 @@ pub(crate) struct Api {
     pub(crate) live: LivePages,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) rate_limits: Arc<RateLimits>,
+    pub(crate) throttle: Mutex<CallThrottle>,
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
@@ -174,6 +179,7 @@ impl Api {
             replica,
             authority,
             secrets,
+            rate_limits,
         } = site.clone();
         let feeder = Arc::new(Feeder::default());
         let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
@@ -198,6 +204,8 @@ impl Api {
             streams: scheduler::streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
+            rate_limits,
+            throttle: Mutex::default(),
             web,
             hooks,
             files,

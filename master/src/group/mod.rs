@@ -75,8 +75,7 @@ pub fn start(node: &Node, start: Start) -> Result<GroupHandle, SpawnError> {
 /// See [`start`].
 pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<GroupHandle, SpawnError> {
     let Start { replica, recovered, storage, events, master, seed } = start;
-    let MasterStart { config, flags, version, log_file, web, hooks, max_event_subscribers, store_quota } =
-        master;
+    let MasterStart { config, flags, version, log_file, web, hooks, max_event_subscribers, .. } = master;
     let (leader, known) = watch::channel(Leader::Nobody);
     let (standing, stands) = watch::channel(Leadership::Leaderless);
     let (lead, leading) = watch::channel(None);
@@ -95,10 +94,11 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),
+        rate_limits: Arc::new(master.rate_limits),
         ..MasterContext::new(node, process_info, known, policy.clone(), asked, secrets.clone())
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
-    store::start(&site, revisions, store_quota)?;
+    store::start(&site, revisions, master.store_quota)?;
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
     let (access, access_state) =

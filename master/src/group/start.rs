@@ -14,6 +14,7 @@ use crate::core::MasterConfig;
 use crate::edge::NAME;
 use crate::edge::events::MAX_SUBSCRIBERS;
 use crate::edge::scheduler::hooks::Hook;
+use crate::edge::scheduler::rate_limits::RateLimits;
 use crate::edge::web::WebSettings;
 use registry::disk::{DiskEvent, Memory, Storage};
 use registry::replication::{self, Recovered, ReplicaConfig};
@@ -41,6 +42,8 @@ pub struct MasterStart {
     pub max_event_subscribers: usize,
     /// Maximum size of a principal's keys in the store, in bytes: `--store_quota`.
     pub store_quota: u64,
+    /// Rates of the calls of scheduler drivers: `--rate_limits`.
+    pub rate_limits: RateLimits,
 }
 
 impl MasterStart {
@@ -55,6 +58,7 @@ impl MasterStart {
             hooks: Vec::new(),
             max_event_subscribers: MAX_SUBSCRIBERS,
             store_quota: 8 << 20,
+            rate_limits: RateLimits::default(),
         }
     }
 }

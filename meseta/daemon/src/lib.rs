@@ -26,6 +26,7 @@ mod discovery;
 mod flags;
 mod helpers;
 mod local;
+mod login;
 mod master;
 mod migrate;
 mod node;

@@ -20,7 +20,8 @@ describe('a closed cluster', () => {
   }
 
   before(async () => {
-    writeFileSync(`${cluster.directory}/passwords`, 'bob sécret\n', { mode: 0o600 });
+    const credentials = [{ principal: 'bob', secret: 'sécret', role: 'operator' }];
+    writeFileSync(`${cluster.directory}/passwords`, JSON.stringify({ credentials }), { mode: 0o600 });
     await cluster.master('master', `--http_credentials=${cluster.directory}/passwords`);
     await cluster.agent('node-1');
     browser = await launchBrowser();
@@ -54,7 +55,7 @@ describe('a closed cluster', () => {
     assert.equal(await status('GET', '/state', session), 401);
     await page.goto(await cluster.command('ui'));
     await click(page, 'link', 'Audit');
-    await shows(page, 'tr', /bob.*Drain agent.*Accepted/);
+    await shows(page, 'tr', /bob.*Drain agent.*agent \S+.*Accepted/);
   });
 
   it('works over HTTPS, and on a phone', async (test) => {

@@ -12,6 +12,7 @@ mod errors;
 mod hosts;
 mod jobs;
 mod local;
+mod logins;
 mod masters;
 mod migration;
 mod monitoring;

@@ -18,7 +18,8 @@ fn run(script: &str) {
     static BROWSER: Mutex<()> = Mutex::new(());
     let _only = BROWSER.lock().unwrap_or_else(PoisonError::into_inner);
     let chromium = find_program("chromium");
-    let packages = installed_client("playwright").join("node_modules");
+    let packages = ["playwright", "oidc-provider"].map(|name| installed_client(name).join("node_modules"));
+    let packages = std::env::join_paths(packages).unwrap();
     let mut node = Command::new("node");
     // This reporter repeats the failures at the end, which remains when a log is cut.
     node.arg("--test-reporter=spec");
@@ -47,6 +48,12 @@ fn browsers_log_in_to_a_closed_cluster() {
 #[ignore = "system test: needs Chromium, Node.js and Playwright"]
 fn browsers_follow_the_leader() {
     run("masters.mjs");
+}
+
+#[test]
+#[ignore = "system test: needs Chromium, Node.js, Playwright and oidc-provider"]
+fn people_log_in_at_an_identity_provider() {
+    run("provider.mjs");
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub enum ErrorCode {
     Gone,
     /// 413: the body exceeds the limit of the endpoint.
     TooLarge,
-    /// 429: too many logins of this client have failed.
+    /// 429: the client has too many open requests, or too many failed logins.
     TooManyRequests,
     /// 501: the server does not support this feature of Mesos.
     NotImplemented,

@@ -12,6 +12,7 @@
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
 //! | [`tickets`], [`hosts`] | logins at agents, and the attributes that agents may have |
 //! | [`teams`] | teams and users |
+//! | [`login`] | how a client without a token logs in |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -31,6 +32,7 @@ pub mod hosts;
 pub mod images;
 pub mod job_file;
 pub mod jobs;
+pub mod login;
 pub mod masters;
 pub mod mesos;
 pub mod permissions;

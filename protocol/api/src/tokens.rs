@@ -51,8 +51,11 @@ pub struct CreateToken {
     pub principal: Option<String>,
     /// One of `admin`, `operator`, `framework`, `viewer`, `agent` and `master`.
     pub role: String,
-    /// Time until the token expires. Absent: valid until it is revoked.
+    /// Time until the token expires. Absent: 90 days.
     pub lifetime_secs: Option<u64>,
+    /// Whether the token is valid until it is revoked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub never_expires: bool,
     /// Number of nodes that can join with the token. Absent: unlimited.
     pub uses: Option<u32>,
     /// Attributes of the agents that join with the token, such as `zone:finance`.

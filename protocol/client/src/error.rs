@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
 
-const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta context add', or run \
-                        the command as root on the host of a master";
+const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta context add', use \
+                        'meseta login', or run the command as root on the host of a master";
 const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta context'";
 
 /// Reason why a call has failed. Most callers decide by [`ClientError::code`].

@@ -188,15 +188,19 @@ impl ServerConnection {
     /// certificate. Only masters receive the token: an agent could use it everywhere.
     pub(crate) fn new(address: &str, server: Server, login: &Login) -> Result<Self, ConnectionError> {
         let Some(tls) = login.tls_for(address)? else { return Ok(Self::without_login(address)) };
-        Ok(Self {
+        let token = login.token().filter(|_| server == Server::Master);
+        let authorization = token.map(|token| format!("Bearer {token}"));
+        Ok(Self { authorization, ..Self::encrypted(address, server.name_in_certificates(), tls) })
+    }
+
+    /// Prepares connections without a token to the server at `host:port`, whose certificate must have a name.
+    pub(crate) fn encrypted(address: &str, name: &str, tls: ureq::tls::TlsConfig) -> Self {
+        Self {
             agent: HttpOptions { tls: Some(tls), ..options() }.agent_for_address(address),
-            origin: format!("https://{}", server.name_in_certificates()),
+            origin: format!("https://{name}"),
             address: address.to_owned(),
-            authorization: login
-                .token()
-                .filter(|_| server == Server::Master)
-                .map(|token| format!("Bearer {token}")),
-        })
+            authorization: None,
+        }
     }
 
     /// Prepares unencrypted connections to the server at `host:port`.

@@ -11,6 +11,7 @@
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers` | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
+//! | `provider_login` | the requests of `meseta login` |
 //! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
 //! ```no_run
@@ -43,6 +44,7 @@ mod login;
 pub mod membership;
 mod mesos;
 mod mesos_output;
+mod provider_login;
 mod sandbox;
 mod status;
 mod teams;
@@ -53,5 +55,6 @@ pub use contexts::{Cluster, ContextError, Selection};
 pub use error::{ClientError, ConnectionError};
 pub use http::{Request, Response};
 pub use leader::Client;
+pub use provider_login::{LoginClient, PresentedAuthority};
 pub use sandbox::{SandboxClient, TaskSandbox};
 pub use status::ClusterStatus;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use access::messages::CLIENT;
+use api::login::HostVoucher;
 use libactor::login::{Fingerprint, Token};
 use libactor::security::join::{self, authority_of};
 use libactor::security::{NodeCertificate, NodeRole};
@@ -16,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
-use crate::http::CONNECT_TIMEOUT;
-use crate::{ConnectionError, contexts};
+use crate::http::{CONNECT_TIMEOUT, ServerConnection};
+use crate::{ConnectionError, Request, contexts};
 
 /// Time for the masters of this host to issue a certificate, and for another server to show that it has the
 /// same authority.
@@ -78,7 +79,8 @@ impl Login {
     /// Requests a certificate for all further connections, because `servers` demand a login and there is no
     /// token. Returns whether there is a certificate now.
     ///
-    /// A master issues it only to root and to its own user on its own host. The masters in `known` that are
+    /// A master issues it to the users of its own host, and to those for whom a login host vouches.
+    /// The masters in `known` that are
     /// on this host are asked, and all others that run here. They may belong to other clusters, so one of the
     /// servers must have the same authority.
     pub(crate) fn log_in_locally(&self, servers: &[String], known: &[String]) -> bool {
@@ -91,7 +93,10 @@ impl Login {
         let mut issuers: BTreeSet<String> = known.iter().cloned().collect();
         issuers.extend(contexts::local::running_masters());
         issuers.retain(|issuer| !servers.contains(issuer));
-        match block_on(async { timeout(LOCAL_LOGIN_TIMEOUT, first_certificate(issuers, servers)).await }) {
+        let daemons = contexts::local::system_daemons(known.iter().chain(servers));
+        match block_on(async {
+            timeout(LOCAL_LOGIN_TIMEOUT, first_certificate(issuers, daemons, servers)).await
+        }) {
             Ok(Ok(Some(login))) => {
                 self.local.get_or_init(|| login);
             }
@@ -127,14 +132,20 @@ impl Login {
         }
         let incomplete = "the token does not name the cluster's authority; copy the whole token";
         let fingerprint = token.fingerprint().ok_or(ConnectionError::Login(incomplete))?;
-        let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next());
-        let resolved = resolved.ok_or_else(|| disconnected("unknown host"))?;
-        // The handshake would wait far longer for a host that is down.
-        TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map_err(disconnected)?;
-        let authority =
-            block_on(authority_of(resolved, fingerprint)).map_err(disconnected)?.map_err(disconnected)?;
-        Ok(Some(self.verified.get_or_init(|| tls_config(&authority, None)).clone()))
+        let tls = pinned_tls(address, fingerprint)?;
+        Ok(Some(self.verified.get_or_init(|| tls).clone()))
     }
+}
+
+/// Returns settings that trust only the authority with this fingerprint, which the server must present.
+pub(crate) fn pinned_tls(address: &str, fingerprint: &Fingerprint) -> Result<TlsConfig, ConnectionError> {
+    let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next());
+    let resolved = resolved.ok_or_else(|| disconnected("unknown host"))?;
+    // The handshake would wait far longer for a host that is down.
+    TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map_err(disconnected)?;
+    let authority =
+        block_on(authority_of(resolved, fingerprint)).map_err(disconnected)?.map_err(disconnected)?;
+    Ok(tls_config(&authority, None))
 }
 
 fn disconnected(problem: impl std::fmt::Display) -> ConnectionError {
@@ -175,10 +186,23 @@ async fn is_any_local(addresses: &[String]) -> bool {
     false
 }
 
-async fn first_certificate(issuers: BTreeSet<String>, servers: &[String]) -> Option<LocalLogin> {
+async fn first_certificate(
+    issuers: BTreeSet<String>,
+    daemons: Vec<String>,
+    servers: &[String],
+) -> Option<LocalLogin> {
     let mut attempts = JoinSet::new();
     for issuer in issuers {
-        attempts.spawn(request_certificate(issuer, servers.to_vec()));
+        let servers = servers.to_vec();
+        attempts
+            .spawn(async move { request_certificate(local_address(&issuer).await?, None, servers).await });
+    }
+    for daemon in daemons {
+        let servers = servers.to_vec();
+        attempts.spawn(async move {
+            let voucher = tokio::task::spawn_blocking(move || request_voucher(&daemon)).await.ok()??;
+            request_certificate(voucher.master, Some(voucher.token.parse().ok()?), servers).await
+        });
     }
     loop {
         if let Ok(Some(login)) = attempts.join_next().await? {
@@ -187,12 +211,23 @@ async fn first_certificate(issuers: BTreeSet<String>, servers: &[String]) -> Opt
     }
 }
 
-async fn request_certificate(issuer: String, servers: Vec<String>) -> Option<LocalLogin> {
-    let role = NodeRole { role: CLIENT.to_owned(), token: None, names: Vec::new(), directory: None };
-    let certificate = match join::request(local_address(&issuer).await?, &role).await {
+fn request_voucher(daemon: &str) -> Option<HostVoucher> {
+    let request = Request::post(api::login::HOST, &api::Empty {});
+    let response = ServerConnection::without_login(daemon).exchange(&request).ok()?;
+    let voucher = response.accepted().and_then(|response| response.json());
+    voucher.inspect_err(|error| tracing::debug!(daemon, %error, "no voucher received")).ok()
+}
+
+async fn request_certificate(
+    issuer: SocketAddr,
+    token: Option<Token>,
+    servers: Vec<String>,
+) -> Option<LocalLogin> {
+    let role = NodeRole { role: CLIENT.to_owned(), token, names: Vec::new(), directory: None };
+    let certificate = match join::request(issuer, &role).await {
         Ok(joined) => joined.certificate,
         Err(error) => {
-            tracing::debug!(issuer, %error, "no certificate received");
+            tracing::debug!(%issuer, %error, "no certificate received");
             return None;
         }
     };

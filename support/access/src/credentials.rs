@@ -25,6 +25,8 @@ pub struct Credential {
     pub principal: String,
     #[serde(default)]
     pub secret: String,
+    /// Rights of the login. Not in Mesos, and only in JSON.
+    pub role: Option<crate::Level>,
 }
 
 #[derive(Deserialize)]
@@ -119,7 +121,9 @@ fn parse_lines(text: &str) -> Result<Vec<Credential>, Mistake> {
     let parse = |(index, line): (usize, &str)| {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            [principal, secret] => Ok(Credential { principal: principal.into(), secret: secret.into() }),
+            [principal, secret] => {
+                Ok(Credential { principal: principal.into(), secret: secret.into(), role: None })
+            }
             _ => {
                 let count = words.len();
                 let remedy = "a secret with spaces needs the JSON format";
@@ -152,7 +156,7 @@ mod tests {
     use super::*;
 
     fn credential(principal: &str, secret: &str) -> Credential {
-        Credential { principal: principal.into(), secret: secret.into() }
+        Credential { principal: principal.into(), secret: secret.into(), role: None }
     }
 
     /// Writes a file and passes its location to `read`.

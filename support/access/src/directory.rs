@@ -78,6 +78,15 @@ impl Directory {
         account.filter(|account| is_ordinary_account(account))
     }
 
+    /// Returns the user whose own Unix account this is. An account that several users share identifies only the one
+    /// of the same name.
+    pub fn user_with_account(&self, account: &str) -> Option<&str> {
+        let owners = self.users.iter().filter(|(_, user)| user.account.as_deref() == Some(account));
+        let names: Vec<&str> = owners.map(|(name, _)| name.as_str()).collect();
+        let owner = names.iter().copied().find(|name| *name == account || names.len() == 1);
+        owner.filter(|name| !self.is_removed(name))
+    }
+
     /// Returns the roles of a team, each of which stands for everything below it too. The first one is the default
     /// of its jobs. The team `default` has none of its own.
     pub fn roles(&self, name: &TeamName) -> Vec<Role> {

@@ -8,6 +8,7 @@ use libactor::security::Revocations;
 use libactor::{Node, Time};
 use tokio::sync::watch;
 
+use crate::login::host::valid_host_logins;
 use crate::login::{Accounts, SecretHash, TokenAccount};
 use crate::{AccessState, AccessToken};
 
@@ -31,7 +32,8 @@ pub fn follow(
             let state = access.borrow_and_update().clone();
             let tokens = token_accounts(&state);
             let now = clock.now();
-            let (logins, next) = valid_logins(&tokens, now.time_of_day());
+            let (mut logins, next) = valid_logins(&tokens, now.time_of_day());
+            logins.extend(valid_host_logins(&state.policy.rules, now.time_of_day()));
             let removed = state.policy.directory.users.iter().filter(|(_, user)| user.is_removed);
             // Before the accounts, or a new token would be rejected as revoked.
             security.set_revoked(Revocations {
@@ -39,6 +41,7 @@ pub fn follow(
                 logins: Some(logins),
                 principals: removed.map(|(name, _)| name.clone()).collect(),
             });
+            accounts.set_policy(state.policy.clone());
             accounts.set_tokens(tokens);
             accounts.set_tokens_complete(is_complete);
             tokio::select! {

@@ -8,7 +8,8 @@ use std::str::FromStr;
 
 /// Kinds of requests that a subject can make. Each level includes the rights of the levels below it, except that viewers
 /// cannot act as frameworks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Level {
     /// Reads the state of the cluster.
     Viewer,

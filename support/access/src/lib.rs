@@ -22,6 +22,8 @@
 //! | [`join_tokens`] | tokens with which nodes of other hosts join |
 //! | [`credentials`] | password files of Mesos |
 //! | [`realm`] | the parts of the HTTP API that have their own login |
+//! | `provider_login` | users and tokens that result from logins at an identity provider |
+//! | [`shares`] | the owners to which requests are charged, and their limits |
 //! | [`audit`] | the log of changes and rejected requests |
 
 pub mod acls;
@@ -43,7 +45,9 @@ pub mod messages;
 mod parse;
 mod policy;
 pub mod policy_change;
+mod provider_login;
 pub mod realm;
+pub mod shares;
 pub mod team;
 #[cfg(test)]
 mod team_tests;
@@ -62,6 +66,7 @@ pub use level::{Level, Subject};
 pub use parse::ParseAclsError;
 pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
+pub use provider_login::{IssuedLogin, ProviderIdentity, ProviderLogin};
 pub use team::{Privilege, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
 pub use view::Visibility;

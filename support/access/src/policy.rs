@@ -1,5 +1,6 @@
 //! Everything that decides who may do what.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,10 @@ pub struct Rules {
     pub acls: Acls,
     /// Whether not even administrators may run tasks as root (`--no-root_submissions`).
     pub forbids_root: bool,
+    /// Whether tokens and sessions may cross the network unencrypted (`--allow_plain_http_tokens`).
+    pub allows_plain_tokens: bool,
+    /// Node names of the agents that may vouch for the users of their hosts (`--login_hosts`).
+    pub login_hosts: BTreeSet<String>,
 }
 
 /// The policy of a cluster at one moment. The default has only personal teams. Copies are cheap.
@@ -48,7 +53,7 @@ pub struct AccessPolicy {
 impl AccessPolicy {
     /// Returns a policy in which only levels and ACLs decide, as in Mesos.
     pub fn mesos(acls: Acls) -> Self {
-        let rules = Rules { model: PermissionModel::Mesos, acls, forbids_root: false };
+        let rules = Rules { model: PermissionModel::Mesos, acls, ..Rules::default() };
         Self { rules: Arc::new(rules), ..Self::default() }
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::{Directory, covers_host_name, is_ordinary_account};
 use crate::policy::{AccessPolicy, Rules};
+use crate::provider_login::ProviderLogin;
 use crate::team::{Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
@@ -41,6 +42,8 @@ pub enum PolicyChange {
     },
     /// Removes a user from all teams. The registry also revokes the user's tokens.
     RemoveUser { name: String },
+    /// Records a login at the identity provider. The registry also stores its token.
+    LogIn(ProviderLogin),
 }
 
 /// Reason why a change had no effect.
@@ -77,6 +80,10 @@ pub enum PolicyRejection {
         "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, and a team {MAX_MEMBERS} members"
     )]
     TooMany,
+    #[error("this user was removed from the cluster: an administrator can undo that with 'meseta user add'")]
+    RemovedUser,
+    #[error("this user has logged in too often: try again in ten minutes")]
+    TooManyLogins,
 }
 
 impl AccessPolicy {
@@ -100,6 +107,7 @@ impl AccessPolicy {
                 directory.add_user(name, account.as_deref(), teams)?;
             }
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
+            PolicyChange::LogIn(login) => directory.log_in(login)?,
         }
         let has_large_team = directory.teams.values().any(|team| team.members.len() > MAX_MEMBERS);
         if has_large_team || directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
@@ -181,7 +189,7 @@ impl Directory {
     }
 
     /// Returns the record of a user. A new one has the account that the principal had without a record.
-    fn ensure_user(&mut self, name: &str) -> Result<&mut User, PolicyRejection> {
+    pub(crate) fn ensure_user(&mut self, name: &str) -> Result<&mut User, PolicyRejection> {
         let personal = TeamName::personal(name);
         let is_team = self.teams.contains_key(&personal) || self.removed_teams.contains(&personal);
         if name.len() > MAX_USER_BYTES || personal.as_str() != name || is_team {
@@ -198,6 +206,10 @@ impl Directory {
         teams: &BTreeMap<TeamName, Right>,
     ) -> Result<(), PolicyRejection> {
         let user = self.ensure_user(name)?;
+        if user.is_removed {
+            // The person may have another account at the identity provider by now.
+            user.identity = None;
+        }
         user.is_removed = false;
         if let Some(account) = account {
             if !is_ordinary_account(account) {

@@ -29,12 +29,7 @@ impl fmt::Display for Realm {
 impl Realm {
     /// Returns the realm of a path. `None` if everyone can request it.
     pub fn of(method: &Method, path: &[String]) -> Option<Self> {
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        let path = match path[..] {
-            ["master" | "slave(1)", ref rest @ ..] => rest,
-            ref path => path,
-        };
-        match path {
+        match without_delegate(path)[..] {
             []
             | [
                 "health" | "ready" | "version" | "redirect" | "help" | "__processes__" | "system"
@@ -43,7 +38,7 @@ impl Realm {
             ] => None,
             // These endpoints reject anonymous clients themselves. An open realm must not grant sessions for
             // the others.
-            ["ui", "api", "login" | "link", ..] => None,
+            ["ui", "api", "login" | "link", ..] | ["login", ..] => None,
             ["ui", "api", ..] => Some(Self::ReadOnly),
             ["ui" | "index.html", ..] => None,
             ["api", "v1", "scheduler", ..] => Some(Self::Scheduler),
@@ -60,6 +55,12 @@ impl Realm {
             _ => Some(Self::ReadOnly),
         }
     }
+}
+
+/// Returns the segments of a path without the name of the daemon's main actor, which clients may omit.
+pub(crate) fn without_delegate(path: &[String]) -> Vec<&str> {
+    let has_name = path.first().is_some_and(|first| first == "master" || first == "slave(1)");
+    path.iter().skip(usize::from(has_name)).map(String::as_str).collect()
 }
 
 #[cfg(test)]

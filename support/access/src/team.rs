@@ -8,6 +8,8 @@ use protocol::validate::Invalid;
 use protocol::{Ranges, Role};
 use serde::{Deserialize, Serialize};
 
+use crate::provider_login::{IssuedLogin, ProviderIdentity};
+
 /// The right of a member in a team. Each right includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -97,6 +99,10 @@ pub struct User {
     pub account: Option<String>,
     /// Groups that the identity provider has reported at the last login.
     pub groups: BTreeSet<String>,
+    /// The only person at the identity provider who can log in as this user. Set by the first login.
+    pub identity: Option<ProviderIdentity>,
+    /// The latest tokens from `meseta login`, the oldest first.
+    pub logins: Vec<IssuedLogin>,
     /// Settings of the personal team. Absent: those of `users`.
     pub personal_team: Option<Box<Team>>,
     /// Whether the user has left. The record stays, so that no password or identity provider brings the user back.

@@ -21,7 +21,7 @@ def has_volume():
 
 
 def drivers():
-    master = meseta('master', **CLOSED)
+    master = meseta('master', permissions='mesos', **CLOSED)
     agent = meseta('agent', master=master.address)
     for secret, error in [(None, 'is not authenticated'), ('wrong', 'Master refused authentication')]:
         rejected = Framework(master, secret)
@@ -51,7 +51,7 @@ def use_agent(master):
 
 
 def agent_of_mesos():
-    master = meseta('master', **CLOSED)
+    master = meseta('master', permissions='mesos', **CLOSED)
     mesos('agent').follow(master)
     master.logged('the agent is not authenticated')
     mesos('agent', credential=CREDENTIAL).follow(master)

@@ -24,6 +24,6 @@ pub(crate) mod secret_values;
 pub(super) mod secrets;
 mod team_settings;
 pub(super) mod teams;
-pub(super) mod tokens;
+pub(crate) mod tokens;
 pub(super) mod weights;
 pub(crate) mod whitelist;

@@ -19,6 +19,8 @@ use super::administrator::{Administrator, check_name};
 
 /// Maximum size of a request body, in bytes: enough for a name with escaped characters.
 pub(crate) const MAX_BODY_BYTES: usize = 4096;
+/// Lifetime of a token whose request names none.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Period for which a revoked node is remembered: longer than the validity of any node certificate.
 const REVOCATION_PERIOD: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
 
@@ -59,12 +61,13 @@ pub(crate) async fn create_token(
         generated = generated.with_fingerprint(fingerprint.clone());
     }
     let now = admin.now();
+    let lifetime = request.lifetime_secs.map_or(DEFAULT_LIFETIME, Duration::from_secs);
     let token = AccessToken {
         hash: TokenHash(*generated.secret_hash().as_bytes()),
         principal,
         role: request.role,
         created: now,
-        expires: request.lifetime_secs.map(|seconds| after(now, Duration::from_secs(seconds))),
+        expires: (!request.never_expires).then(|| after(now, lifetime)),
         remaining_uses: request.uses,
     };
     let description = describe(generated.id(), &token, attributes.as_ref());
@@ -124,6 +127,9 @@ fn validate(request: &CreateToken) -> Result<String, ApiError> {
     if request.uses == Some(0) || request.lifetime_secs == Some(0) {
         return Err(ApiError::invalid("'uses' and 'lifetime_secs' must not be 0"));
     }
+    if request.never_expires && request.lifetime_secs.is_some() {
+        return Err(ApiError::invalid("set either 'lifetime_secs' or 'never_expires'"));
+    }
     if request.uses.is_some() && !admits_nodes {
         let reason = "'uses' limits how many nodes can join: only the roles agent and master have it";
         return Err(ApiError::invalid(reason));
@@ -146,7 +152,8 @@ fn after(now: UnixTime, duration: Duration) -> UnixTime {
     UnixTime(now.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
 }
 
-fn describe(id: &str, token: &AccessToken, attributes: Option<&Attributes>) -> TokenDescription {
+/// Returns a token as clients see it.
+pub fn describe(id: &str, token: &AccessToken, attributes: Option<&Attributes>) -> TokenDescription {
     TokenDescription {
         id: id.to_owned(),
         principal: token.principal.clone(),

@@ -226,6 +226,12 @@ impl MasterWire {
                 "this agent of Meseta will register again with its own protocol".to_owned(),
             ));
         }
+        // An agent receives the tasks of all teams.
+        if Subject::new(identity.role(), None).level.is_some_and(|level| level < access::Level::Operator) {
+            return Err(DropReason::Forbidden(format!(
+                "{identity} cannot register an agent: give it \"role\": \"operator\" in --credentials"
+            )));
+        }
         let subject = if *identity == Identity::Trusted {
             Subject::ADMIN
         } else {

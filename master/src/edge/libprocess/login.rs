@@ -95,7 +95,10 @@ impl MasterWire {
             return Some(Identity::Trusted);
         }
         match lock(&self.peers).get(&message.from).and_then(|peer| peer.login.as_ref()) {
-            Some(login) if login.source == LoginSource::of(message) => Some(login.identity.clone()),
+            Some(login) if login.source == LoginSource::of(message) => {
+                let is_removed = |name| self.api.policy.current().directory.is_removed(name);
+                (!login.identity.principal().is_some_and(is_removed)).then(|| login.identity.clone())
+            }
             _ => (message.identity == Identity::Trusted && requires_login != Some(true))
                 .then_some(Identity::Trusted),
         }

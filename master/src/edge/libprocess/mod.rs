@@ -7,6 +7,7 @@ mod peers;
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use access::{Level, Subject};
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
@@ -18,10 +19,16 @@ use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};
 use protocol::wire::convert::libprocess::{self as convert, Packet, pack, short_name};
 use protocol::wire::v1::internal;
 
+use super::scheduler::rate_limits;
 use super::{Api, LARGE_BODIES};
 use crate::core::{Input, MasterConfig};
 use crate::edge::NAME;
 use peers::WirePeers;
+
+/// Number of inputs in the mailbox from which on the connections of drivers are not read, and the pause until the next
+/// check. Their messages have no share of the node, because only this edge knows their logins.
+const MAX_QUEUED_INPUTS: usize = 4096;
+const QUEUE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The libprocess endpoint of a leading master.
 pub(crate) struct MasterWire {
@@ -98,7 +105,17 @@ impl MasterWire {
         {
             self.reply(&message.from, &pack(&internal::FrameworkErrorMessage { message: reason.clone() }));
         }
-        let mut input = result?;
+        let passed = rate_limits::pass_call(&self.api, result?).map_err(|exceeded| {
+            self.reply(
+                &message.from,
+                &pack(&internal::FrameworkErrorMessage { message: exceeded.to_string() }),
+            );
+            DropReason::Forbidden(exceeded.to_string())
+        });
+        let Some(mut input) = passed? else { return Ok(()) };
+        while self.api.feeder.queued() > MAX_QUEUED_INPUTS {
+            self.api.node.clock().sleep(QUEUE_PAUSE).await;
+        }
         self.api.hooks.decorate_input(&mut input).await;
         self.feed(input).await;
         Ok(())
@@ -174,6 +191,13 @@ impl Receiver for MasterWire {
 
     fn exited(&self, pid: Pid, timed_out: bool) -> Handling<'_, ()> {
         lock(&self.peers).exited(&pid, self.now());
-        Box::pin(self.feed(if timed_out { Input::Unresponsive { pid } } else { Input::Exited { pid } }))
+        let peer = pid.clone();
+        let exit = if timed_out { Input::Unresponsive { pid } } else { Input::Exited { pid } };
+        let exit = lock(&self.api.throttle).pass_exit(&peer, exit);
+        Box::pin(async move {
+            if let Some(exit) = exit {
+                self.feed(exit).await;
+            }
+        })
     }
 }

@@ -5,11 +5,13 @@
 //! |---|---|
 //! | [`streams`] | the event streams of subscribed schedulers |
 //! | [`hooks`] | plug-ins for launched tasks and removed agents |
+//! | [`rate_limits`] | delays the calls of drivers |
 //! | [`explain`] | answers why there are no offers |
 
 pub(super) mod explain;
 pub(crate) mod explanations;
 pub(crate) mod hooks;
+pub(crate) mod rate_limits;
 pub(crate) mod streams;
 
 use std::sync::Arc;

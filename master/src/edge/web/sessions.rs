@@ -13,10 +13,10 @@ use libactor::{Identity, Time};
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 pub(super) const TICKET_LIFETIME: Duration = Duration::from_secs(300);
-/// Maximum number of sessions and tickets of one login. A further one replaces that which expires first.
-const MAX_PER_LOGIN: usize = 64;
-/// Maximum number of all sessions and tickets.
-const MAX_GRANTS: usize = 16_384;
+/// Maximum number of sessions and tickets of one principal. A further one replaces that which expires first.
+const MAX_PER_LOGIN: usize = 16;
+/// Maximum number of all sessions and tickets, beyond which only administrators get one.
+const MAX_GRANTS: usize = 65_536;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GrantKind {
@@ -59,17 +59,24 @@ impl BrowserSessions {
         (now < expires).then_some(identity)
     }
 
+    /// Returns the secret of a new session, or `None` if there are too many.
+    pub fn start(&self, identity: &Identity, now: Time) -> Option<String> {
+        self.grant(GrantKind::Session, identity, now)
+    }
+
     /// Returns a new secret, or `None` if there are too many or the system provides no randomness.
     pub(super) fn grant(&self, kind: GrantKind, identity: &Identity, now: Time) -> Option<String> {
         let secret = format!("{:032x}", libactor::entropy()?);
         let mut grants = lock(&self.0);
         grants.retain(|_, (_, expires)| now < *expires);
-        let own = grants.iter().filter(|(_, (owner, _))| owner == identity);
+        let own = grants.iter().filter(|(_, (owner, _))| {
+            owner.principal() == identity.principal() && owner.role() == identity.role()
+        });
         if own.clone().count() >= MAX_PER_LOGIN {
             let first = *own.min_by_key(|(_, (_, expires))| *expires)?.0;
             grants.remove(&first);
         }
-        if grants.len() >= MAX_GRANTS {
+        if grants.len() >= MAX_GRANTS && identity.role() != Identity::TRUSTED_ROLE {
             return None;
         }
         let lifetime = if kind == GrantKind::Session { SESSION_LIFETIME } else { TICKET_LIFETIME };

@@ -59,7 +59,7 @@ pub struct AddContextArgs {
 }
 
 /// Parses masters as people copy them: the port is optional, and a URL is accepted.
-fn parse_hosts(hosts: &str) -> anyhow::Result<MasterList> {
+pub(super) fn parse_hosts(hosts: &str) -> anyhow::Result<MasterList> {
     let address = |host: &str| {
         let host = host.trim_start_matches("https://").trim_start_matches("http://").trim_end_matches('/');
         let address = parse_address(host).or_else(|| parse_address(&format!("{host}:{DEFAULT_PORT}")));
@@ -134,14 +134,19 @@ impl AddContextArgs {
                 if error.is_denied() { "--token=- asks for a token" } else { "--no-check stores it anyway" };
             anyhow::Error::from(error).context(format!("the context is not stored ({advice})"))
         })?;
-        // Behind a tunnel, the members' own addresses may be of no use, and a loopback address may be another
-        // cluster. Only addresses that have answered are stored, and no further loopback address.
-        for master in status.0.into_values() {
-            if !masters.contains(&master.answered_at) && !master.answered_at.starts_with("127.") {
-                masters.push(master.answered_at);
-            }
-        }
+        add_members(&mut masters, status);
         Ok(SavedCluster { masters, token })
+    }
+}
+
+/// Adds the other masters of a cluster to those that a context stores.
+pub(super) fn add_members(masters: &mut Vec<String>, status: client::ClusterStatus) {
+    // Behind a tunnel, the members' own addresses may be of no use, and a loopback address may be another
+    // cluster. Only addresses that have answered are stored, and no further loopback address.
+    for master in status.0.into_values() {
+        if !masters.contains(&master.answered_at) && !master.answered_at.starts_with("127.") {
+            masters.push(master.answered_at);
+        }
     }
 }
 

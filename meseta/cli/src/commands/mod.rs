@@ -6,6 +6,7 @@ mod common;
 mod context;
 mod framework;
 mod images;
+mod login;
 mod maintenance;
 mod masters;
 mod node;
@@ -73,6 +74,10 @@ pub enum UserCommand {
     /// Schedule, start or stop the maintenance of hosts
     #[command(subcommand)]
     Maintenance(maintenance::MaintenanceVerb),
+    /// Log in at the identity provider of a cluster
+    Login(login::LoginArgs),
+    /// End the login of a context
+    Logout(login::LogoutArgs),
     /// Store clusters with their logins, and switch between them
     #[command(subcommand)]
     Context(context::ContextVerb),
@@ -130,6 +135,8 @@ impl UserCommand {
             Self::Image(verb) => verb.run(),
             Self::Offer(verb) => verb.run(),
             Self::Maintenance(verb) => verb.run(),
+            Self::Login(arguments) => arguments.run(),
+            Self::Logout(arguments) => arguments.run(),
             Self::Context(verb) => verb.run(),
             Self::Team(verb) => verb.run(),
             Self::User(verb) => verb.run(),

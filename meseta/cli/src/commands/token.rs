@@ -46,9 +46,9 @@ pub struct CreateTokenArgs {
     /// Rights of the token; with agent or master, it admits nodes to the cluster
     #[arg(long, value_parser = ["admin", "operator", "framework", "viewer", "agent", "master"])]
     role: String,
-    /// Time until the token expires [default: never]
+    /// Time until the token expires, or never [default: 90days]
     #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
-    expires: Option<Duration>,
+    expires: Option<TokenLifetime>,
     /// Number of nodes that can join with the token [default: any]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
@@ -64,10 +64,17 @@ pub struct CreateTokenArgs {
     connection: ConnectionArgs,
 }
 
-fn parse_lifetime(text: &str) -> anyhow::Result<Duration> {
+/// The value of `--expires`. Absent: the token is valid until it is revoked.
+#[derive(Clone, Copy, Debug)]
+struct TokenLifetime(Option<Duration>);
+
+fn parse_lifetime(text: &str) -> anyhow::Result<TokenLifetime> {
+    if text == "never" {
+        return Ok(TokenLifetime(None));
+    }
     let Span(lifetime) = text.parse()?;
     ensure!(lifetime >= Duration::from_secs(1), "expected at least one second");
-    Ok(lifetime)
+    Ok(TokenLifetime(Some(lifetime)))
 }
 
 /// Returns the ID in an argument, which may also be a whole token. Its secret must not appear in messages.
@@ -104,7 +111,8 @@ impl CreateTokenArgs {
         CreateToken {
             principal: self.principal.clone(),
             role: self.role.clone(),
-            lifetime_secs: self.expires.map(|lifetime| lifetime.as_secs()),
+            lifetime_secs: self.expires.and_then(|lifetime| Some(lifetime.0?.as_secs())),
+            never_expires: matches!(self.expires, Some(TokenLifetime(None))),
             uses: self.uses,
             attributes: self.attributes.clone(),
         }
@@ -172,6 +180,7 @@ mod tests {
             principal: None,
             role: "agent".into(),
             lifetime_secs: Some(120),
+            never_expires: false,
             uses: Some(3),
             attributes: None,
         };

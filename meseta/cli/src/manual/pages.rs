@@ -67,6 +67,8 @@ pub const SECTIONS: &[Section] = &[
         ]),
     ] },
     Section { title: "Log in and protect", entries: &[
+        entry("login", ["login master1.example.com", "login --context=prod"]),
+        entry("logout", ["logout", "logout --context=prod"]),
         entry("context", ["context add prod master1.example.com --token=-", "context use prod"]),
         entry("team", ["team create ml --members=alice:manage,bob", "team add ml --host_paths=/data"]),
         entry("user", ["user add carol --teams=ml:view", "user rm bob"]),

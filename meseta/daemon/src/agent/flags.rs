@@ -23,7 +23,7 @@ use crate::node::DomainFlag;
 use crate::node::join_token::JoinFlags;
 use crate::node::listen::{AddressFlags, HttpFlags};
 use crate::node::logins::{LoginFlags, PermissionFlags};
-use crate::node::mesos_flags::{AGENT_SECURITY, COMMON, PERMISSIONS, SECURITY};
+use crate::node::mesos_flags::{AGENT_SECURITY, COMMON, PERMISSIONS};
 use crate::node::report::ServedLogFlags;
 
 /// Run an agent.
@@ -103,7 +103,7 @@ pub struct AgentFlags {
 impl DaemonFlags for AgentFlags {
     const COMMAND: &'static str = "agent";
     const MESOS_FLAGS: &'static [&'static [MesosFlag]] =
-        &[mesos_flags::CONTAINERS, mesos_flags::OTHERS, COMMON, PERMISSIONS, SECURITY, AGENT_SECURITY];
+        &[mesos_flags::CONTAINERS, mesos_flags::OTHERS, COMMON, PERMISSIONS, AGENT_SECURITY];
 }
 
 /// The masters of an agent. The flag is optional text here, because commands also read the configurations of

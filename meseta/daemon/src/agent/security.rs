@@ -114,6 +114,7 @@ pub fn keep_certificate(
     }
     let state = agent::access::follow(node, master.clone())?;
     if let Some(policy) = policy {
+        crate::login::host::serve_on_agent(node, master.clone())?;
         let mut first = state.clone();
         access::follow::follow(node, policy.accounts.clone(), state.clone(), async move {
             // An error means that the agent is ending.

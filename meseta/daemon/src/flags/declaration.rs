@@ -5,7 +5,6 @@ use std::error::Error as _;
 use std::num::ParseIntError;
 use std::time::Duration;
 
-use access::Acls;
 use anyhow::{anyhow, bail};
 use clap::{Arg, ArgAction, Args, Command};
 use protocol::Attributes;
@@ -61,7 +60,7 @@ pub(super) enum FlagKind {
     SecretFile,
     Resources,
     Attributes,
-    Acls,
+    Json,
     /// A list of the form `KEY=VALUE,...`, which is a table in TOML.
     Pairs,
     Other,
@@ -177,7 +176,6 @@ fn kind_of(argument: &Arg) -> FlagKind {
         (TypeId::of::<SecretFile>(), FlagKind::SecretFile),
         (TypeId::of::<ResourcesText>(), FlagKind::Resources),
         (TypeId::of::<Attributes>(), FlagKind::Attributes),
-        (TypeId::of::<Acls>(), FlagKind::Acls),
         // The values of variables may contain commas, so a table of them becomes JSON instead of pairs.
         (TypeId::of::<VariableList>(), FlagKind::Other),
     ];
@@ -185,6 +183,7 @@ fn kind_of(argument: &Arg) -> FlagKind {
     match kinds.into_iter().find(|(known, _)| field_type == *known) {
         Some((_, kind)) => kind,
         None if placeholder(argument).is_some_and(|text| text.contains('=')) => FlagKind::Pairs,
+        None if placeholder(argument) == Some("JSON|FILE") => FlagKind::Json,
         None => FlagKind::Other,
     }
 }

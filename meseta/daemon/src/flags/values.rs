@@ -271,7 +271,7 @@ fn value_file<'a>(flag: &Flag, value: &'a str) -> Option<&'a Path> {
         // The value of an unsupported flag is not needed, and its file may not be readable.
         _ if flag.field().is_none() && !flag.is_switch() => None,
         FlagKind::SecretFile => None,
-        FlagKind::Resources | FlagKind::Acls if value.starts_with('/') => Some(Path::new(value)),
+        FlagKind::Resources | FlagKind::Json if value.starts_with('/') => Some(Path::new(value)),
         _ => value.strip_prefix("file://").map(Path::new),
     }
 }

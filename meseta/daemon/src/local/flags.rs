@@ -12,7 +12,7 @@ use crate::flags::{DaemonFlags, FlagError, FlagSources, FlagValues, InvalidFlag,
 use crate::master::LoginRequirementFlags;
 use crate::node::listen::{AddressFlags, HttpFlags, ListenConfig};
 use crate::node::logins::{LoginFlags, PermissionFlags};
-use crate::node::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, PERMISSIONS, SECURITY};
+use crate::node::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, PERMISSIONS};
 use crate::node::policy::LoginRules;
 use crate::process::logging::{LogLevel, LogOutputFlags, ParseLevelError};
 use crate::scheduler::EmbeddedSchedulerFlags;
@@ -79,7 +79,7 @@ pub struct LocalTaskFlags {
 
 impl DaemonFlags for LocalFlags {
     const COMMAND: &'static str = "local";
-    const MESOS_FLAGS: &'static [&'static [MesosFlag]] = &[SECURITY, MASTER_SECURITY, AGENT_SECURITY];
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]] = &[MASTER_SECURITY, AGENT_SECURITY];
 }
 
 impl LocalFlags {
@@ -92,6 +92,10 @@ impl LocalFlags {
         let mut listen = ListenConfig::new(&self.address(), self.port.unwrap_or(default_port), &[])?;
         self.http.apply(&mut listen.http);
         listen.policy = self.logins.policy(|| Ok(LoginRules::new("master")))?;
+        if let Some(policy) = &listen.policy {
+            // A local cluster has no certificate, and its passwords belong to its one person.
+            policy.accounts.set_own_rules(access::AccessPolicy::mesos(access::Acls::default()).rules);
+        }
         listen.https = self.logins.https_certificate()?;
         Ok(listen)
     }

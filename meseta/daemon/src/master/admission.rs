@@ -9,6 +9,7 @@ use std::time::Duration;
 use access::audit::AuditLog;
 use access::join_tokens::{JoinTokenFiles, JoinTokens};
 use access::login::SealingKey;
+use access::login::host::host_login;
 use access::messages::{AGENT, CLIENT, MASTER};
 use access::{AccessToken, Level};
 use libactor::login::{Fingerprint, SecretHash, Token};
@@ -21,6 +22,7 @@ use registry::{AccessChange, HostChange, HostKey};
 use tokio::time::timeout;
 
 use super::names::{self, MasterHosts};
+use crate::node::policy::DaemonPolicy;
 
 /// Purpose of the key that encrypts the secrets in the registry. Must never change.
 const SECRETS_KEY: &str = "meseta secrets 1";
@@ -28,7 +30,7 @@ const SECRETS_KEY: &str = "meseta secrets 1";
 /// Time to read the registry and to resolve the names of masters. The node waits for longer.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Admits nodes with a token, and processes of the same user on the same host.
+/// Admits nodes with a token, processes of the same user on the same host, and people whom a kernel has identified.
 #[derive(Clone)]
 pub struct TokenAdmission {
     authority: Arc<Authority>,
@@ -38,11 +40,17 @@ pub struct TokenAdmission {
     knows_tokens: Arc<AtomicBool>,
     files: JoinTokenFiles,
     audit: Arc<AuditLog>,
+    policy: Arc<DaemonPolicy>,
 }
 
 impl TokenAdmission {
-    pub fn new(authority: Arc<Authority>, files: JoinTokenFiles, audit: Arc<AuditLog>) -> Self {
-        Self { authority, master: Arc::default(), knows_tokens: Arc::default(), files, audit }
+    pub fn new(
+        authority: Arc<Authority>,
+        files: JoinTokenFiles,
+        audit: Arc<AuditLog>,
+        policy: Arc<DaemonPolicy>,
+    ) -> Self {
+        Self { authority, master: Arc::default(), knows_tokens: Arc::default(), files, audit, policy }
     }
 
     /// Also admits nodes with the tokens in the registry of this master, and lets it decrypt the secrets
@@ -63,7 +71,27 @@ impl TokenAdmission {
         });
     }
 
+    /// Admits a user of this host, or one with a voucher.
+    async fn admit_person(&self, request: &JoinRequest, client: &RemoteClient) -> Option<Admitted> {
+        let stored = self.master.get()?.access().borrow().policy.clone();
+        let now = libactor::Clock::real().now();
+        let user = match &request.token {
+            Some(token) => self.policy.vouchers.user_of(&token.parse().ok()?, now)?,
+            None if client.is_trusted() => return None,
+            None => {
+                let account = self.policy.callers.account_of(client).await?;
+                stored.directory.user_with_account(&account)?.to_owned()
+            }
+        };
+        Some(admit(Level::Framework.name(), Some(&user), Some(&host_login(&stored.rules, now.time_of_day()))))
+    }
+
     async fn decide(&self, request: &JoinRequest, client: &RemoteClient) -> Admitted {
+        if request.role == CLIENT
+            && let Some(admitted) = self.admit_person(request, client).await
+        {
+            return admitted;
+        }
         let Some(token) = &request.token else { return without_token(&request.role, client) };
         let Ok(token) = token.parse::<Token>() else {
             return Admitted::No("the token is not valid".to_owned());

@@ -41,7 +41,7 @@ const ATTEMPTS_BEFORE_WARNING: u32 = 20;
 /// Another master rejects this one, or a file cannot be read or written.
 pub async fn protect(
     node: &Node,
-    policy: Option<&DaemonPolicy>,
+    policy: Option<&Arc<DaemonPolicy>>,
     hostname: &str,
     membership: &Membership,
     join_token: Option<Token>,
@@ -78,7 +78,7 @@ pub async fn protect(
     issue()?;
     let tokens = JoinTokenFiles::open(&directory, &authority)?;
     announce(node, &tokens, &authority);
-    let admission = TokenAdmission::new(authority.clone(), tokens, audit);
+    let admission = TokenAdmission::new(authority.clone(), tokens, audit, policy.clone());
     node.security().serve_as_authority(authority, Arc::new(admission.clone()), CERTIFICATE_LIFETIME);
     let node = node.clone();
     tokio::task::spawn_local(async move {

@@ -175,8 +175,20 @@ impl LoginRequirementFlags {
     /// Applies the flags for clients of libprocess to the configuration of a master.
     ///
     /// # Errors
-    /// A flag requires a login although the master is open to everyone.
+    /// A flag requires a login although the master is open to everyone, or waives one that teams need.
     pub fn apply(&self, is_insecure: bool, config: &mut MasterConfig) -> Result<(), InvalidFlag> {
+        let separates_teams = !is_insecure && config.rules.model == access::PermissionModel::Teams;
+        for (flag, is_required) in [
+            ("authenticate_http_frameworks", self.authenticate_http_frameworks),
+            ("authenticate_frameworks", self.authenticate_frameworks),
+            ("authenticate_agents", self.authenticate_agents),
+        ] {
+            if separates_teams && is_required == Some(false) {
+                let problem = "clients without a login could reach the tasks of every team; give them passwords \
+                               with --credentials, or add --permissions=mesos";
+                return Err(invalid(flag, problem));
+            }
+        }
         let checked = |flag, is_required: Option<bool>| {
             if is_insecure && is_required == Some(true) {
                 return Err(invalid(flag, "with --insecure, nobody has to log in; remove one of the two"));

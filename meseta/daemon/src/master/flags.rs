@@ -12,10 +12,11 @@ use super::rules::ModelFlags;
 use super::scheduling::{AllocatorFlags, PriorityFlags};
 use crate::flags::parsers::{Names, optional_path, port};
 use crate::flags::{DaemonFlags, MesosFlag, NO_MODULES, SourceFlags};
+use crate::login::provider::ProviderFlags;
 use crate::node::join_token::JoinFlags;
 use crate::node::listen::{AddressFlags, HttpFlags};
 use crate::node::logins::{LoginFlags, PermissionFlags};
-use crate::node::mesos_flags::{COMMON, MASTER_SECURITY, PERMISSIONS, SECURITY};
+use crate::node::mesos_flags::{COMMON, MASTER_SECURITY, PERMISSIONS};
 use crate::node::report::ServedLogFlags;
 use crate::scheduler::EmbeddedSchedulerFlags;
 
@@ -43,6 +44,9 @@ pub struct MasterFlags {
     /// Programs that are called for launched tasks and removed agents.
     #[arg(long, value_name = "PROGRAM,...")]
     pub hooks: Option<Names>,
+    /// Calls per second of scheduler drivers: {"limits": [{"principal": "NAME", "qps": 10, "capacity": 1000}]}.
+    #[arg(long, value_name = "JSON|FILE")]
+    pub rate_limits: Option<master::RateLimits>,
     #[command(flatten)]
     pub address: AddressFlags,
     #[command(flatten)]
@@ -75,12 +79,13 @@ pub struct MasterFlags {
     pub join: JoinFlags,
     #[command(flatten)]
     pub required_logins: LoginRequirementFlags,
+    #[command(flatten)]
+    pub provider: ProviderFlags,
 }
 
 impl DaemonFlags for MasterFlags {
     const COMMAND: &'static str = "master";
-    const MESOS_FLAGS: &'static [&'static [MesosFlag]] =
-        &[MESOS, COMMON, PERMISSIONS, SECURITY, MASTER_SECURITY];
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]] = &[MESOS, COMMON, PERMISSIONS, MASTER_SECURITY];
 }
 
 fn worker_threads(text: &str) -> anyhow::Result<usize> {

@@ -29,6 +29,7 @@ pub mod web;
 pub mod zookeeper;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -45,6 +46,8 @@ use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::storage::OpenedRegistry;
 use crate::flags::parsers::Names;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
+use crate::login::LoginService;
+use crate::login::provider::ProviderLogins;
 use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
@@ -98,6 +101,7 @@ struct MasterSetup {
     join_token: Option<Token>,
     membership: Membership,
     master: MasterStart,
+    provider: Option<Arc<ProviderLogins>>,
 }
 
 impl MasterSetup {
@@ -117,7 +121,12 @@ impl MasterSetup {
         master.max_event_subscribers = flags.history.max_operator_event_stream_subscribers;
         master.hooks = hooks::find(Names::of(&flags.hooks))?;
         master.web = web::settings(program, listen.policy.as_deref());
-        Ok(Self { listen, join_token, membership, master })
+        master.rate_limits = flags.rate_limits.clone().unwrap_or_default();
+        if let Some(policy) = &listen.policy {
+            policy.accounts.set_own_rules(master.config.rules.clone());
+        }
+        let provider = flags.provider.provider(flags.logins.insecure)?;
+        Ok(Self { listen, join_token, membership, master, provider })
     }
 }
 
@@ -154,7 +163,7 @@ async fn serve(
     survived: SurvivedSignals,
 ) -> Result<ExitCode> {
     let flags: MasterFlags = values.parse()?;
-    let MasterSetup { mut listen, join_token, membership, mut master } =
+    let MasterSetup { mut listen, join_token, membership, mut master, provider } =
         MasterSetup::new(&flags, values, program)?;
     let work_dir = WorkDir::lock(&flags.work_dir, "master")?;
     let log = flags.log.own.start("master")?;
@@ -170,7 +179,7 @@ async fn serve(
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
     let protect =
-        authority::protect(&node, policy.as_deref(), &hostname, &membership, join_token, work_dir.path());
+        authority::protect(&node, policy.as_ref(), &hostname, &membership, join_token, work_dir.path());
     let admission = tokio::select! {
         biased;
         signal = signals.next() => {
@@ -198,6 +207,7 @@ async fn serve(
     let handle = start_group(&node, replica, opened, master)?;
     if let Some(policy) = &policy {
         access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
+        LoginService::start(&node, &handle, policy.clone(), provider)?;
     }
     if let Some(admission) = &admission {
         admission.use_registry(&handle);

@@ -6,6 +6,8 @@ use access::{Acls, PermissionModel, Rules};
 use anyhow::bail;
 use clap::Args;
 
+use crate::flags::parsers::Names;
+
 /// Flags of a master that hold for the whole cluster while it leads.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Permissions")]
@@ -17,12 +19,24 @@ pub struct ModelFlags {
     /// Whether anyone may run tasks as root; with --no-root_submissions, not even administrators may.
     #[arg(long, default_value_t = true)]
     root_submissions: bool,
+    /// Accept tokens and sessions from other hosts without TLS, although the network can read them.
+    #[arg(long)]
+    allow_plain_http_tokens: bool,
+    /// Agents on whose hosts users need no token, by their node names. Root there can act as every user.
+    #[arg(long, value_name = "NODE,...")]
+    login_hosts: Option<Names>,
 }
 
 impl ModelFlags {
     /// Returns the rules of the cluster.
     pub fn rules(&self, acls: &Acls) -> Arc<Rules> {
-        Arc::new(Rules { model: self.permissions, acls: acls.clone(), forbids_root: !self.root_submissions })
+        Arc::new(Rules {
+            model: self.permissions,
+            acls: acls.clone(),
+            forbids_root: !self.root_submissions,
+            allows_plain_tokens: self.allow_plain_http_tokens,
+            login_hosts: Names::of(&self.login_hosts).iter().cloned().collect(),
+        })
     }
 }
 

@@ -47,6 +47,7 @@ impl GuessedPeers {
 /// The flags cannot be parsed.
 pub fn translate(values: &mut FlagValues) -> Result<(), FlagError> {
     supply_work_dir(values, "master");
+    values.supply("permissions", "mesos".to_owned(), "Mesos has no teams");
     let MasterFlags { address, replication, .. } = values.parse()?;
     let is_alone = replication.zk.is_some() && replication.quorum == Some(1);
     if is_alone {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use libactor::security::{HttpsCertificate, NodeRole, Security};
 use libactor::{BindError, Node, NodeConfig};
 use protocol::notation::ByteSize;
 use protocol::wire::common::VersionInfo;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::policy::DaemonPolicy;
@@ -110,6 +112,30 @@ pub struct HttpFlags {
     /// Let pages of any site read responses with JSONP, as the web pages of Mesos do.
     #[arg(long)]
     http_jsonp: bool,
+    /// Paths that nobody may use: {"disabled_endpoints": {"paths": ["/files/browse"]}}.
+    #[arg(long, value_name = "JSON|FILE")]
+    firewall_rules: Option<FirewallRules>,
+}
+
+/// The value of `--firewall_rules`. Source of the JSON: Mesos, `Firewall`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct FirewallRules {
+    disabled_endpoints: DisabledEndpoints,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct DisabledEndpoints {
+    paths: Vec<String>,
+}
+
+impl FromStr for FirewallRules {
+    type Err = serde_json::Error;
+
+    fn from_str(json: &str) -> Result<Self, serde_json::Error> {
+        serde_json::from_str(json)
+    }
 }
 
 impl HttpFlags {
@@ -126,6 +152,7 @@ impl HttpFlags {
         limits.stream_bytes = bytes(self.http_stream_buffer);
         limits.connections = self.http_max_connections;
         limits.browsers.hosts = Names::of(&self.http_browser_hosts).to_vec();
+        limits.disabled_paths = self.firewall_rules.clone().unwrap_or_default().disabled_endpoints.paths;
         limits.browsers.jsonp = self.http_jsonp;
     }
 }

@@ -101,18 +101,15 @@ impl LoginFlags {
     }
 }
 
-/// Reads the file that a flag names. As in Mesos, everyone in it can do everything that ACLs allow.
+/// Reads the file that a flag names.
 ///
 /// # Errors
 /// The file is not valid.
 pub fn passwords(flag: &'static str, file: &Option<SecretFile>) -> Result<Vec<PasswordAccount>, InvalidFlag> {
     let Some(path) = SecretFile::path(file) else { return Ok(Vec::new()) };
     let credentials = read_credentials(path).map_err(|error| invalid(flag, error))?;
-    let account = |Credential { principal, secret }| PasswordAccount {
-        principal,
-        password: secret,
-        role: access::Level::Operator.name().to_owned(),
-    };
+    let account =
+        |Credential { principal, secret, role }| PasswordAccount { principal, password: secret, role };
     Ok(credentials.into_iter().map(account).collect())
 }
 

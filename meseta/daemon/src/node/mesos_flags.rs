@@ -29,22 +29,10 @@ pub fn quoted(argument: &str) -> String {
 pub const PERMISSIONS: &[MesosFlag] =
     &[MesosFlag::unsupported("authorizers", &["local"], NO_MODULES).aliases(&["authorizer"])];
 
-/// Security settings of both daemons.
-pub const SECURITY: &[MesosFlag] = &[MesosFlag::unsupported(
-    "firewall_rules",
-    &[],
-    "No endpoint can be disabled yet; block its path in a proxy, then remove the flag",
-)];
-
 /// Security settings of masters.
 pub const MASTER_SECURITY: &[MesosFlag] = &[
     MesosFlag::unsupported("authenticators", &["crammd5"], NO_MODULES),
     MesosFlag::unsupported("http_framework_authenticators", &["basic"], NO_MODULES),
-    MesosFlag::unsupported(
-        "rate_limits",
-        &[],
-        "The calls of frameworks are not limited yet; remove the flag",
-    ),
 ];
 
 /// Security settings of agents.

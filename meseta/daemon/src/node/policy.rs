@@ -8,13 +8,15 @@ use access::audit::AuditLog;
 use access::login::{Accounts, JwtKey, PasswordAccount};
 use access::messages::{self, EXECUTOR, LOCAL_USER};
 use access::realm::Realm;
-use libactor::http::{HttpResponse, StatusCode};
+use libactor::http::{HttpResponse, Method, StatusCode};
 use libactor::login::LoginError;
-use libactor::security::{Exchange, HttpHead, Policy, RemoteClient};
+use libactor::security::{Exchange, HttpHead, Policy, RemoteClient, RequestLimit};
 use libactor::{Clock, Identity};
 use master::BrowserSessions;
 
 use super::authenticators::Authenticators;
+use crate::login::callers::LocalCallers;
+use crate::login::host::{UNIX_ACCOUNT, Vouchers};
 
 /// Headers of reverse proxies. Their requests come from others, even if the proxy runs as root on this host.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
@@ -73,6 +75,10 @@ pub struct DaemonPolicy {
     pub accounts: Arc<Accounts>,
     /// Sessions of the web interface. Only a master creates any.
     pub sessions: Arc<BrowserSessions>,
+    /// Identifies the people on this host.
+    pub callers: LocalCallers,
+    /// Vouchers for the certificates of such people. Only a master creates any.
+    pub vouchers: Vouchers,
     authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors.
     executors: Option<JwtKey>,
@@ -92,6 +98,8 @@ impl DaemonPolicy {
             requires_https: rules.requires_https,
             accounts: Arc::new(accounts),
             sessions: Arc::default(),
+            callers: LocalCallers::default(),
+            vouchers: Vouchers::default(),
             authenticators: rules.authenticators,
             executors: rules.executor_key,
             clock: Clock::real(),
@@ -112,6 +120,12 @@ impl DaemonPolicy {
             let text = "This process only accepts encrypted connections: use https:// with the same port\n";
             return Err(HttpResponse::text(StatusCode::FORBIDDEN, text));
         }
+        // The responses of these paths contain tokens and sessions.
+        if request.path.first().is_some_and(|actor| actor == api::login::ACTOR)
+            && request.method == Method::POST
+        {
+            self.require_private(client)?;
+        }
         let Some(login) = request.headers.get("authorization") else {
             return self.without_login(request, client);
         };
@@ -119,12 +133,15 @@ impl DaemonPolicy {
         if let Some(identity) = login.strip_prefix("Bearer ").and_then(|token| self.executor(token)) {
             return Ok(identity);
         }
-        if login.starts_with(access::login::ticket::SCHEME) {
+        // At a master, the same scheme belongs to the links of `meseta ui`.
+        if self.executors.is_some() && login.starts_with(access::login::ticket::SCHEME) {
+            self.require_private(client)?;
             return self.ticket_holder(login);
         }
         if BrowserSessions::is_used_by(login) {
             let reason = "The session or link has expired, or the link was used before: log in again.\n";
             let identity = self.sessions.log_in(login, self.clock.now());
+            self.require_private(client)?;
             return identity.ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason));
         }
         if let Some(programs) = &self.authenticators
@@ -133,6 +150,9 @@ impl DaemonPolicy {
             return Ok(identity);
         }
         let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
+            Ok(Identity::Verified(verified)) if verified.login.is_some() => {
+                return self.require_private(client).map(|()| Identity::Verified(verified));
+            }
             Ok(identity) => return Ok(identity),
             Err(error @ LoginError::TokensIncomplete) => return Err(HttpResponse::retry_soon(error)),
             Err(error) => error,
@@ -149,14 +169,63 @@ impl DaemonPolicy {
         })
     }
 
+    /// Rejects a connection on which others could read a token.
+    #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+    fn require_private(&self, client: &RemoteClient) -> Result<(), HttpResponse> {
+        if client.is_encrypted || client.user.is_some() || client.address.ip().to_canonical().is_loopback() {
+            return Ok(());
+        }
+        let policy = self.accounts.policy();
+        if policy.rules.allows_plain_tokens || !policy.separates_teams() {
+            return Ok(());
+        }
+        let text = "Tokens and sessions must not cross the network unencrypted: use https:// with the same port, \
+                    or start the masters with --allow_plain_http_tokens\n";
+        Err(HttpResponse::text(StatusCode::FORBIDDEN, text))
+    }
+
+    /// Starts to identify a person on this host. An agent only names the account, and lets the leader decide.
+    fn identify_caller(
+        &self,
+        request: &HttpHead<'_>,
+        client: &RemoteClient,
+    ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
+        let wants_voucher = is_host_login(request);
+        if client.user.is_none()
+            || is_proxied(request)
+            || !(wants_voucher || self.component == messages::MASTER)
+        {
+            return None;
+        }
+        let callers = self.callers.clone();
+        let client = client.clone();
+        let directory = self.accounts.policy().directory;
+        Some(tokio::spawn(async move {
+            let account = callers.account_of(&client).await?;
+            if wants_voucher {
+                return Some(Identity::verified(UNIX_ACCOUNT, Some(account)));
+            }
+            let user = directory.user_with_account(&account)?;
+            Some(Identity::verified(Level::Framework.name(), Some(user.to_owned())))
+        }))
+    }
+
     /// Returns the identity of a client without login, or the response that requests one.
     #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
     fn without_login(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
-        let is_forwarded = PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
-        let user = client.user.filter(|_| !is_forwarded);
+        let user = client.user.filter(|_| !is_proxied(request));
         let identity = RemoteClient { user, ..client.clone() }.identity();
         if identity != Identity::Anonymous {
             return Ok(identity);
+        }
+        // These paths belong to no realm, but `reconsider` may identify their client.
+        let wants_link = user.is_some() && is_for(request, api::permissions::LOGIN_LINK);
+        if wants_link || is_host_login(request) {
+            return Err(self.unauthorized(
+                Realm::ReadWrite,
+                StatusCode::UNAUTHORIZED,
+                "This cluster requires a login",
+            ));
         }
         let Some(realm) = Realm::of(request.method, request.path) else { return Ok(Identity::Anonymous) };
         let open = |level: Level| Ok(Identity::verified(level.name(), None));
@@ -203,6 +272,18 @@ impl DaemonPolicy {
     }
 }
 
+fn is_proxied(request: &HttpHead<'_>) -> bool {
+    PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name))
+}
+
+fn is_host_login(request: &HttpHead<'_>) -> bool {
+    is_for(request, api::login::HOST)
+}
+
+fn is_for(request: &HttpHead<'_>, path: &str) -> bool {
+    request.path.iter().eq(path.split('/').skip(1))
+}
+
 impl fmt::Debug for DaemonPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "DaemonPolicy({:?})", self.protected)
@@ -220,7 +301,10 @@ impl Policy for DaemonPolicy {
         request: &HttpHead<'_>,
         client: &RemoteClient,
     ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
-        let login = request.headers.get("authorization")?.to_str().ok()?;
+        let Some(login) = request.headers.get("authorization") else {
+            return self.identify_caller(request, client);
+        };
+        let login = login.to_str().ok()?;
         self.authenticators.clone()?.check(login, client.address.ip(), self.clock.now())
     }
 
@@ -239,6 +323,14 @@ impl Policy for DaemonPolicy {
         self.accounts.log_in_with_cram(challenge, response, source, now)
     }
 
+    fn share_of(&self, identity: &Identity, source: std::net::IpAddr) -> Option<String> {
+        access::shares::share_of(identity, source)
+    }
+
+    fn limit_of(&self, request: &HttpHead<'_>) -> Option<RequestLimit> {
+        access::shares::limit_of(self.component, request.path)
+    }
+
     fn has_all_tokens(&self) -> bool {
         self.accounts.are_tokens_complete()
     }
@@ -249,9 +341,7 @@ impl Policy for DaemonPolicy {
 
     fn responded(&self, exchange: &Exchange<'_>) {
         if let Some(audit) = self.audit.get() {
-            let path: Vec<String> =
-                exchange.path.split('/').filter(|part| !part.is_empty()).map(Into::into).collect();
-            audit.record(exchange, Realm::of(exchange.method, &path), self.clock.now());
+            audit.record(self.component, exchange, self.clock.now());
         }
     }
 
@@ -268,5 +358,62 @@ impl Policy for DaemonPolicy {
             response.headers.remove("www-authenticate");
         }
         identity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use access::login::{Token, TokenAccount};
+    use access::{AccessPolicy, Acls, PolicyChange, Rules};
+    use libactor::http::HeaderMap;
+
+    use super::*;
+
+    /// The header for `spark:secret`.
+    const PASSWORD: &str = "Basic c3Bhcms6c2VjcmV0";
+
+    fn role_from_other_host(policy: &DaemonPolicy, login: &str, is_encrypted: bool) -> Result<String, u16> {
+        let mut headers = HeaderMap::new();
+        headers.insert("authorization", login.parse().unwrap());
+        let address = ([192, 0, 2, 1], 1).into();
+        let client = RemoteClient { address, certificate: None, is_encrypted, user: None, socket: None };
+        let head = HttpHead { method: &Method::GET, path: &["state".into()], headers: &headers };
+        let identity = policy.authenticate(&head, &client).map_err(|response| response.status.as_u16())?;
+        Ok(identity.role().to_owned())
+    }
+
+    #[test]
+    fn tokens_and_sessions_need_encryption_unless_the_operator_allows_otherwise() {
+        let policy = DaemonPolicy::new(LoginRules::new("master"));
+        let token = Token::generate().unwrap();
+        let account = TokenAccount {
+            hash: token.secret_hash(),
+            principal: "a".into(),
+            role: "viewer".into(),
+            expires: None,
+        };
+        policy.accounts.set_tokens([(token.id().to_owned(), account)].into());
+        let session = policy.sessions.start(&Identity::Trusted, policy.clock.now()).unwrap();
+        for login in [format!("Bearer {token}"), format!("token={token}"), format!("Session {session}")] {
+            policy.accounts.set_own_rules(Arc::default());
+            assert_eq!(role_from_other_host(&policy, &login, false), Err(403));
+            assert!(role_from_other_host(&policy, &login, true).is_ok());
+            policy.accounts.set_own_rules(Arc::new(Rules { allows_plain_tokens: true, ..Rules::default() }));
+            assert!(role_from_other_host(&policy, &login, false).is_ok());
+        }
+    }
+
+    #[test]
+    fn password_is_the_login_of_a_framework_until_its_user_is_removed() {
+        let passwords =
+            vec![PasswordAccount { principal: "spark".into(), password: "secret".into(), role: None }];
+        let policy = DaemonPolicy::new(LoginRules { passwords, ..LoginRules::new("master") });
+        assert_eq!(role_from_other_host(&policy, PASSWORD, false).unwrap(), "framework");
+        let mut stored = AccessPolicy::mesos(Acls::default());
+        policy.accounts.set_policy(stored.clone());
+        assert_eq!(role_from_other_host(&policy, PASSWORD, false).unwrap(), "operator");
+        stored.apply(&PolicyChange::RemoveUser { name: "spark".into() }).unwrap();
+        policy.accounts.set_policy(stored);
+        assert_eq!(role_from_other_host(&policy, PASSWORD, false), Err(401));
     }
 }

@@ -36,6 +36,7 @@ fn files_of_the_packages_become_command_lines() {
     }
     let expected = [
         " --id=2 ",
+        " --permissions=mesos",
         " --peers=1=10.0.0.1:5050,2=10.0.0.2:5050,3=10.0.0.3:5050",
         " --authenticate_frameworks=true",
         " --log_dir=/var/log/mesos",
@@ -147,12 +148,12 @@ fn mesos_execute_translates_zookeeper_and_explains_missing_flags() {
 
 #[test]
 fn migration_lists_every_refusal() {
-    let line = "MESOS_FIREWALL_RULES=a /usr/sbin/mesos-slave --master=zk://a:2181/mesos --resources='cpus(prod):8;mem:1' --modules=b";
+    let line = "MESOS_AUTHENTICATEE=a /usr/sbin/mesos-slave --master=zk://a:2181/mesos --resources='cpus(prod):8;mem:1' --modules=b";
     assert_migrates(
         line,
         1,
         &[
-            "ACTION NEEDED: flag '--firewall_rules'",
+            "ACTION NEEDED: flag '--authenticatee'",
             "ACTION NEEDED: flag '--modules'",
             " '--resources=cpus(prod):8;mem:1'",
         ],

@@ -124,3 +124,20 @@ fn unknown_fields_are_counted_and_logged() {
     master.wait_for("field 15 of RegisterFrameworkMessage");
     assert!(get(&address, "/metrics/snapshot").contains(r#""libactor/dropped_unknown_field":1"#));
 }
+
+#[test]
+fn driver_that_exceeds_the_capacity_of_its_rate_limit_gets_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let limits = r#"--rate_limits={"aggregate_default_qps": 0.001, "aggregate_default_capacity": 2}"#;
+    let (mut master, address) = start_master_with(directory.path(), &[limits]);
+    master.wait_for("master machine started");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let from = format!("scheduler@{}", listener.local_addr().unwrap());
+    let framework = protocol::wire::convert::framework_info_to_wire(&protocol::FrameworkInfo::new("busy"));
+    let packet = pack(&internal::RegisterFrameworkMessage { framework });
+    for _ in 0..5 {
+        post(&format!("master@{address}"), &from, &packet);
+    }
+    let error = receive(&mut BufReader::new(listener.accept().unwrap().0), "FrameworkErrorMessage");
+    assert!(error.ends_with(b"capacity(2) exceeded"), "{}", String::from_utf8_lossy(&error));
+}

@@ -11,6 +11,14 @@ use super::ContextError;
 
 /// Port of a master whose address names none. Source: Mesos.
 pub const DEFAULT_PORT: u16 = 5050;
+/// Default port of an agent. Source: Mesos.
+const AGENT_PORT: u16 = 5051;
+/// Environment variable with the port of this host's daemon, if that has an unusual one.
+const LOGIN_PORT_VARIABLE: &str = "MESETA_LOGIN_PORT";
+/// Lowest ID of a person. Source: `UID_MIN` of login.defs.
+const FIRST_PERSONAL_UID: u32 = 1000;
+/// Column of `/proc/net/tcp` with the owner of a socket.
+const UID_COLUMN: usize = 7;
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
@@ -43,11 +51,30 @@ pub(crate) fn running_masters() -> Vec<String> {
     found
 }
 
+/// Returns the servers that may vouch for this user: those on the usual ports, and on the ports of `masters`. Servers
+/// of people are left out, because they could log this user in as somebody else. Root needs no voucher.
+pub(crate) fn system_daemons<'a>(masters: impl Iterator<Item = &'a String>) -> Vec<String> {
+    if fs::metadata("/proc/self").is_ok_and(|own| own.uid() < FIRST_PERSONAL_UID) {
+        return Vec::new();
+    }
+    let mut ports = vec![DEFAULT_PORT, AGENT_PORT];
+    ports.extend(masters.filter_map(|master| master.rsplit(':').next()?.parse::<u16>().ok()));
+    ports.extend(std::env::var(LOGIN_PORT_VARIABLE).ok().and_then(|port| port.parse::<u16>().ok()));
+    let owner = |line: &str| line.split_whitespace().nth(UID_COLUMN)?.parse::<u32>().ok();
+    let table = socket_table();
+    let of_system = table.lines().filter(|line| owner(line).is_some_and(|uid| uid < FIRST_PERSONAL_UID));
+    let addresses = of_system.filter_map(listener).map(|(_, address)| address);
+    addresses.filter(|address| ports.contains(&address.port())).map(|address| address.to_string()).collect()
+}
+
 /// Returns the addresses of all listening sockets by their inodes.
 fn listeners() -> BTreeMap<u64, SocketAddr> {
+    socket_table().lines().filter_map(listener).collect()
+}
+
+fn socket_table() -> String {
     // A table is missing if the kernel lacks its protocol.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
+    ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default()).concat()
 }
 
 fn on_default_port(listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {

@@ -12,6 +12,7 @@ use libactor::login::{LoginError, SecretHash, Token};
 use super::cram::CramKey;
 use super::failures::{Attempt, Failures};
 use super::password::{PasswordHash, PasswordHasher};
+use crate::{AccessPolicy, Level, Rules};
 use libactor::Time;
 use libactor::sync::lock;
 use libactor::{Identity, VerifiedIdentity};
@@ -23,8 +24,8 @@ pub struct PasswordAccount {
     pub principal: String,
     /// The password, in clear.
     pub password: String,
-    /// Role of the resulting identity.
-    pub role: String,
+    /// Role of the resulting identity. Absent: `framework`, and with the permissions of Mesos `operator`.
+    pub role: Option<Level>,
 }
 
 /// Login with a token.
@@ -53,12 +54,15 @@ struct Inner {
     /// Whether valid tokens may be missing from `tokens`.
     tokens_are_incomplete: bool,
     failures: Failures,
+    policy: AccessPolicy,
+    /// Rules from the flags of this process, which replace those in `policy`.
+    own_rules: Option<Arc<Rules>>,
 }
 
 struct StoredPassword {
     hash: PasswordHash,
     cram: CramKey,
-    role: String,
+    role: Option<Level>,
 }
 
 /// Login of a request.
@@ -85,6 +89,26 @@ impl Accounts {
         };
         let passwords = accounts.into_iter().map(stored).collect();
         lock(&self.inner).passwords = passwords;
+    }
+
+    /// Reports whether a principal has a password.
+    pub fn has_password(&self, principal: &str) -> bool {
+        lock(&self.inner).passwords.contains_key(principal)
+    }
+
+    /// Replaces the users and the rules.
+    pub fn set_policy(&self, policy: AccessPolicy) {
+        lock(&self.inner).policy = policy;
+    }
+
+    /// Uses these rules instead of those in the registry, which a new master has not stored yet.
+    pub fn set_own_rules(&self, rules: Arc<Rules>) {
+        lock(&self.inner).own_rules = Some(rules);
+    }
+
+    /// Returns the users and the rules that hold for logins.
+    pub fn policy(&self) -> AccessPolicy {
+        lock(&self.inner).policy()
     }
 
     /// Replaces all tokens, by ID.
@@ -161,13 +185,17 @@ impl Accounts {
         }
         let is_right =
             |stored: &&StoredPassword| SecretHash::of(&response).matches(&stored.cram.respond(challenge));
-        let Some(role) = inner.passwords.get(principal).filter(is_right).map(|stored| stored.role.clone())
+        let Some(identity) = inner
+            .passwords
+            .get(principal)
+            .filter(is_right)
+            .and_then(|stored| inner.identity(principal, stored))
         else {
             inner.failures.record_failure(source, Attempt::Password(principal), now);
             return Err(LoginError::Rejected);
         };
         inner.failures.record_success(source, principal, now);
-        Ok(Identity::verified(role, Some(principal.to_owned())))
+        Ok(identity)
     }
 
     #[cfg(test)]
@@ -177,6 +205,20 @@ impl Accounts {
 }
 
 impl Inner {
+    fn policy(&self) -> AccessPolicy {
+        let rules = self.own_rules.as_ref().unwrap_or(&self.policy.rules).clone();
+        AccessPolicy { rules, ..self.policy.clone() }
+    }
+
+    /// Returns the identity that a password proves, unless its user was removed.
+    fn identity(&self, principal: &str, password: &StoredPassword) -> Option<Identity> {
+        let policy = self.policy();
+        let default = if policy.separates_teams() { Level::Framework } else { Level::Operator };
+        let role = password.role.unwrap_or(default).name();
+        (!policy.directory.is_removed(principal))
+            .then(|| Identity::verified(role, Some(principal.to_owned())))
+    }
+
     fn check_token(
         &self,
         (id, secret): &(String, String),
@@ -211,7 +253,7 @@ impl Inner {
             return None;
         };
         let is_right = hasher.verify(principal, password, &stored.hash);
-        is_right.then(|| Identity::verified(stored.role.clone(), Some(principal.to_owned())))
+        self.identity(principal, stored).filter(|_| is_right)
     }
 }
 

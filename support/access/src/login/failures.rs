@@ -111,7 +111,7 @@ impl Window {
 }
 
 /// Returns the address that counts as one source: an IPv6 client can choose among all addresses of its /64.
-fn network(address: IpAddr) -> IpAddr {
+pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

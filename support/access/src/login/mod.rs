@@ -19,6 +19,7 @@
 mod accounts;
 mod cram;
 mod failures;
+pub mod host;
 mod jwt;
 pub mod limits;
 mod password;
@@ -29,6 +30,7 @@ pub mod ticket;
 
 pub use accounts::{Accounts, PasswordAccount, TokenAccount};
 pub use cram::CramKey;
+pub(crate) use failures::network;
 pub use jwt::JwtKey;
 pub use libactor::login::{LoginError, SecretHash, Token};
 pub use sealing::SealingKey;

@@ -23,7 +23,7 @@ pub(super) fn basic(principal: &str, secret: &str) -> String {
 }
 
 pub(super) fn password(principal: &str, password: &str) -> PasswordAccount {
-    PasswordAccount { principal: principal.into(), password: password.into(), role: "framework".into() }
+    PasswordAccount { principal: principal.into(), password: password.into(), role: None }
 }
 
 pub(super) fn accounts_with(token: &Token) -> Accounts {

@@ -1,0 +1,173 @@
+//! Users and tokens that result from logins at an identity provider.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use libactor::login::SecretHash;
+use protocol::UnixTime;
+use serde::{Deserialize, Serialize};
+
+use crate::directory::is_ordinary_account;
+use crate::policy_change::MAX_USERS;
+use crate::{AccessToken, Directory, PolicyRejection};
+
+/// Maximum number of tokens that a user has from logins. A further one replaces the oldest.
+const MAX_LOGINS: usize = 8;
+/// Time within which a user gets at most [`MAX_LOGINS`] tokens, because every agent receives each change.
+const LOGIN_WINDOW: Duration = Duration::from_secs(600);
+/// Number of users from which on only administrators can add further ones.
+const MAX_USERS_FROM_LOGINS: usize = MAX_USERS - 1000;
+/// Maximum size of those groups of a user that no team names yet, in bytes.
+const MAX_UNUSED_GROUP_BYTES: usize = 256;
+
+/// A person at an identity provider: the hash of issuer and subject, which is shorter than the two.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProviderIdentity(String);
+
+impl ProviderIdentity {
+    /// Identifies a subject of an issuer.
+    pub fn new(issuer: &str, subject: &str) -> Self {
+        let hash = SecretHash::of(&format!("{}:{issuer}{subject}", issuer.len()));
+        Self(hash.as_bytes()[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+    }
+}
+
+/// A token that a user has received for a login.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IssuedLogin {
+    pub token_id: String,
+    pub at: UnixTime,
+}
+
+/// A login that the identity provider has confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProviderLogin {
+    /// Name of the user.
+    pub name: String,
+    pub identity: ProviderIdentity,
+    /// Replaces the groups of the user.
+    pub groups: BTreeSet<String>,
+    /// The Unix account of a new user.
+    pub account: Option<String>,
+    /// The new token with its ID. Absent for a browser, which gets a session.
+    pub token: Option<(String, AccessToken)>,
+}
+
+impl Directory {
+    /// Returns the user as which a person has logged in before.
+    pub fn user_with_identity(&self, identity: &ProviderIdentity) -> Option<&str> {
+        let found = self.users.iter().find(|(_, user)| user.identity.as_ref() == Some(identity));
+        found.map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the groups that teams name, and as many others as a user has room for.
+    pub fn groups_to_store(&self, mut groups: BTreeSet<String>) -> BTreeSet<String> {
+        let used: BTreeSet<&String> = self.teams.values().flat_map(|team| team.groups.keys()).collect();
+        let mut unused_bytes = 0;
+        groups.retain(|group| {
+            if used.contains(group) {
+                return true;
+            }
+            unused_bytes += group.len() + 1;
+            unused_bytes <= MAX_UNUSED_GROUP_BYTES
+        });
+        groups
+    }
+
+    pub(crate) fn log_in(&mut self, login: &ProviderLogin) -> Result<(), PolicyRejection> {
+        if self.user_with_identity(&login.identity).is_some_and(|name| name != login.name) {
+            return Err(PolicyRejection::Outdated);
+        }
+        let is_new = !self.users.contains_key(&login.name);
+        if is_new && self.users.len() >= MAX_USERS_FROM_LOGINS {
+            return Err(PolicyRejection::TooMany);
+        }
+        let account = login.account.clone().filter(|account| self.is_free_account(account));
+        let user = self.ensure_user(&login.name)?;
+        if user.is_removed {
+            return Err(PolicyRejection::RemovedUser);
+        }
+        if *user.identity.get_or_insert_with(|| login.identity.clone()) != login.identity {
+            return Err(PolicyRejection::NameTaken);
+        }
+        if is_new {
+            user.account = account;
+        }
+        user.groups.clone_from(&login.groups);
+        let Some((id, token)) = &login.token else { return Ok(()) };
+        if user.logins.len() >= MAX_LOGINS {
+            let oldest = user.logins.remove(0);
+            if Duration::from_nanos(token.created.0.abs_diff(oldest.at.0)) < LOGIN_WINDOW {
+                return Err(PolicyRejection::TooManyLogins);
+            }
+        }
+        user.logins.push(IssuedLogin { token_id: id.clone(), at: token.created });
+        Ok(())
+    }
+
+    fn is_free_account(&self, account: &str) -> bool {
+        is_ordinary_account(account)
+            && self.users.values().all(|user| user.account.as_deref() != Some(account))
+            && self.teams.values().all(|team| !team.accounts.contains(account))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AccessPolicy, PolicyChange, Right, Team};
+
+    fn login(name: &str, subject: &str) -> PolicyChange {
+        PolicyChange::LogIn(ProviderLogin {
+            name: name.into(),
+            identity: ProviderIdentity::new("https://id.example", subject),
+            groups: BTreeSet::new(),
+            account: Some(name.into()),
+            token: None,
+        })
+    }
+
+    fn with_team() -> AccessPolicy {
+        let team = Team {
+            roles: vec!["ml".into()],
+            accounts: ["training".into()].into(),
+            groups: [("zoo".into(), Right::View)].into(),
+            ..Team::default()
+        };
+        let mut policy = AccessPolicy::default();
+        policy.apply(&PolicyChange::CreateTeam { name: "ml".parse().unwrap(), team }).unwrap();
+        policy
+    }
+
+    #[test]
+    fn a_chosen_name_takes_over_no_person_team_or_account() {
+        let mut policy = with_team();
+        policy.apply(&login("alice", "1")).unwrap();
+        assert_eq!(policy.apply(&login("alice", "2")), Err(PolicyRejection::NameTaken));
+        for name in ["ml", "default", "users", "a/b"] {
+            assert_eq!(policy.apply(&login(name, "2")), Err(PolicyRejection::InvalidUserName), "{name}");
+        }
+        policy.apply(&login("training", "2")).unwrap();
+        assert_eq!(["alice", "training"].map(|name| policy.directory.account(name)), [Some("alice"), None]);
+    }
+
+    #[test]
+    fn a_removed_user_returns_under_no_name_and_by_no_account() {
+        let mut policy = with_team();
+        policy.apply(&login("alice", "1")).unwrap();
+        assert_eq!(policy.directory.user_with_account("alice"), Some("alice"));
+        policy.apply(&PolicyChange::RemoveUser { name: "alice".into() }).unwrap();
+        assert_eq!(policy.apply(&login("alice", "1")), Err(PolicyRejection::RemovedUser));
+        assert!(policy.apply(&login("alicia", "1")).is_err());
+        assert_eq!(policy.directory.user_with_account("alice"), None);
+    }
+
+    #[test]
+    fn many_groups_do_not_displace_those_of_teams() {
+        let groups = (0..1000).map(|number| format!("group{number}")).chain(["zoo".into()]).collect();
+        let stored = with_team().directory.groups_to_store(groups);
+        assert!(stored.contains("zoo") && stored.len() < 50, "{stored:?}");
+    }
+}
