@@ -123,6 +123,15 @@ impl Master {
         if decision.allowed { Ok(()) } else { Err((RejectionKind::Forbidden, decision.rejection(subject))) }
     }
 
+    /// Reports whether the removal of a framework would end the running or waiting work of other owners, as that of the
+    /// built-in scheduler does.
+    fn works_for_others(&self, framework: &Framework) -> bool {
+        let own = Owner::of_framework(&framework.info);
+        let mut teams = framework.info.roles.iter().map(|role| self.policy.directory.team_of_role(role));
+        (own.submitter.is_none() && teams.any(|team| !team.is_default() && team != own.team))
+            || framework.tasks.values().any(|record| Owner::of(&record.task.labels, &framework.info) != own)
+    }
+
     /// Checks that a subject may make a change.
     ///
     /// # Errors
@@ -145,7 +154,7 @@ impl Master {
                 let framework = self.frameworks.get(framework_id);
                 let owner = framework.map(|one| Owner::of_framework(&one.info)).unwrap_or_default();
                 check(stopping(&owner))?;
-                if framework.is_some_and(runs_tasks_of_others) {
+                if framework.is_some_and(|framework| self.works_for_others(framework)) {
                     check(Action::all(ActionKind::ActForOthers).in_team(&owner.team))?;
                 }
                 Ok(())
@@ -218,10 +227,4 @@ fn owner_of_task(framework: &Framework, id: &TaskId) -> Owner {
     let record = framework.tasks.get(id).or_else(|| framework.unreachable.get(id));
     let task = record.map(|record| &record.task).or_else(|| framework.completed.get(id));
     Owner::of(task.map_or(&[], |task| &task.labels), &framework.info)
-}
-
-/// Reports whether the removal of a framework would end tasks of other owners, as that of the built-in scheduler does.
-fn runs_tasks_of_others(framework: &Framework) -> bool {
-    let own = Owner::of_framework(&framework.info);
-    framework.tasks.values().any(|record| Owner::of(&record.task.labels, &framework.info) != own)
 }

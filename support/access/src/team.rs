@@ -81,7 +81,7 @@ pub struct TeamLimits {
     pub frameworks: u64,
     /// Dynamic reservations and volumes.
     pub reservations: u64,
-    /// Secrets.
+    /// Number of secrets.
     pub secrets: u64,
 }
 
@@ -115,7 +115,7 @@ impl Right {
 }
 
 impl Privilege {
-    /// All privileges.
+    /// All privileges that an administrator can grant.
     pub const ALL: [Self; 6] = [
         Self::Root,
         Self::Devices,
