@@ -40,6 +40,8 @@ pub(crate) const MAX_RETRYING: usize = 1000;
 /// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096
 /// replies.
 pub(crate) const TASKS_PER_TURN: usize = 2000;
+/// Size of the descriptions of a role's new tasks after which no further one is launched in the same turn, in bytes.
+pub(crate) const LAUNCH_BYTES_PER_TURN: u64 = 8 << 20;
 /// Service ports that are assigned automatically. Source: Marathon.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
 /// Minimum delay after a failed launch.

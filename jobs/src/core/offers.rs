@@ -14,7 +14,7 @@ use super::records::{Reserver, VolumeClaim};
 use super::sharing::PlannedLaunch;
 use super::{Capacity, Instance, JobVersion, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::{Peers, TaskContext};
-use crate::limits::TASKS_PER_TURN;
+use crate::limits::{LAUNCH_BYTES_PER_TURN, TASKS_PER_TURN};
 
 /// The offers of one agent, and the operations for them.
 pub(super) struct AgentOffers {
@@ -86,7 +86,8 @@ impl Jobs {
             self.agents.entry(agent_id.clone()).or_insert_with(capacity);
         }
         let placed = self.place_lanes(role, offers.iter().map(AgentOffers::vacancy).collect());
-        if placed.len() >= TASKS_PER_TURN {
+        let bytes: u64 = placed.iter().map(|launch| self.launch_bytes(&launch.version)).sum();
+        if placed.len() >= TASKS_PER_TURN || bytes >= LAUNCH_BYTES_PER_TURN {
             self.want_offers(role, LaneKind::Tasks);
         }
         for PlannedLaunch { version, placement } in placed {

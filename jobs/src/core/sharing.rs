@@ -8,8 +8,8 @@ use protocol::{Resources, Role, Scalar};
 use super::lanes::{Lane, LaneKind, ReservedAgent};
 use super::placement::{Placement, Placer, Vacancy};
 use super::review::{Demand, Rank};
-use super::{JobVersion, Jobs};
-use crate::limits::TASKS_PER_TURN;
+use super::{JobVersion, Jobs, VersionKey};
+use crate::limits::{LAUNCH_BYTES_PER_TURN, TASKS_PER_TURN};
 
 /// Number of offered agents for each task that a lane places before the shares are compared again. Each step sorts the
 /// agents, so steps of single tasks would be too slow on a large cluster.
@@ -26,6 +26,8 @@ struct Division<'a> {
     jobs: &'a Jobs,
     vacancies: Vec<Vacancy<'a>>,
     placed: Vec<PlannedLaunch>,
+    /// The size of the descriptions of the placed tasks.
+    bytes: u64,
     /// Sizes of tasks for which no vacancy is large enough.
     too_large: BTreeSet<&'a Resources>,
 }
@@ -59,6 +61,7 @@ impl LaneCursor<'_> {
 impl<'a> Division<'a> {
     fn is_finished(&self) -> bool {
         self.placed.len() >= TASKS_PER_TURN
+            || self.bytes >= LAUNCH_BYTES_PER_TURN
             || (!self.placed.is_empty()
                 && self.vacancies.iter().all(|vacancy| vacancy.free.cpus() == Scalar::ZERO))
     }
@@ -87,7 +90,9 @@ impl<'a> Division<'a> {
     fn advance(&mut self, cursor: &mut LaneCursor<'a>, step: usize) -> bool {
         let Some(mut job) = cursor.current.take().or_else(|| self.next_job(cursor)) else { return false };
         let version = &job.demand.wanted.version;
-        let count = step.min(job.positions.len()).min(TASKS_PER_TURN - self.placed.len());
+        let bytes = self.jobs.launch_bytes(version);
+        let room = LAUNCH_BYTES_PER_TURN.saturating_sub(self.bytes).div_ceil(bytes) as usize;
+        let count = step.min(room).min(job.positions.len()).min(TASKS_PER_TURN - self.placed.len());
         let reserved = cursor.withheld.filter(|reserved| job.priority < reserved.min_priority);
         let hidden = reserved
             .and_then(|reserved| self.vacancies.iter().position(|one| *one.agent_id == reserved.agent_id))
@@ -99,6 +104,7 @@ impl<'a> Division<'a> {
         let is_short = placements.len() < count;
         for placement in placements {
             cursor.used += &job.demand.size;
+            self.bytes += bytes;
             self.placed.push(PlannedLaunch { version: version.clone(), placement });
         }
         if is_short {
@@ -113,6 +119,12 @@ impl<'a> Division<'a> {
 }
 
 impl Jobs {
+    /// Estimates the size of the launch of one instance, which is never zero. Each container repeats parts of the job.
+    pub(super) fn launch_bytes(&self, version: &JobVersion) -> u64 {
+        let stored = self.tables.versions.bytes_of(&VersionKey::new(&version.spec.name, version.number));
+        stored.max(1) * (1 + version.spec.sidecars.len() as u64)
+    }
+
     /// Places the waiting tasks of a role. Each step serves the lane with the lowest share.
     pub(super) fn place_lanes<'a>(&'a self, role: &Role, vacancies: Vec<Vacancy<'a>>) -> Vec<PlannedLaunch> {
         let mut cursors = Vec::new();
@@ -132,7 +144,8 @@ impl Jobs {
             |cursor: &LaneCursor<'_>| is_contested.then(|| self.cluster_size().dominant_share(&cursor.used));
         let mut order: BTreeSet<_> = cursors.iter().map(share).zip(0_usize..).collect();
         let contested_step = 1 + vacancies.len() / AGENTS_PER_TASK_OF_STEP;
-        let mut division = Division { jobs: self, vacancies, placed: Vec::new(), too_large: BTreeSet::new() };
+        let mut division =
+            Division { jobs: self, vacancies, placed: Vec::new(), bytes: 0, too_large: BTreeSet::new() };
         while !division.is_finished()
             && let Some((_, index)) = order.pop_first()
         {

@@ -189,3 +189,15 @@ fn job_whose_old_task_may_still_run_is_stopped_with_the_reason() {
     cluster.assert_explains("db", "did not report its end");
     assert_eq!(cluster.launched.iter().map(command).collect::<Vec<_>>(), ["db", "sim", "sim"]);
 }
+
+#[test]
+fn large_descriptions_are_launched_a_few_at_a_time() {
+    let cluster = &mut ModelCluster::new(1);
+    let label = "x".repeat(200_000);
+    submit_as(cluster, "eve", "e", &format!("role='one';array='1-100';resources.cpus=5;labels.a='{label}'"));
+    cluster.run(2);
+    let mut vacancies = cluster.jobs.vacancies();
+    vacancies[0].free = "cpus:1000;mem:1000000;disk:1000000".parse().unwrap();
+    let count = cluster.jobs.place_lanes(&Role::from("one"), vacancies).len();
+    assert!((30..=42).contains(&count), "{count} tasks were placed at once");
+}
