@@ -63,6 +63,8 @@ pub(super) struct Placer<'a> {
     by_agent: BTreeMap<&'a AgentId, usize>,
     /// Varies the ports, so that a new task does not get the requests for a previous one.
     salt: u64,
+    /// Whether an instance that has no volumes yet has found no place since the last success. All of them are alike.
+    lacks_room: bool,
 }
 
 impl<'a> Placer<'a> {
@@ -81,6 +83,7 @@ impl<'a> Placer<'a> {
             counts: vec![BTreeMap::new(); spec.constraints.len()],
             by_agent: BTreeMap::new(),
             salt: jobs.random.clone().next_u64(),
+            lacks_room: false,
         };
         for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
             if matches!(constraint.rule, Rule::GroupBy(_)) {
@@ -201,13 +204,18 @@ impl<'a> Placer<'a> {
         let mut tiers = [first, last];
         let mut placed = Vec::new();
         for position in positions {
+            let is_new = self.claim(position).is_none();
+            if is_new && self.lacks_room {
+                continue;
+            }
             match tiers.iter_mut().find_map(|turns| self.next_fit(turns, vacancies, position)) {
                 Some(placement) => {
                     let vacancy = &vacancies[placement.vacancy];
                     self.count(vacancy.agent_id, vacancy.info, true);
+                    self.lacks_room = false;
                     placed.push(placement);
                 }
-                None if self.version.spec.has_data() => {}
+                None if self.version.spec.has_data() => self.lacks_room |= is_new,
                 None => break,
             }
         }

@@ -100,8 +100,25 @@ impl Jobs {
         if self.serves_admin {
             return Ok(());
         }
+        self.check_volume_count(team, versions)?;
         self.check_job_count(team, growth.jobs)?;
         self.check_bytes(team, &growth)
+    }
+
+    /// Refuses a job whose volumes alone exceed the limit of its team. The master would reject them one by one.
+    fn check_volume_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let limit = self.policy.directory.team(team).limits.reservations;
+        let exceeds_limit = |version: &JobVersion| {
+            let count = u64::from(version.spec.size()) * version.spec.persistent_volumes().count() as u64;
+            count > limit && !self.is_shrinking(version)
+        };
+        if !team.is_default() && versions.iter().any(exceeds_limit) {
+            return Err(Refusal::Conflict(format!(
+                "the team '{team}' can have at most {limit} volumes; use fewer instances, or ask an \
+                 administrator to raise --max_reservations"
+            )));
+        }
+        Ok(())
     }
 
     fn check_job_count(&self, team: &TeamName, further: u64) -> Result<(), Refusal> {

@@ -336,3 +336,13 @@ fn user_of_an_image_needs_no_grant_and_is_no_account() {
     }
     client.by("alice").submit(403, "db@ml", json!({ "image": "i", "user": "bob" }));
 }
+
+#[test]
+fn job_with_more_volumes_than_its_team_may_have_is_refused() {
+    let mut client = cluster();
+    client.ml().limits.reservations = 2;
+    let job = |instances: u32| json!({ "instances": instances, "volumes": [{ "path": "data", "size": 1 }] });
+    client.by("alice").submit(409, "db@ml", job(3));
+    client.submit(200, "db@ml", job(2));
+    client.act(409, "db@ml", json!({ "scale": { "instances": 3 } }));
+}
