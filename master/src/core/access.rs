@@ -35,6 +35,9 @@ impl Master {
             info.principal.clone_from(&subject.principal);
         }
         let claimed = Subject { level: subject.level, principal: info.principal.clone() };
+        if self.policy.separates_teams() {
+            super::teams::check_role_components(info)?;
+        }
         self.authorize_roles(&claimed, info)?;
         let team = Owner::of_framework(info).team;
         info.roles.iter().try_for_each(|role| self.check_charged_role(&team, role))

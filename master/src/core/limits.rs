@@ -77,6 +77,8 @@ pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
 pub const MAX_DEFERRED_ITEMS: usize = 100_000;
 /// Owners whose ended or unreachable tasks have a limit of their own, per framework. Further ones share one. Not in Mesos.
 pub const MAX_OWNERS_PER_FRAMEWORK: usize = 512;
+/// Components in the names of all roles of a team's framework. The allocator has a node for each. Not in Mesos.
+pub const MAX_ROLE_COMPONENTS: usize = 2_000;
 /// Roles with a weight. Not in Mesos.
 pub const MAX_WEIGHTS: usize = 10_000;
 /// Roles with a quota. Not in Mesos.

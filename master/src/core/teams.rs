@@ -8,7 +8,10 @@ use libactor::Time;
 use protocol::validate::{Invalid, resources_size};
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Owner, ResourceChange, Resources, Role, TeamName};
 
-use super::limits::{MAX_TEAM_OPERATIONS_PER_AGENT, MAX_TEAM_RESERVATION_BYTES, RESERVATION_COUNT_INTERVAL};
+use super::limits::{
+    MAX_ROLE_COMPONENTS, MAX_TEAM_OPERATIONS_PER_AGENT, MAX_TEAM_RESERVATION_BYTES,
+    RESERVATION_COUNT_INTERVAL,
+};
 use super::turn::Turn;
 use super::{Master, PeerState};
 
@@ -162,5 +165,36 @@ impl Master {
         }
         self.reservation_counts =
             ReservationCounts { valid_until: now + RESERVATION_COUNT_INTERVAL, by_team };
+    }
+}
+
+/// Checks that the roles of a framework add only a bounded number of nodes to the tree of roles.
+pub(super) fn check_role_components(info: &FrameworkInfo) -> Result<(), Invalid> {
+    let count: usize = info.roles.iter().map(|role| role.as_str().split('/').count()).sum();
+    if count <= MAX_ROLE_COMPONENTS {
+        return Ok(());
+    }
+    Err(Invalid(format!(
+        "The roles of the framework have {count} components together: at most {MAX_ROLE_COMPONENTS}; use fewer \
+         roles, or fewer levels"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{FrameworkInfo, Role};
+
+    use super::check_role_components;
+
+    #[test]
+    fn roles_can_be_numerous_or_deep_but_not_both() {
+        let is_accepted = |count: usize, depth: usize| {
+            let role = |number: usize| Role::new(format!("ml/{number}{}", "/a".repeat(depth)));
+            let info = FrameworkInfo { roles: (0..count).map(role).collect(), ..FrameworkInfo::new("") };
+            check_role_components(&info).is_ok()
+        };
+        assert!(is_accepted(1000, 0));
+        assert!(is_accepted(1, 110));
+        assert!(!is_accepted(1000, 110));
     }
 }
