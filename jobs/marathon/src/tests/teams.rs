@@ -346,3 +346,11 @@ fn job_with_more_volumes_than_its_team_may_have_is_refused() {
     client.submit(200, "db@ml", job(2));
     client.act(409, "db@ml", json!({ "scale": { "instances": 3 } }));
 }
+
+#[test]
+fn job_with_numerous_custom_resources_is_refused() {
+    let custom: serde_json::Map<String, Value> =
+        (0..65).map(|number| (format!("r{number}"), json!(1))).collect();
+    let error = cluster().by("eve").submit(400, "web", json!({ "resources": { "custom": custom } }));
+    assert!(text(&error["message"]).contains("at most 64"), "{error}");
+}

@@ -17,7 +17,7 @@ pub const MAX_INSTANCES: u32 = 30_000;
 pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
 /// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
 pub const MAX_NODES: u32 = 1000;
-/// Maximum number of ports, volumes, networks, constraints or sidecars of a job.
+/// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
 /// Maximum of any duration in a job file, so that sums of times cannot overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(3650 * 86_400);

@@ -436,6 +436,11 @@ fn validate_container(
         &field,
         "need cpus and mem above zero",
     )?;
+    require(
+        size.custom.len() <= MAX_LIST_ITEMS,
+        &format!("{field}.custom"),
+        &format!("can have at most {MAX_LIST_ITEMS} entries"),
+    )?;
     let is_custom =
         |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());
     require(
