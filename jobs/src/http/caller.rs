@@ -321,7 +321,11 @@ impl<'a> Caller<'a> {
             return Err(Refusal::Conflict(format!("a job of another kind has the name '{}'", spec.name)));
         }
         let sets_image_user = (is_named || has_group(&spec.user)) && spec.images().next().is_some();
-        Ok(Submission { spec, origin, principal: self.principal(), sets_image_user, lease: None })
+        // The fields that an administrator leaves unchanged are a member's, and may name the administrators' secrets.
+        let is_partial = matches!(default_user, DefaultUser::Unchanged) && self.policy.separates_teams();
+        let amended = running.filter(|running| is_partial && running.spec.user == spec.user);
+        let principal = self.principal().or_else(|| amended?.principal.clone());
+        Ok(Submission { spec, origin, principal, sets_image_user, lease: None })
     }
 
     /// Checks that the client could launch a job with a framework of its own.

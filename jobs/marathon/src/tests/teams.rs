@@ -354,3 +354,13 @@ fn job_with_numerous_custom_resources_is_refused() {
     let error = cluster().by("eve").submit(400, "web", json!({ "resources": { "custom": custom } }));
     assert!(text(&error["message"]).contains("at most 64"), "{error}");
 }
+
+#[test]
+fn partial_update_by_an_administrator_adds_no_rights() {
+    let mut client = cluster();
+    client.by("bob").expect(201, "POST /teams/ml/v2/apps", json!({ "id": "a", "cmd": "x" }));
+    client.by("admin").expect(200, "PUT /teams/ml/v2/apps/a?force=true", json!({ "mem": 64 }));
+    let version = client.cluster.jobs.current(&"a@ml".into());
+    assert_eq!(version.number, 2);
+    assert_eq!(version.principal.as_deref(), Some("bob"));
+}
