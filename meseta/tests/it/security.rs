@@ -19,6 +19,16 @@ fn join_token_is_not_in_the_process_list() {
 }
 
 #[test]
+fn a_daemon_that_pulls_images_is_no_administrator() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    for (program, status) in [("curl/8", "200"), ("docker/20.10 go/go1.19", "401"), ("containers/5", "401")] {
+        let response = get_with(&address, "/metrics/snapshot", &format!("User-Agent: {program}\r\n"));
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{program}: {response}");
+    }
+}
+
+#[test]
 fn requests_that_a_proxy_forwards_need_a_login() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());

@@ -20,6 +20,9 @@ use crate::login::host::{UNIX_ACCOUNT, Vouchers};
 
 /// Headers of reverse proxies. Their requests come from others, even if the proxy runs as root on this host.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+/// Starts of the header `User-Agent` of Docker, containerd and Podman. They pull images as root, and the registry that a
+/// task names can send them to any URL.
+const IMAGE_PULLERS: [&str; 4] = ["docker/", "containerd/", "containers/", "libpod/"];
 
 /// Realms that require a login. All do by default.
 #[derive(Clone, Copy, Debug)]
@@ -272,8 +275,11 @@ impl DaemonPolicy {
     }
 }
 
+/// Reports whether a program sends a request for somebody else, so that the owner of its socket proves nothing.
 fn is_proxied(request: &HttpHead<'_>) -> bool {
+    let program = request.headers.get("user-agent").map(|value| value.as_bytes()).unwrap_or_default();
     PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name))
+        || IMAGE_PULLERS.iter().any(|start| program.starts_with(start.as_bytes()))
 }
 
 fn is_host_login(request: &HttpHead<'_>) -> bool {
