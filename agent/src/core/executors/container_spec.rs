@@ -140,11 +140,13 @@ impl Agent {
 }
 
 /// Adds the container's id, address and images to a status update of an executor; tools find tasks by this address. Values that
-/// the executor has set itself are kept. Source: Mesos, `Slave::_statusUpdate`.
+/// the executor has set itself are kept, except a container outside its own. Source: Mesos, `Slave::_statusUpdate`.
 pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &Executor, agent: IpAddr) {
     let mut carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
     let container = carried.container_status.get_or_insert_default();
-    if container.container_id.is_none() {
+    // Commands such as `meseta exec` enter this container with the rights of their user.
+    let named = container.container_id.clone().map(ContainerId::from);
+    if named.is_none_or(|id| id.root() != executor.container_id) {
         let value = executor.container_id.to_string();
         container.container_id = Some(wire::v1::ContainerId { value, parent: None });
     }
@@ -259,7 +261,28 @@ mod tests {
         let mut status =
             TaskStatus::new("t".into(), protocol::TaskState::Running, protocol::Source::Executor);
         status.details = Carried::new(&own);
-        let executor = Executor {
+        add_container_status(&mut status, &executor(), "::1".parse().unwrap());
+        let reported = status.details.unwrap().read().container_status.unwrap();
+        assert_eq!(reported.network_infos, own.container_status.unwrap().network_infos);
+        assert_eq!((reported.container_id.unwrap().value.as_str(), reported.executor_pid), ("c", Some(7)));
+    }
+
+    #[test]
+    fn an_executor_can_name_only_its_own_containers() {
+        for (named, expected) in [("c.task", "c.task"), ("other", "c"), ("other.c", "c")] {
+            let container_id = Some(wire::v1::ContainerId::from(&ContainerId::from(named)));
+            let container_status = Some(wire::v1::ContainerStatus { container_id, ..Default::default() });
+            let mut status =
+                TaskStatus::new("t".into(), protocol::TaskState::Running, protocol::Source::Executor);
+            status.details = Carried::new(&wire::v1::TaskStatus { container_status, ..Default::default() });
+            add_container_status(&mut status, &executor(), "::1".parse().unwrap());
+            let reported = status.details.unwrap().read().container_status.unwrap().container_id.unwrap();
+            assert_eq!(ContainerId::from(reported).as_str(), expected);
+        }
+    }
+
+    fn executor() -> Executor {
+        Executor {
             info: ExecutorInfo::new("e", CommandInfo::shell("")),
             command_executor: false,
             container_id: "c".into(),
@@ -281,10 +304,6 @@ mod tests {
             task_resources: Default::default(),
             volumes: Default::default(),
             container_resources: Default::default(),
-        };
-        add_container_status(&mut status, &executor, "::1".parse().unwrap());
-        let reported = status.details.unwrap().read().container_status.unwrap();
-        assert_eq!(reported.network_infos, own.container_status.unwrap().network_infos);
-        assert_eq!((reported.container_id.unwrap().value.as_str(), reported.executor_pid), ("c", Some(7)));
+        }
     }
 }
