@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
-use bincode::enc::write::Writer;
+use bincode::enc::write::{SizeWriter, Writer};
 use bincode::error::{DecodeError, EncodeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -54,6 +54,15 @@ impl Writer for Bounded<'_> {
         self.out.extend_from_slice(bytes);
         Ok(())
     }
+}
+
+/// Returns the bytes that a receiver counts for a value against [`MAX_FRAME_BYTES`]. It counts numbers with their full
+/// width, so the encoding is usually smaller.
+pub fn message_size<T: Serialize>(value: &T) -> usize {
+    let mut writer = SizeWriter::default();
+    // Sending the value reports the error.
+    let _ = bincode::serde::encode_into_writer(value, &mut writer, CONFIG.with_fixed_int_encoding());
+    writer.bytes_written
 }
 
 /// Appends a value of at most `limit` bytes. Leaves `out` unchanged on errors.

@@ -137,6 +137,7 @@ pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply
 pub use actor::{LocalAddress, LocalSendError};
 pub use advice::Advice;
 pub use clock::{Clock, Sleep};
+pub use codec::message_size;
 pub use entropy::entropy;
 pub use error::{AskError, BindError, SendError, SpawnError};
 pub use filter::{Delivery, Filter, Verdict};

@@ -61,3 +61,5 @@ pub const MAX_REPORTED_TASKS: usize = 1000;
 pub const REPORT_BYTES: usize = 1 << 20;
 /// Maximum number of images whose digests the status updates of an executor name. Not in Mesos.
 pub const MAX_REPORTED_IMAGES: usize = 128;
+/// Maximum size of the message with which an agent registers again, in bytes. Not in Mesos: a frame, less a margin.
+pub const MAX_REREGISTRATION_BYTES: usize = 14 << 20;

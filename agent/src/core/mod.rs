@@ -67,6 +67,7 @@ mod shutdown;
 mod state;
 mod status_updates;
 mod tasks;
+mod teams;
 
 #[cfg(test)]
 mod chaos;

@@ -152,7 +152,11 @@ impl Agent {
         let version = self.config.version.clone();
         let call = match self.id {
             None => AgentCall::Register { agent, version },
-            Some(_) => self.reregister_call(agent, version),
+            Some(_) if to.is_libprocess() => self.reregister_call(agent, version),
+            Some(_) => {
+                let complete = self.reregister_call(agent, version);
+                self.fit_reregistration(complete, out)
+            }
         };
         out.push(Output::ToMaster { to, call });
         let wait = self.random_below(self.registration.backoff);
