@@ -63,3 +63,11 @@ pub const REPORT_BYTES: usize = 1 << 20;
 pub const MAX_REPORTED_IMAGES: usize = 128;
 /// Maximum size of the message with which an agent registers again, in bytes. Not in Mesos: a frame, less a margin.
 pub const MAX_REREGISTRATION_BYTES: usize = 14 << 20;
+/// Maximum size of a status update of a team without its data, in bytes. Records of tasks retain it. Not in Mesos.
+pub const MAX_STATUS_BYTES: usize = 16 << 10;
+/// Length to which the message of a larger update is shortened, in characters. Not in Mesos.
+pub const SHORTENED_MESSAGE_CHARS: usize = 2000;
+/// Maximum size of the unacknowledged updates of one team, in bytes. Not in Mesos: less than the queue to the master.
+pub const MAX_TEAM_UPDATE_BYTES: usize = 48 << 20;
+/// Size up to which an update is accepted without a count, which visits all streams, in bytes. Not in Mesos.
+pub const SMALL_UPDATE_BYTES: usize = 2 << 10;

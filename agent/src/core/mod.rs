@@ -36,6 +36,7 @@
 //! | [`tasks`] | launching, killing and draining tasks |
 //! | [`executors`] | runs of executors: launch, subscription, calls, resources, exit |
 //! | [`status_updates`] | one stream of updates per task: one outstanding, the others queued behind it |
+//! | [`teams`] | limits on the updates and descriptions of one team |
 //! | [`operations`] | dynamic reservations and persistent volumes |
 //! | [`revocable`] | revocable resources, and the preemption of their executors |
 //! | [`checkpoint`] | the records that survive a restart, and the barrier that holds outputs until they are durable |

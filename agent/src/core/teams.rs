@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use libactor::message_size;
 use protocol::messages::AgentCall;
-use protocol::{ContainerId, FrameworkId, Label, Owner, Reason, TeamName};
+use protocol::{ContainerId, FrameworkId, Label, Owner, Reason, TaskId, TaskStatus, TeamName};
 
 use super::Output;
-use super::limits::MAX_REREGISTRATION_BYTES;
+use super::limits::{
+    MAX_REREGISTRATION_BYTES, MAX_STATUS_BYTES, MAX_TEAM_UPDATE_BYTES, SHORTENED_MESSAGE_CHARS,
+    SMALL_UPDATE_BYTES,
+};
 use super::state::Agent;
 
 impl Agent {
@@ -55,6 +58,46 @@ impl Agent {
         Some(team)
     }
 
+    /// Shortens a large update of an executor. If its team has no room for it, ends the executor and returns `false`.
+    pub(super) fn admit_update(
+        &mut self,
+        framework_id: &FrameworkId,
+        container_id: &ContainerId,
+        status: &mut TaskStatus,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        let bytes = message_size(&*status);
+        if bytes <= SMALL_UPDATE_BYTES {
+            return true;
+        }
+        let team = self.team_of_task(framework_id, &status.task_id);
+        if team.is_default() {
+            return true;
+        }
+        if bytes.saturating_sub(status.data.len()) > MAX_STATUS_BYTES {
+            let message = status.message.take().unwrap_or_default();
+            let start: String = message.chars().take(SHORTENED_MESSAGE_CHARS).collect();
+            status.message = Some(format!(
+                "{start} (shortened: an update may have {MAX_STATUS_BYTES} bytes besides its data)"
+            ));
+            status.labels = Vec::new();
+            status.details = None;
+        }
+        let own = self.update_streams.iter().filter(|(key, _)| self.team_of_task(&key.0, &key.1) == team);
+        let pending: usize = own.map(|(_, stream)| stream.pending_bytes).sum();
+        if pending + message_size(&*status) <= MAX_TEAM_UPDATE_BYTES {
+            return true;
+        }
+        let message = "the team's unacknowledged status updates on this agent are too large; send less data";
+        self.end_for_limit(container_id, message, out);
+        false
+    }
+
+    fn team_of_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> TeamName {
+        let task = self.frameworks.get(framework_id).and_then(|framework| framework.tasks.get(task_id));
+        task.map(|task| self.team_of(framework_id, &task.labels)).unwrap_or_default()
+    }
+
     /// Returns the team of a task or an executor with these labels.
     fn team_of(&self, framework_id: &FrameworkId, labels: &[Label]) -> TeamName {
         let framework = self.frameworks.get(framework_id);
@@ -72,7 +115,7 @@ impl Agent {
 mod tests {
     use libactor::Time;
     use protocol::messages::AgentEvent;
-    use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskId, TaskInfo};
+    use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, Source, TaskInfo, TaskState};
 
     use super::*;
     use crate::core::history::tests::Harness;
@@ -92,6 +135,27 @@ mod tests {
     fn destroys(out: &[Output], wanted: &ContainerId) -> bool {
         out.iter()
             .any(|one| matches!(one, Output::DestroyContainer { container_id } if container_id == wanted))
+    }
+
+    #[test]
+    fn status_updates_of_one_team_do_not_fill_the_agent() {
+        let mut harness = Harness::new();
+        let of_bob = launch(&mut harness, "bob", "t", 1);
+        let of_alice = launch(&mut harness, "alice", "t", 1);
+        let mut status = TaskStatus::new("t".into(), TaskState::Running, Source::Executor);
+        status.message = Some("x".repeat(1 << 20));
+        status.data = vec![0_u8; MAX_TEAM_UPDATE_BYTES / 4].into();
+        let mut out = Vec::new();
+        for container_id in [&of_bob, &of_bob, &of_bob, &of_bob, &of_alice] {
+            // Only delivered tasks can have updates.
+            harness.agent.executor_mut(container_id).unwrap().queued.clear();
+            harness.agent.handle_status_update(Time::default(), container_id, status.clone(), &mut out);
+        }
+        let stream = &harness.agent.update_streams[&(FrameworkId::from("bob"), TaskId::from("t"))];
+        assert_eq!(stream.len(), 3);
+        assert!(stream.outstanding().unwrap().message.as_ref().unwrap().len() < MAX_STATUS_BYTES);
+        assert!(destroys(&out, &of_bob));
+        assert!(!destroys(&out, &of_alice));
     }
 
     #[test]

@@ -69,6 +69,10 @@ impl Agent {
             self.counters.invalid_status_updates += 1;
             return;
         }
+        if !self.admit_update(&framework_id, container_id, &mut status, out) {
+            self.counters.invalid_status_updates += 1;
+            return;
+        }
         self.counters.valid_status_updates += 1;
         status.source = Source::Executor;
         let address = self.config.pid.address().ip();

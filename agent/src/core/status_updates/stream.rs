@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use libactor::message_size;
 use protocol::{TaskState, TaskStatus, Uuid};
 
 use crate::core::checkpoint::UpdateRecord;
@@ -13,6 +14,8 @@ use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MIN_UPDATE_
 pub(in crate::core) struct UpdateStream {
     /// Unacknowledged updates with their numbers. The first one is outstanding: it has been forwarded.
     pending: VecDeque<(u64, TaskStatus)>,
+    /// Total size of the unacknowledged updates.
+    pub(in crate::core) pending_bytes: usize,
     /// State of the newest update.
     pub(in crate::core) latest_state: TaskState,
     /// Time between the next attempt to forward the outstanding update and the one after that.
@@ -39,6 +42,7 @@ impl UpdateStream {
     pub(in crate::core) fn new(state: TaskState, checkpointed: bool) -> Self {
         Self {
             pending: VecDeque::new(),
+            pending_bytes: 0,
             latest_state: state,
             retry_interval: MIN_UPDATE_RETRY,
             known_uuids: VecDeque::new(),
@@ -55,6 +59,7 @@ impl UpdateStream {
             stream.known_uuids.extend(update.status.uuid.map(|uuid| (update.number, uuid)));
             if !update.acknowledged {
                 stream.latest_state = update.status.state;
+                stream.pending_bytes += message_size(&update.status);
                 stream.pending.push_back((update.number, update.status));
             }
         }
@@ -93,6 +98,8 @@ impl UpdateStream {
             Some((_, last)) if full && last.state == status.state => self.pending.pop_back(),
             _ => None,
         };
+        self.pending_bytes += message_size(&status);
+        self.pending_bytes -= replaced.as_ref().map_or(0, |(_, old)| message_size(old));
         self.pending.push_back((number, status));
         let is_pending = |number: &u64| self.pending.iter().any(|(pending, _)| pending == number);
         PushOutcome { number, replaced, evicted: evicted.filter(|number| !is_pending(number)) }
@@ -102,6 +109,7 @@ impl UpdateStream {
     /// recognized.
     pub(in crate::core) fn acknowledge(&mut self) -> Option<(u64, TaskStatus, bool)> {
         let (number, status) = self.pending.pop_front()?;
+        self.pending_bytes -= message_size(&status);
         let known = self.known_uuids.iter().any(|(known, _)| *known == number);
         Some((number, status, known))
     }
