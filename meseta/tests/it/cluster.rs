@@ -170,7 +170,7 @@ fn each_event_is_logged_once() {
     let (.., master) = cluster.master.wait();
     for (log, text, times) in [
         (&master, "agent registered agent_id=", 1),
-        (&master, "framework subscribed framework_id=", 2),
+        (&master, "framework subscribed framework_id=", 1),
         (&master, "task_id=bad.0.", 1),
         (&master, "task_id=nobody.0.", 1),
         (&master, "agent removed agent_id=", 1),

@@ -147,16 +147,9 @@ fn daemons_with_security_settings_do_not_start() {
         &format!("--work_dir={}", directory.path().join("agent").display()),
         "--master=127.0.0.1:1",
     ];
-    let common = [
-        ("HTTP_AUTHENTICATORS", "org_apache_authenticator"),
-        ("FIREWALL_RULES", "/etc/firewall"),
-        ("MODULES", "/etc/modules"),
-    ];
-    let of_master = [
-        ("AUTHENTICATORS", "org_apache_authenticator"),
-        ("AUTHORIZERS", "org_apache_authorizer"),
-        ("ROOT_SUBMISSIONS", "false"),
-    ];
+    let common = [("HTTP_AUTHENTICATORS", "org_apache_authenticator"), ("MODULES", "/etc/modules")];
+    let of_master =
+        [("AUTHENTICATORS", "org_apache_authenticator"), ("AUTHORIZERS", "org_apache_authorizer")];
     let of_agent = [("AUTHENTICATEE", "org_apache_authenticatee")];
     let all = common.iter().chain(&of_master).map(|setting| (&master[..], setting));
     for (arguments, (name, value)) in all.chain(of_agent.iter().map(|setting| (&agent[..], setting))) {

@@ -163,6 +163,9 @@ fn only_frameworks_of_listed_principals_get_a_secret() {
         let created = Meseta::start(&["token", "create", &master, &principal, "--role=framework"]).wait();
         created.1.join("")
     };
+    // The tasks run as the user of this test, who may be root.
+    let grant = ["team", "add", "users", "--privileges=root", &format!("--master={address}")];
+    assert!(Meseta::start(&grant).wait().0.success());
     let alice = token("alice");
     let bob = token("bob");
     assert_eq!(secret(address, &["set", "db", "--principals=alice"], FIRST).0, Some(0));

@@ -259,7 +259,7 @@ impl Provider {
             let advice = "check --oidc_name_claim and --oidc_scopes of the masters";
             return Err(ProviderError::Denied(format!("it reports no claim '{name_claim}'; {advice}")));
         };
-        if name_claim == "email" && claim("email_verified") == Some(&Value::Bool(false)) {
+        if name_claim == "email" && claim("email_verified") != Some(&Value::Bool(true)) {
             return Err(ProviderError::Denied("verify your e-mail address there first".into()));
         }
         let groups = match claim(groups_claim) {

@@ -12,7 +12,7 @@ use crate::flags::parsers::Names;
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Permissions")]
 pub struct ModelFlags {
-    /// 'teams': everyone reaches only what their teams own. 'mesos': everything is permitted that --acls does not
+    /// With 'teams', everyone reaches only what their teams own. With 'mesos', everything is permitted that --acls does not
     /// prohibit, including tasks as root.
     #[arg(long, value_name = "MODEL", default_value = "teams", value_parser = permission_model)]
     pub permissions: PermissionModel,

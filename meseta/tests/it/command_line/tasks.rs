@@ -78,7 +78,10 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
             r#"--acls={{"access_sandboxes":[{{"principals":{{"values":["{name}"]}},"users":{{"type":"NONE"}}}}]}}"#
         )
     };
-    let place = Workplace::start_with(&[&deny("mia"), "--no-authenticate_http_readonly"], &[&deny("al")]);
+    let place = Workplace::start_with(
+        &["--permissions=mesos", &deny("mia"), "--no-authenticate_http_readonly"],
+        &[&deny("al")],
+    );
     for (principal, role) in [("mia", "viewer"), ("al", "framework"), ("owner", "framework")] {
         place.log_in(principal, role);
     }
@@ -177,7 +180,8 @@ fn detached_task_is_a_job_for_all_commands() {
 #[test]
 fn tasks_that_the_master_has_forgotten_are_read_by_the_history_of_their_job() {
     let acls = r#"--acls={"access_sandboxes":[{"principals":{"values":["mia"]},"users":{"type":"NONE"}}]}"#;
-    let place = Workplace::start_with(&["--max_completed_tasks_per_framework=1", acls], &[]);
+    let place =
+        Workplace::start_with(&["--max_completed_tasks_per_framework=1", "--permissions=mesos", acls], &[]);
     place.succeed("submit --name=tick --every=100h -- echo tock");
     wait_until("the first run has ended", || place.succeed("status tick").contains("1 succeeded"));
     place.succeed("submit --name=sim --array=0-2 --wait -- printenv MESETA_INDEX");

@@ -56,8 +56,11 @@ impl TokenClient {
     }
 
     fn subscribe(&self) -> EventStream {
-        let mut events =
-            EventStream(BufReader::new(self.open("GET /v2/events", "Accept: text/event-stream\r\n", "")));
+        let mut events = EventStream(BufReader::new(self.open(
+            "GET /teams/shop/v2/events",
+            "Accept: text/event-stream\r\n",
+            "",
+        )));
         assert!(events.reaches("event_stream_attached"));
         events
     }
@@ -77,18 +80,23 @@ fn standby_forwards_requests_with_the_rights_of_their_client() {
     let masters = Masters::start();
     let leader = masters.leader();
     let standby = masters.address(1 + leader % 3);
+    JobsUser::of(&standby).expect(
+        &["team", "create", "shop", "--members=alice,bob:view,carol:view"],
+        0,
+        "is created",
+    );
     let alice = TokenClient::new(&standby, "alice", "framework");
     let bob = TokenClient::new(&standby, "bob", "framework");
     let viewer = TokenClient::new(&standby, "carol", "viewer");
 
-    viewer.expect(403, "POST /v2/apps", "", APP);
-    let created = alice.expect(201, "POST /v2/apps", "", APP);
+    viewer.expect(403, "POST /teams/shop/v2/apps", "", APP);
+    let created = alice.expect(201, "POST /teams/shop/v2/apps", "", APP);
     assert!(
         created.contains("Marathon-Deployment-Id: ") && created.contains("Content-Length: "),
         "{created}"
     );
-    assert!(viewer.expect(200, "GET /v2/apps?id=web", "", "").contains(r#""id":"/web""#));
-    assert!(bob.expect(403, "DELETE /v2/apps/web?force=true", "", "").contains("only its owner"));
+    assert!(viewer.expect(200, "GET /teams/shop/v2/apps?id=web", "", "").contains(r#""id":"/web""#));
+    assert!(bob.expect(403, "DELETE /teams/shop/v2/apps/web?force=true", "", "").contains("deploy"));
     for path in ["/v1/scheduler/jobs", "/meseta/v1/jobs"] {
         viewer.expect(200, &format!("GET {path}"), "", "");
     }
@@ -99,10 +107,11 @@ fn standby_forwards_requests_with_the_rights_of_their_client() {
     for address in [standby, masters.address(leader)] {
         let bob = TokenClient { address, token: bob.token.clone() };
         assert!(
-            bob.expect(403, "DELETE /v2/apps/web?force=true", forged, "").contains("may not act for others")
+            bob.expect(403, "DELETE /teams/shop/v2/apps/web?force=true", forged, "")
+                .contains("may not act for others")
         );
     }
-    alice.expect(200, "DELETE /v2/apps/web?force=true", "", "");
+    alice.expect(200, "DELETE /teams/shop/v2/apps/web?force=true", "", "");
 }
 
 #[test]
@@ -110,11 +119,16 @@ fn forwarded_event_streams_end_with_their_token_and_with_their_leader() {
     let mut masters = Masters::start();
     let leader = masters.leader();
     let standby = masters.address(1 + leader % 3);
+    JobsUser::of(&standby).expect(
+        &["team", "create", "shop", "--members=alice,bob:view,carol:view"],
+        0,
+        "is created",
+    );
     let alice = TokenClient::new(&standby, "alice", "framework");
     let viewer = TokenClient::new(&standby, "carol", "viewer");
     let mut of_alice = alice.subscribe();
     let mut of_viewer = viewer.subscribe();
-    alice.expect(201, "POST /v2/apps", "", APP);
+    alice.expect(201, "POST /teams/shop/v2/apps", "", APP);
     assert!(of_alice.reaches("api_post_event") && of_viewer.reaches("api_post_event"));
 
     JobsUser::of(&standby).expect(&["token", "revoke", &viewer.token], 0, "is revoked");
@@ -124,6 +138,6 @@ fn forwarded_event_streams_end_with_their_token_and_with_their_leader() {
     masters.process(leader).signal(Signal::SIGSTOP);
     assert!(!of_alice.reaches("no such event"));
     wait_until("the next leader must serve the app", || {
-        alice.send("GET /v2/apps/web", "", "").starts_with("HTTP/1.1 200")
+        alice.send("GET /teams/shop/v2/apps/web", "", "").starts_with("HTTP/1.1 200")
     });
 }

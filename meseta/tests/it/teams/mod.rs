@@ -82,7 +82,7 @@ impl University {
     }
 
     fn active_task(&self, job: &str) -> Value {
-        self.call("", &format!("/meseta/v1/tasks?name={job}."), None)["tasks"][0].take()
+        self.call("", &format!("/meseta/v1/tasks?name={job}."), None)["tasks"][0].clone()
     }
 
     /// Subscribes a framework that wants no offers, and returns its stream.
