@@ -127,6 +127,9 @@ fn send(address: &str, token: &str, method: &str, path: &str, body: &str) -> Rep
     if !token.is_empty() {
         request = request.header("authorization", format!("Bearer {token}"));
     }
+    if path.ends_with("/v2/events") {
+        request = request.header("accept", "text/event-stream");
+    }
     let mut body = body.to_owned();
     // This call exists only as a stream.
     if body.contains("ATTACH_CONTAINER_INPUT") {

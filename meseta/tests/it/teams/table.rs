@@ -88,14 +88,14 @@ impl Trial {
         let variables = BTreeMap::from([
             ("$ACCOUNT", account()),
             ("$AGENT", field("agent_id")),
-            ("$CONTAINER", field("container_id")),
+            ("$CONTAINER", task["container_id"]["value"].as_str().unwrap().to_owned()),
             ("$DISK", DISK.to_owned()),
             ("$VOLUME", VOLUME.to_owned()),
             ("$JOBS", field("framework_id")),
             ("$SANDBOX", field("sandbox")),
             ("$TASK", format!("framework_id={}&task_id={}", field("framework_id"), field("id"))),
         ]);
-        let private = format!("/meseta/v1/sandbox/read?{}&path=private", variables["$TASK"]);
+        let private = format!("/meseta/v1/sandbox/download?{}&path=private", variables["$TASK"]);
         wait_until("the task writes no file", || {
             send(&cluster.address, "", "GET", &private, "").text().contains(PRIVATE_CONTENT)
         });
