@@ -9,6 +9,7 @@ use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
 use protocol::messages::{AgentCall, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
@@ -19,11 +20,12 @@ use crate::edge::metrics::MasterMetrics;
 use crate::edge::metrics::measured_allocator::MeasuredAllocator;
 use crate::edge::mirror::Mirror;
 use crate::edge::scheduler::hooks::DriverQueues;
+use crate::edge::scheduler::rate_limits;
 use crate::edge::undelivered::Substitute;
 use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
 use crate::edge::{Api, MasterContext, guarded_allocator, routes};
-use registry::{AgentNode, Operation, State};
+use registry::{AgentHosts, AgentNode, Operation, State};
 
 /// Capacity of the master's mailbox; senders that can wait do so beyond it. Not in Mesos: enough for some seconds of
 /// work.
@@ -81,6 +83,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     machine.recover(now, state);
     *lock(&api.live.timeline) = Timeline::new(&machine, now);
     let edge = MasterEdge {
+        hosts: site.hosts.subscribe(),
         wire,
         give_up,
         registry,
@@ -91,7 +94,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         api: api.clone(),
         shell: None,
         whitelist,
-        watcher: None,
+        watchers: Vec::new(),
     };
     let (_, shell) = shell::spawn_replacing(&site.node, NAME, machine, edge, |install| {
         install.mailbox(MAILBOX);
@@ -102,7 +105,31 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     Ok(RunningMachine { api, shell })
 }
 
+/// Reports the teams and users to the machine, now and at each change.
+async fn follow_directory(api: Arc<Api>, shell: ShellHandle<Input>) {
+    let mut policy = api.policy.subscribe();
+    loop {
+        let current = policy.borrow_and_update().clone();
+        api.hub.review(&current);
+        lock(&api.live.timeline).invalidate_results();
+        if shell.feed(Input::Directory(current.directory)).await.is_err() || policy.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports each change of the hosts to the machine.
+async fn follow_hosts(mut hosts: watch::Receiver<Arc<AgentHosts>>, shell: ShellHandle<Input>) {
+    while hosts.changed().await.is_ok() {
+        let current = hosts.borrow_and_update().clone();
+        if shell.feed(Input::Hosts(current)).await.is_err() {
+            return;
+        }
+    }
+}
+
 struct MasterEdge {
+    hosts: watch::Receiver<Arc<AgentHosts>>,
     wire: Arc<MasterWire>,
     give_up: EndProcess,
     registry: Box<dyn Registry>,
@@ -115,8 +142,8 @@ struct MasterEdge {
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
     whitelist: Option<PathBuf>,
-    /// Reads the whitelist regularly.
-    watcher: Option<JoinHandle<()>>,
+    /// Tasks that report changes of the whitelist and of the teams.
+    watchers: Vec<JoinHandle<()>>,
 }
 
 impl MasterEdge {
@@ -138,6 +165,11 @@ impl MasterEdge {
         tasks.map(end).into_iter().flatten().for_each(|input| self.report(input));
     }
 
+    /// Returns the exit of a peer, unless it must wait behind calls of that peer.
+    fn pass_exit(&self, peer: &Pid, exit: Input) -> Option<Input> {
+        self.drivers.pass(peer, lock(&self.api.throttle).pass_exit(peer, exit)?)
+    }
+
     fn undelivered(&self, to: Pid, error: &libactor::SendError, substitute: Option<Substitute>) {
         tracing::warn!(%to, %error, "cannot send a message");
         if let Some(substitute) = substitute {
@@ -151,21 +183,26 @@ impl Edge<Master> for MasterEdge {
         self.api.begin(shell);
         tokio::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
+        self.watchers.push(tokio::spawn(follow_directory(self.api.clone(), shell.clone())));
+        self.watchers.push(tokio::spawn(follow_hosts(self.hosts.clone(), shell.clone())));
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
         let watch = |path| tokio::task::spawn_local(whitelist::watch(path, clock, report));
-        self.watcher = self.whitelist.take().map(watch);
+        self.watchers.extend(self.whitelist.take().map(watch));
     }
 
     fn stopped(&mut self, _: &Master) {
-        if let Some(watcher) = self.watcher.take() {
+        for watcher in self.watchers.drain(..) {
             watcher.abort();
         }
         self.api.close();
     }
 
     fn execute(&mut self, output: Output, me: &Me) {
+        if let Output::Unlink { pid } | Output::ToScheduler { to: pid, event: Event::Error(_) } = &output {
+            lock(&self.api.throttle).forget(pid);
+        }
         match output {
             Output::ToScheduler { to, event } => {
                 if let Some(id) = to.stream_id() {
@@ -224,11 +261,11 @@ impl Edge<Master> for MasterEdge {
     }
 
     fn exited(&mut self, pid: Pid) -> Option<Input> {
-        self.drivers.pass(&pid.clone(), Input::Exited { pid })
+        self.pass_exit(&pid.clone(), Input::Exited { pid })
     }
 
     fn unresponsive(&mut self, pid: Pid) -> Option<Input> {
-        self.drivers.pass(&pid.clone(), Input::Unresponsive { pid })
+        self.pass_exit(&pid.clone(), Input::Unresponsive { pid })
     }
 
     fn after(&mut self, machine: &Master, now: Time) {
@@ -252,7 +289,16 @@ impl Accept<SchedulerCall, Master> for MasterEdge {
 
     fn input_from(&mut self, from: Pid, identity: &Identity, call: SchedulerCall) -> Option<Input> {
         let subject = Subject::new(identity.role(), identity.principal());
-        self.drivers.pass(&from.clone(), Input::Scheduler { from, subject, call })
+        match rate_limits::pass_call(&self.api, Input::Scheduler { from: from.clone(), subject, call }) {
+            Ok(input) => self.drivers.pass(&from, input?),
+            Err(exceeded) => {
+                if let Err(error) = self.shell.as_ref()?.me().tell(&from, Event::Error(exceeded.to_string()))
+                {
+                    self.undelivered(from, &error, None);
+                }
+                None
+            }
+        }
     }
 }
 
@@ -265,7 +311,8 @@ impl Accept<AgentCall, Master> for MasterEdge {
         let registers = matches!(call, AgentCall::Register { .. } | AgentCall::Reregister { .. });
         if registers {
             let subject = Subject::new(identity.role(), identity.principal());
-            if !decide(&self.api.acls, &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
+            if !decide(&self.api.policy.current(), &subject, &Action::all(ActionKind::RegisterAgent)).allowed
+            {
                 return Some(Input::UnauthorizedAgent { from });
             }
         }

@@ -21,6 +21,8 @@ use scheduler_driver::core::{self as session, Session, SessionConfig};
 
 use super::Message;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
+use super::master::MasterHost;
+use super::teams::{TeamsWorld, use_jobs};
 
 /// Request IDs from this one on belong to the scheduler of jobs.
 pub(super) const FIRST_REQUEST: u64 = 1 << 63;
@@ -42,6 +44,24 @@ pub struct JobsWorld {
     pub renewed: Option<JobId>,
     /// Number of starts from the store.
     pub terms: u64,
+    /// The teams whose people send requests once a second.
+    pub teams: Option<Rc<RefCell<TeamsWorld>>>,
+}
+
+impl JobsWorld {
+    pub(super) fn list_agents(&mut self, master: &MasterHost) {
+        self.agents.clear();
+        for view in master.agents() {
+            let agent = &master.machine().agents()[&view.id];
+            let capacity = Capacity {
+                info: agent.info.clone(),
+                free: view.total - view.used,
+                connected: agent.connected,
+                deactivated: agent.connected && !view.active,
+            };
+            self.agents.insert(view.id, capacity);
+        }
+    }
 }
 
 /// Reads the records of the scheduler from a registry.
@@ -51,7 +71,7 @@ pub(super) fn load(state: &State) -> (RecordStorage, jobs::core::Tables) {
     RecordStorage::load(page.entries).expect("the records must be readable")
 }
 
-/// The process of the scheduler. All jobs must have the same tenant.
+/// The process of the scheduler.
 #[derive(Debug)]
 pub struct JobsHost {
     world: Rc<RefCell<JobsWorld>>,
@@ -153,7 +173,8 @@ impl JobsHost {
                         self.term.as_mut().expect("outputs must belong to a term").1.write(changes);
                     self.write(now, transaction, cx);
                 }
-                Output::Subscribe(id, framework) => {
+                Output::Subscribe(framework) => {
+                    let id = framework.id.clone().expect("the machine must choose the ID");
                     let suppressed_roles = framework.roles.clone();
                     let seed = self.random.next_u64();
                     let config = SessionConfig {
@@ -167,12 +188,12 @@ impl JobsHost {
                     self.drive(now, Some(session::Input::Start), cx);
                     self.drive(now, Some(session::Input::MasterDetected { master: self.leader.clone() }), cx);
                 }
-                Output::Call(_, call) => self.drive(now, Some(session::Input::Call(call)), cx),
+                Output::Call(call) => self.drive(now, Some(session::Input::Call(call)), cx),
                 Output::Durable(RequestId(remaining)) => {
                     let files = &mut self.world.borrow_mut().files;
                     files.drain(..files.len().saturating_sub(remaining as usize));
                 }
-                Output::Teardown(id) => panic!("the framework {id} must stay"),
+                Output::Teardown => panic!("the framework must stay"),
                 Output::Notify(_) => {}
             }
         }
@@ -209,6 +230,9 @@ impl JobsHost {
         };
         self.step(now, Some(Input::Agents(agents)), cx);
         let Some((jobs, _)) = &mut self.term else { return };
+        if let Some(teams) = &self.world.borrow().teams {
+            use_jobs(jobs.at(now), &mut teams.borrow_mut(), &mut self.random);
+        }
         if let Some(name) = &self.world.borrow().renewed
             && jobs.is_active(name)
         {

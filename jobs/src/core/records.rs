@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, Ranges, Reason, Role, TaskId, TaskState};
+use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
 use super::table::Table;
@@ -48,6 +48,11 @@ macro_rules! tables {
                 }
             }
 
+            /// Returns the size of a team's records, in bytes.
+            pub fn bytes_in(&self, team: &protocol::TeamName) -> u64 {
+                [$(self.$table.bytes_in(team)),*].into_iter().sum()
+            }
+
             pub(super) fn have_changed(&self) -> bool {
                 $(self.$table.has_changed())||*
             }
@@ -70,8 +75,8 @@ macro_rules! tables {
 }
 
 tables! {
-    /// The frameworks that launch the tasks.
-    frameworks: Framework(FrameworkId => Tenant),
+    /// The framework that launches the tasks, or those of the previous release.
+    frameworks: Framework(FrameworkId => FrameworkRecord),
     /// The retained versions of all jobs.
     versions: Version(VersionKey => Arc<JobVersion>),
     /// The jobs, including the runs of scheduled jobs.
@@ -84,10 +89,10 @@ tables! {
     ended: Ended(TaskKey => Instance),
     /// Tasks that have not ended.
     tasks: Task(TaskKey => Instance),
-    /// Marathon's unfinished deployments by ID.
-    deployments: Deployment(String => Deployment),
-    /// Marathon's groups by name.
-    groups: Group(String => AppGroup),
+    /// Marathon's unfinished deployments by ID. Their keys name the team as those of jobs do.
+    deployments: Deployment(JobId => Deployment),
+    /// Marathon's groups by name and team.
+    groups: Group(JobId => AppGroup),
 }
 
 impl Tables {
@@ -111,20 +116,16 @@ impl Tables {
     }
 }
 
-/// The identity under which tasks are launched. Each one is a framework, so that the master applies shares,
-/// quotas and permissions.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Tenant {
-    /// The name of the framework.
-    pub name: String,
-    /// Absent for administrators.
+/// A framework of the scheduler.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FrameworkRecord {
+    /// Whether this is the framework of all jobs. The others are of the previous release, and are being retired.
+    pub is_shared: bool,
+    /// The principal of a retired framework.
     pub principal: Option<String>,
-    /// The account on the agents.
+    /// The user of a retired framework.
     pub user: String,
-    /// The role whose resources the tasks use.
-    pub role: Role,
-    /// Whether the framework launches gangs, one at a time.
-    pub gangs: bool,
 }
 
 /// The API through which a job was submitted, with the JSON that it shows for the job.
@@ -150,7 +151,7 @@ impl JobOrigin {
         }
     }
 
-    /// Returns the name of the framework, which is a part of the tasks' names in DNS.
+    /// Returns the name that stands for the framework in the tasks' names in DNS.
     pub fn framework(&self) -> &'static str {
         match self {
             Self::Native => "jobs",
@@ -194,15 +195,9 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
-    /// Returns the identity under which the tasks of this version are launched.
-    pub fn tenant(&self) -> Tenant {
-        Tenant {
-            name: self.origin.framework().to_owned(),
-            principal: self.principal.clone(),
-            user: protocol::container::host_account(&self.spec.user).to_owned(),
-            role: self.spec.role(),
-            gangs: self.spec.nodes.is_some(),
-        }
+    /// Returns the team of the job, and the principal whose rights the tasks of this version have.
+    pub fn owner(&self) -> Owner {
+        Owner { team: self.spec.name.team(), submitter: self.principal.clone() }
     }
 }
 
@@ -214,6 +209,8 @@ pub struct JobRecord {
     pub tag: String,
     /// The principal that has created the job; absent for administrators.
     pub owner: Option<String>,
+    /// Whether the team was a shared one at the last submission. Nothing else tells a removed team from a personal one.
+    pub in_shared_team: bool,
     /// The number of the current version.
     pub version: u64,
     /// The serial number of the last task.
@@ -534,11 +531,21 @@ pub struct VolumeClaim {
     /// The host name of that agent.
     pub host: String,
     /// The identity under which the volumes are reserved.
-    pub tenant: Tenant,
+    #[serde(alias = "tenant")]
+    pub reserver: Reserver,
     /// Whether a task has used the volumes. They are never created again then.
     pub created: bool,
     /// Since when the volumes wait for their destruction.
     pub released_at: Option<Time>,
+}
+
+/// The identity in a reservation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reserver {
+    /// Absent for administrators.
+    pub principal: Option<String>,
+    /// The role for which the resources are reserved.
+    pub role: Role,
 }
 
 /// A change of several services that clients of Marathon wait for.

@@ -8,9 +8,11 @@ use api::job_file::JobId;
 use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use protocol::{Label, Operation, Resource, ResourceChange, Resources};
 
+use super::lanes::LaneKind;
 use super::placement::Obstacle;
 use super::records::VolumeClaim;
 use super::{JobVersion, Jobs, Tables, VolumeKey};
+use crate::discovery::dns::team_label;
 use crate::limits::KILL_INTERVAL;
 
 /// The label of a reservation that names its claim.
@@ -27,6 +29,13 @@ pub(super) struct VolumePlan {
 
 fn claim_of(resource: &Resource) -> Option<&str> {
     resource.reservations.last()?.labels.iter().find(|label| label.key == CLAIM_LABEL)?.value.as_deref()
+}
+
+/// Returns an ID that no job of another team gets, although the placements of one turn have the same salt.
+fn new_claim_id(job: &JobId, salt: u64) -> String {
+    let team = job.team();
+    let suffix = if team.is_default() { String::new() } else { format!("@{}", team_label(&team)) };
+    format!("{}{suffix}-{salt:016x}", job.task_id_prefix())
 }
 
 /// Reports whether any task may use a resource.
@@ -46,15 +55,14 @@ pub(super) fn plan(
     salt: u64,
     free: &mut Resources,
 ) -> Result<VolumePlan, Obstacle> {
-    let claim_id = claim.map_or_else(
-        || format!("{}-{salt:016x}", version.spec.name.replace('/', "_")),
-        |claim| claim.id.clone(),
-    );
+    let claim_id = claim.map_or_else(|| new_claim_id(&version.spec.name, salt), |claim| claim.id.clone());
     let labels = vec![Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) }];
+    // A teammate may have submitted a later version.
+    let principal = claim.map_or(&version.principal, |claim| &claim.reserver.principal);
     let reservation = Reservation {
         kind: ReservationKind::Dynamic,
         role: version.spec.role(),
-        principal: version.principal.clone(),
+        principal: principal.clone(),
         labels,
     };
     let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
@@ -63,11 +71,15 @@ pub(super) fn plan(
             id: format!("{}-{number}", plan.claim_id),
             shared: false,
             extra_copies: 0,
-            principal: version.principal.clone(),
+            principal: principal.clone(),
             container_path: crate::launch::sandbox_path(spec, number),
             read_only: false,
         };
-        let existing = free.filtered(|resource| resource.volume() == Some(&volume));
+        // The principal does not count, because another member may have submitted this version.
+        let existing = free.filtered(|resource| {
+            resource.volume().is_some_and(|other| other.id == volume.id)
+                && resource.reservations.last().is_some_and(|last| last.role == reservation.role)
+        });
         if !existing.is_empty() {
             *free -= &existing;
             plan.volumes += existing;
@@ -113,8 +125,7 @@ impl Jobs {
 
     pub(super) fn release_volume(&mut self, key: &VolumeKey) {
         let Some(claim) = self.tables.volumes.remove(key) else { return };
-        let id = self.ensure_framework(claim.tenant.clone());
-        self.subscription(&id).must_revive = true;
+        self.want_offers(&claim.reserver.role, LaneKind::Tasks);
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }

@@ -69,14 +69,16 @@ mod operator;
 mod output;
 mod quotas;
 mod requests;
+mod task_memory;
 pub mod tasks;
+mod teams;
 mod turn;
 mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ::access::Subject;
+use ::access::{AccessPolicy, Subject};
 use libactor::{Machine, Random, Time, Timers};
 use protocol::messages::MasterInfo;
 use protocol::resources::Interner;
@@ -90,6 +92,8 @@ use frameworks::table::Frameworks;
 use gangs::Gangs;
 use offers::{InverseOffers, Offers};
 use requests::PendingRequests;
+use task_memory::TaskMemory;
+use teams::ReservationCounts;
 use turn::Turn;
 
 pub use config::{Bounds, MasterConfig};
@@ -104,6 +108,10 @@ pub struct Master {
     started_at: Time,
     /// Committed state of the registry. Shared with the replica until one of the two applies an operation.
     registry: Arc<registry::State>,
+    /// The rules of this master, with the latest teams and users.
+    policy: AccessPolicy,
+    /// Newer than the table in `registry`, which lacks the changes of administrators.
+    hosts: Arc<registry::AgentHosts>,
     next_ticket: Ticket,
     requests: PendingRequests,
     agents: Agents,
@@ -114,6 +122,8 @@ pub struct Master {
     /// Recent resources of agents and tasks.
     interner: Interner,
     sampler: Sampler,
+    reservation_counts: ReservationCounts,
+    task_memory: TaskMemory,
     allocator: Box<dyn Allocator>,
     timers: Timers<Timer>,
     counters: Counters,
@@ -177,6 +187,8 @@ impl Master {
             info,
             started_at: now,
             registry: Arc::default(),
+            hosts: Arc::default(),
+            policy: AccessPolicy { rules: config.rules.clone(), ..AccessPolicy::default() },
             next_ticket: Ticket::default(),
             requests: PendingRequests::default(),
             agents: Agents::default(),
@@ -185,6 +197,8 @@ impl Master {
             inverse_offers: InverseOffers::default(),
             gangs: Gangs::default(),
             interner: Interner::default(),
+            reservation_counts: ReservationCounts::default(),
+            task_memory: TaskMemory::default(),
             sampler: Sampler::default(),
             allocator,
             timers,
@@ -202,7 +216,9 @@ impl Master {
     /// Takes over the state of the registry, before the first input. Its agents have the reregistration
     /// timeout to return.
     pub fn recover(&mut self, now: Time, registry: Arc<registry::State>) {
+        self.policy.directory = registry.access.policy.directory.clone();
         self.agents.recover(&registry);
+        self.hosts = registry.hosts.clone();
         if !registry.admitted.is_empty() {
             self.timers.set(Timer::Recovery, now + self.config.agent_reregister_timeout);
         }
@@ -263,10 +279,13 @@ impl Machine for Master {
             Input::MaintenanceStatus { request_id } => {
                 turn.respond(request_id, Response::Maintenance(self.maintenance_status()))
             }
+            Input::Hosts(hosts) => self.update_hosts(turn, hosts),
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
+            Input::Directory(directory) => self.update_directory(turn, directory),
             Input::Inspect => {}
         }
         self.finish_drains(turn);
+        self.limit_task_memory(turn);
         self.next_ticket = turn.next_ticket;
     }
 
@@ -295,6 +314,7 @@ impl Machine for Master {
                 Timer::Heartbeat(id) => self.heartbeat(turn, &id),
             }
             self.finish_drains(turn);
+            self.limit_task_memory(turn);
             self.next_ticket = turn.next_ticket;
         }
     }

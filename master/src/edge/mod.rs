@@ -50,9 +50,9 @@ pub(crate) mod view_rights;
 pub(crate) mod web;
 mod wire_json;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use ::access::Acls;
+use ::access::SharedPolicy;
 use ::files::Files;
 use libactor::http::Readers;
 use libactor::login::Fingerprint;
@@ -70,6 +70,7 @@ use pages::Pages;
 use process_info::ProcessInfo;
 use responses::unavailable_reason;
 use scheduler::hooks::Hooks;
+use scheduler::rate_limits::{CallThrottle, RateLimits};
 use scheduler::streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
 use web::WebSettings;
@@ -90,12 +91,15 @@ static LARGE_BODIES: Readers = Readers::new(2);
 pub(crate) struct MasterContext {
     pub(crate) node: Node,
     pub(crate) process_info: Arc<ProcessInfo>,
+    /// The hosts of agents, as the replica of this master has them.
+    pub(crate) hosts: watch::Sender<Arc<registry::AgentHosts>>,
     /// The known leader.
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) hooks: Hooks,
-    pub(crate) acls: Arc<Acls>,
+    pub(crate) policy: SharedPolicy,
     pub(crate) replica: Arc<ReplicaRequests>,
     /// Fingerprint of the cluster's certificate authority, once it is known.
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
@@ -108,7 +112,7 @@ impl MasterContext {
         node: &Node,
         process_info: ProcessInfo,
         leader: watch::Receiver<Leader>,
-        acls: Arc<Acls>,
+        policy: SharedPolicy,
         replica: Arc<ReplicaRequests>,
         secrets: SecretValues,
     ) -> Self {
@@ -122,12 +126,14 @@ impl MasterContext {
         let authority = Arc::default();
         Self {
             node: node.clone(),
+            hosts: watch::Sender::default(),
             process_info,
             leader,
             files,
             web: WebSettings::default(),
+            rate_limits: Arc::default(),
             hooks: Hooks::new(Vec::new()),
-            acls,
+            policy,
             replica,
             authority,
             secrets,
@@ -149,10 +155,12 @@ pub(crate) struct Api {
     pub(crate) live: LivePages,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) rate_limits: Arc<RateLimits>,
+    pub(crate) throttle: Mutex<CallThrottle>,
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
-    pub(crate) acls: Arc<Acls>,
+    pub(crate) policy: SharedPolicy,
     pub(crate) secrets: SecretValues,
 }
 
@@ -160,16 +168,18 @@ impl Api {
     /// Creates the state of a leading actor or of a standby.
     pub(crate) fn new(site: &MasterContext, leads: bool, max_subscribers: usize) -> Arc<Self> {
         let MasterContext {
+            hosts: _,
             node,
             process_info,
             leader,
             files,
             web,
             hooks,
-            acls,
+            policy,
             replica,
             authority,
             secrets,
+            rate_limits,
         } = site.clone();
         let feeder = Arc::new(Feeder::default());
         let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
@@ -194,12 +204,14 @@ impl Api {
             streams: scheduler::streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
+            rate_limits,
+            throttle: Mutex::default(),
             web,
             hooks,
             files,
             replica,
             authority,
-            acls,
+            policy,
             secrets,
             feeder,
             node,

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessState, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState, SharedPolicy, WatchAccess};
+use libactor::SpawnError;
 use libactor::publish::spawn_publisher;
-use libactor::{Node, SpawnError};
 use tokio::sync::watch;
 
+use crate::edge::MasterContext;
 use crate::edge::store::Revisions;
-use registry::{Secrets, State};
+use registry::{AgentHosts, Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
 pub(super) struct AccessPublisher {
@@ -16,6 +17,8 @@ pub(super) struct AccessPublisher {
     agents: watch::Sender<Arc<AccessState>>,
     secrets: watch::Sender<Arc<Secrets>>,
     revisions: watch::Sender<Revisions>,
+    policy: SharedPolicy,
+    hosts: watch::Sender<Arc<AgentHosts>>,
 }
 
 impl AccessPublisher {
@@ -24,21 +27,27 @@ impl AccessPublisher {
     /// # Errors
     /// The node is shutting down.
     pub(super) fn start(
-        node: &Node,
+        site: &MasterContext,
         state: &State,
         secrets: watch::Sender<Arc<Secrets>>,
         revisions: watch::Sender<Revisions>,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
-        spawn_publisher::<WatchAccess, AccessState>(node, ACCESS, sent)?;
-        Ok((Self { own, agents, secrets, revisions }, published))
+        spawn_publisher::<WatchAccess, AccessState>(&site.node, ACCESS, sent)?;
+        Ok((
+            Self { own, agents, secrets, revisions, policy: site.policy.clone(), hosts: site.hosts.clone() },
+            published,
+        ))
     }
 
     /// Publishes what has changed since the last call.
     pub(super) fn publish(&self, state: &State) {
         if !Arc::ptr_eq(&state.secrets, &self.secrets.borrow()) {
             self.secrets.send_replace(state.secrets.clone());
+        }
+        if !Arc::ptr_eq(&state.hosts, &self.hosts.borrow()) {
+            self.hosts.send_replace(state.hosts.clone());
         }
         // Owners are never removed, so the revisions alone show a change.
         let current = state.store.values().map(|keys| keys.revision);
@@ -52,6 +61,7 @@ impl AccessPublisher {
         if Arc::ptr_eq(state, &self.own.borrow()) {
             return;
         }
+        self.policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..self.policy.current() });
         let is_new = self.own.send_if_modified(|current| {
             let is_new = current != state;
             *current = state.clone();

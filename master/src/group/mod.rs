@@ -30,6 +30,7 @@ mod start;
 
 use std::sync::Arc;
 
+use ::access::{AccessPolicy, SharedPolicy};
 use libactor::detect::Watch;
 use libactor::{Clock, Feeder, Node, SpawnError, shell};
 use tokio::sync::watch;
@@ -46,6 +47,7 @@ use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::scheduler::hooks::Hooks;
 use crate::edge::store::{self, Revisions};
+use ::registry::MemberId;
 use ::registry::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use access::AccessPublisher;
 use edge::GroupEdge;
@@ -73,8 +75,7 @@ pub fn start(node: &Node, start: Start) -> Result<GroupHandle, SpawnError> {
 /// See [`start`].
 pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<GroupHandle, SpawnError> {
     let Start { replica, recovered, storage, events, master, seed } = start;
-    let MasterStart { config, flags, version, log_file, web, hooks, max_event_subscribers, store_quota } =
-        master;
+    let MasterStart { config, flags, version, log_file, web, hooks, max_event_subscribers, .. } = master;
     let (leader, known) = watch::channel(Leader::Nobody);
     let (standing, stands) = watch::channel(Leadership::Leaderless);
     let (lead, leading) = watch::channel(None);
@@ -86,20 +87,23 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let requests = Arc::new(requests);
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
-    crate::edge::access::protect(node, config.acls.clone());
+    let stored = recovered.snapshot.state.access.policy.clone();
+    let policy = SharedPolicy::new(AccessPolicy { rules: config.rules.clone(), ..stored });
+    crate::edge::access::protect(node, policy.clone());
     let asked = requests.clone();
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),
-        ..MasterContext::new(node, process_info, known, config.acls.clone(), asked, secrets.clone())
+        rate_limits: Arc::new(master.rate_limits),
+        ..MasterContext::new(node, process_info, known, policy.clone(), asked, secrets.clone())
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
-    store::start(&site, revisions, store_quota)?;
+    store::start(&site, revisions, master.store_quota)?;
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
-    let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
     let (access, access_state) =
-        AccessPublisher::start(node, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
+        AccessPublisher::start(&site, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
+    let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
     let edge = GroupEdge {
         problem: add_readiness_check(node),
         master_actor,
@@ -119,6 +123,31 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     };
     let id = recovered.identity.id;
     let machine = Replica::new(replica, recovered, seed, clock.now());
+    spawn_replica(node, id, machine, edge, clock)?;
+    let handle = GroupHandle {
+        node: node.clone(),
+        standing: stands,
+        ended,
+        leading,
+        requests,
+        access_state,
+        policy,
+        authority,
+        secrets,
+    };
+    tokio::task::spawn_local(handle.clone().store_rules());
+    Ok(handle)
+}
+
+/// Starts the actors of the replica. If one of them cannot start, stops the master.
+fn spawn_replica(
+    node: &Node,
+    id: MemberId,
+    machine: Replica,
+    edge: GroupEdge,
+    clock: Clock,
+) -> Result<(), SpawnError> {
+    let requests = edge.requests.clone();
     let spawned = shell::spawn(node, replication::NAME, machine, edge, |install| {
         install.clock(clock);
         install.mailbox(MAILBOX);
@@ -132,16 +161,7 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
         node.stop(NAME);
         return Err(error);
     }
-    Ok(GroupHandle {
-        node: node.clone(),
-        standing: stands,
-        ended,
-        leading,
-        requests,
-        access_state,
-        authority,
-        secrets,
-    })
+    Ok(())
 }
 
 /// Makes the readiness of a node depend on the problem of its replica, which the result publishes.

@@ -1,7 +1,5 @@
 //! Permissions of HTTP clients on a real node.
 
-use std::sync::Arc;
-
 use api::{ApiError, ErrorCode};
 use libactor::http::{HeaderMap, HttpRequest, Method};
 use libactor::{Identity, Node};
@@ -18,11 +16,11 @@ use crate::shell::node;
 fn run(acls: &str, test: impl AsyncFnOnce(Node)) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be created");
-    let acls = Arc::new(acls.parse().expect("the ACLs are valid"));
+    let rules = access::AccessPolicy::mesos(acls.parse().expect("the ACLs are valid")).rules;
     LocalSet::new().block_on(&runtime, async {
         let node = node().await;
         node.set_delegate(master::NAME);
-        let start = Start::alone(&node, MasterConfig { acls, ..MasterConfig::default() }, 7);
+        let start = Start::alone(&node, MasterConfig { rules, ..MasterConfig::default() }, 7);
         assert!(master::start(&node, start).expect("the master can be started").leads().await);
         test(node.clone()).await;
         node.shutdown().await;
@@ -66,7 +64,9 @@ const OPEN: [&str; 9] = [
 ];
 
 /// Endpoints that filter their content, or whose calls are checked one by one.
-const FILTERED: [&str; 19] = [
+const FILTERED: [&str; 21] = [
+    "/master/meseta/v1/teams",
+    "/master/meseta/v1/users",
     "/masters/status",
     "/master/api/v1",
     "/master/meseta/v1/can-i",

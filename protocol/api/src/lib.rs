@@ -10,6 +10,9 @@
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
 //! | [`explain`] | why a framework gets no offers |
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
+//! | [`tickets`], [`hosts`] | logins at agents, and the attributes that agents may have |
+//! | [`teams`] | teams and users |
+//! | [`login`] | how a client without a token logs in |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -25,16 +28,20 @@
 
 mod error;
 pub mod explain;
+pub mod hosts;
 pub mod images;
 pub mod job_file;
 pub mod jobs;
+pub mod login;
 pub mod masters;
 pub mod mesos;
 pub mod permissions;
 pub mod sandboxes;
 pub mod secrets;
 pub mod tasks;
+pub mod teams;
 pub mod text;
+pub mod tickets;
 pub mod tokens;
 
 pub use error::{ApiError, ErrorCode};

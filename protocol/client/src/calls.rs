@@ -4,12 +4,13 @@
 
 use api::Empty;
 use api::explain::{self, ExplainQuery, OfferExplanations};
+use api::hosts::{self, AssignAttributes, UnpinHost};
 use api::permissions::{self, LoginLink, PermissionAnswer, PermissionQuestion};
 use api::sandboxes::{self, AgentQuery, ExecutorUsage};
 use api::secrets::{self, SecretList, SecretName, SetSecret};
 use api::tasks::{self, KillTaskRequest, TaskList, TaskQuery};
 use api::tokens::{self, CreateToken, CreatedToken, RevokeNode, RevokedNode, TokenList, TokenReference};
-use protocol::AgentId;
+use protocol::{AgentId, Attributes};
 
 use crate::{Client, ClientError, Request};
 
@@ -102,10 +103,29 @@ impl Client {
         self.post(tokens::REVOKE_NODE, &RevokeNode { name: name.to_owned() })
     }
 
+    /// Replaces the attributes that are assigned to the host of an agent.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn assign_attributes(&self, agent: &str, attributes: &Attributes) -> Result<Empty, ClientError> {
+        self.post(
+            hosts::ASSIGN,
+            &AssignAttributes { agent: agent.to_owned(), attributes: attributes.to_string() },
+        )
+    }
+
+    /// Lets the host of an agent register once with another description.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn unpin_host(&self, agent: &str) -> Result<Empty, ClientError> {
+        self.post(hosts::UNPIN, &UnpinHost { agent: agent.to_owned() })
+    }
+
     /// Lists the secrets, without their values.
     ///
     /// # Errors
-    /// The client is no administrator.
+    /// See [`Client::send`].
     pub fn secrets(&self) -> Result<SecretList, ClientError> {
         self.get(secrets::LIST)
     }
@@ -113,7 +133,7 @@ impl Client {
     /// Stores a secret, or replaces its value.
     ///
     /// # Errors
-    /// The client is no administrator, or the request is invalid.
+    /// The client may not deploy in the team, or the request is invalid.
     pub fn set_secret(&self, request: &SetSecret) -> Result<(), ClientError> {
         self.send(&Request::post(secrets::SET, request)).map(drop)
     }
@@ -121,8 +141,8 @@ impl Client {
     /// Removes the secret with this name.
     ///
     /// # Errors
-    /// The client is no administrator, or there is no such secret.
-    pub fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
-        self.send(&Request::post(secrets::REMOVE, &SecretName { name: name.to_owned() })).map(drop)
+    /// The client may not deploy in the team, or there is no such secret.
+    pub fn remove_secret(&self, secret: &SecretName) -> Result<(), ClientError> {
+        self.send(&Request::post(secrets::REMOVE, secret)).map(drop)
     }
 }

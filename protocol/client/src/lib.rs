@@ -11,7 +11,8 @@
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers` | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
-//! | `http`, `login` | connections, with a token or a certificate |
+//! | `provider_login` | the requests of `meseta login` |
+//! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -43,13 +44,17 @@ mod login;
 pub mod membership;
 mod mesos;
 mod mesos_output;
+mod provider_login;
 mod sandbox;
 mod status;
+mod teams;
+mod tickets;
 
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ContextError, Selection};
 pub use error::{ClientError, ConnectionError};
 pub use http::{Request, Response};
 pub use leader::Client;
+pub use provider_login::{LoginClient, PresentedAuthority};
 pub use sandbox::{SandboxClient, TaskSandbox};
 pub use status::ClusterStatus;

@@ -1,5 +1,6 @@
 //! Access levels of tokens and logins.
 
+use protocol::TeamName;
 use protocol::validate::Invalid;
 
 use std::fmt;
@@ -7,7 +8,8 @@ use std::str::FromStr;
 
 /// Kinds of requests that a subject can make. Each level includes the rights of the levels below it, except that viewers
 /// cannot act as frameworks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Level {
     /// Reads the state of the cluster.
     Viewer,
@@ -68,6 +70,17 @@ impl Subject {
     pub fn new(role: &str, principal: Option<&str>) -> Self {
         let level = Level::ALL.into_iter().find(|level| level.name() == role);
         Self { level, principal: principal.map(Into::into) }
+    }
+
+    /// Returns the team of what the subject creates without naming one: its personal team, or `default` for an
+    /// administrator.
+    pub fn own_team(&self) -> TeamName {
+        self.principal.as_deref().filter(|_| !self.is_admin()).map(TeamName::personal).unwrap_or_default()
+    }
+
+    /// Reports whether the subject is an administrator, whom neither teams nor ACLs restrict.
+    pub fn is_admin(&self) -> bool {
+        self.level == Some(Level::Admin)
     }
 
     /// Header in which a master names the client whose request it relays to an agent.

@@ -1,17 +1,20 @@
 //! Who may do what.
 //!
 //! A [`Subject`] is the authenticated sender of a request. Its [`Level`] limits the kinds of requests that it can make at all.
-//! [`Acls`], which operators write in Mesos's JSON format, restrict it further. [`decide`] combines both, and nothing else
-//! decides.
+//! Its rights in a [`Team`] limit the objects. [`Acls`], which operators write in Mesos's JSON format, restrict it further.
+//! [`decide`] combines the three, and nothing else decides.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`level`] | levels and subjects |
 //! | [`action`] | actions, with the level that each of them needs |
 //! | [`acls`], `parse` | ACLs, and their JSON |
+//! | [`team`], `directory` | teams and users |
+//! | `policy`, [`policy_change`] | all of these together, as the registry stores and changes them |
 //! | [`decision`] | the decision, with its reason |
 //! | [`endpoint`] | requirements of HTTP endpoints |
 //! | [`launch`] | actions that a task requests by its description |
+//! | `view` | the objects that a subject may see |
 //! | [`change`] | changes of reservations and volumes |
 //! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
 //! | [`messages`] | roles that may send the messages between nodes |
@@ -19,6 +22,8 @@
 //! | [`join_tokens`] | tokens with which nodes of other hosts join |
 //! | [`credentials`] | password files of Mesos |
 //! | [`realm`] | the parts of the HTTP API that have their own login |
+//! | `provider_login` | users and tokens that result from logins at an identity provider |
+//! | [`shares`] | the owners to which requests are charged, and their limits |
 //! | [`audit`] | the log of changes and rejected requests |
 
 pub mod acls;
@@ -26,8 +31,10 @@ pub mod action;
 mod advice;
 pub mod audit;
 pub mod change;
+mod container_rights;
 pub mod credentials;
 pub mod decision;
+mod directory;
 pub mod endpoint;
 pub mod follow;
 pub mod join_tokens;
@@ -36,16 +43,30 @@ pub mod level;
 pub mod login;
 pub mod messages;
 mod parse;
+mod policy;
+pub mod policy_change;
+mod provider_login;
 pub mod realm;
+pub mod shares;
+pub mod team;
+#[cfg(test)]
+mod team_tests;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod view;
 
 pub use acls::Acls;
 pub use action::{Action, ActionKind};
 pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
+pub use directory::Directory;
 pub use endpoint::Requirement;
 pub use level::{Level, Subject};
 pub use parse::ParseAclsError;
+pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
+pub use policy_change::{PolicyChange, PolicyRejection};
+pub use provider_login::{IssuedLogin, ProviderIdentity, ProviderLogin};
+pub use team::{Privilege, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
+pub use view::Visibility;

@@ -10,8 +10,7 @@ mod sentences;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use access::launch::user_of;
-use access::{Action, ActionKind, Subject, decide};
+use access::{ActionKind, Subject, Visibility};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId};
 
@@ -88,7 +87,16 @@ impl Master {
         question: &Question,
     ) -> Result<Vec<Explanation>, (RejectionKind, String)> {
         let about = question.about.as_str();
-        let visible = self.frameworks().values().filter(|framework| self.may_view(subject, framework));
+        let visibility = Visibility::new(&self.policy, subject);
+        // Every team can have jobs in the role `*`. Their scheduler has no principal, and shows its ID to their owners.
+        let is_public = |framework: &Framework| {
+            framework.id.as_str() == about
+                && framework.info.principal.is_none()
+                && question.role.as_ref().is_some_and(Role::is_default)
+                && !self.policy.has_acls_for(ActionKind::ViewFramework)
+        };
+        let visible =
+            self.frameworks().values().filter(|one| visibility.framework(&one.info) || is_public(one));
         let visible: Vec<&Framework> = visible.collect();
         let is_named = |framework: &Framework| framework.id.as_str() == about || framework.info.name == about;
         let is_framework = visible.iter().any(|framework| is_named(framework));
@@ -120,8 +128,10 @@ impl Master {
         }
         if clients.is_empty() {
             let task_id = TaskId::from(about);
-            let tasks =
-                visible.iter().filter_map(|framework| self.explain_task(subject, framework, &task_id));
+            let tasks = self
+                .frameworks()
+                .values()
+                .filter_map(|framework| self.explain_task(&visibility, framework, &task_id));
             explanations.extend(tasks.take(MAX_EXPLANATIONS));
         }
         if explanations.is_empty() {
@@ -132,8 +142,7 @@ impl Master {
     }
 
     fn may_view(&self, subject: &Subject, framework: &Framework) -> bool {
-        let user = user_of(None, &framework.info.user);
-        decide(&self.config.acls, subject, &Action::on(ActionKind::ViewFramework, user)).allowed
+        Visibility::new(&self.policy, subject).framework(&framework.info)
     }
 
     fn causes(&self, subject: &Subject, query: &OfferQuery<'_>) -> Vec<Cause> {
@@ -161,6 +170,9 @@ impl Master {
         }
         let mut causes: Vec<Cause> = causes.into_values().collect();
         causes.sort_by_key(|cause| Reverse(cause.agents));
+        causes.extend(
+            self.obstacle_of_gang(query).map(|(obstacle, seconds)| Cause { seconds, ..cause(&obstacle) }),
+        );
         causes
     }
 
@@ -180,14 +192,13 @@ impl Master {
     /// Explains the state of a task that is active, unreachable or completed.
     fn explain_task(
         &self,
-        subject: &Subject,
+        visibility: &Visibility,
         framework: &Framework,
         task_id: &TaskId,
     ) -> Option<Explanation> {
         let record = framework.tasks.get(task_id).or_else(|| framework.unreachable.get(task_id));
         let task = record.map(|record| &record.task).or_else(|| framework.completed.get(task_id))?;
-        let action = Action::on(ActionKind::ViewTask, user_of(task.user.as_deref(), &framework.info.user));
-        if !decide(&self.config.acls, subject, &action).allowed {
+        if !visibility.task(&framework.info, task) {
             return None;
         }
         let reason = match record {

@@ -3,8 +3,10 @@
 //! | module | content |
 //! |---|---|
 //! | [`tokens`], [`secrets`] | tokens, revoked nodes, and secrets for tasks |
+//! | [`teams`], [`team_settings`] | teams and users |
 //! | [`administrator`] | the check of their clients, and their requests to the replica |
 //! | [`secret_values`] | the encryption of secrets |
+//! | [`hosts`] | the attributes that agents may have |
 //! | [`can_i`] | explains permissions |
 //! | [`masters`] | endpoints of the replica: members and registry |
 //! | [`changes`], [`weights`], [`quotas`], [`maintenance`] | Mesos's older endpoints that change something |
@@ -13,12 +15,15 @@
 mod administrator;
 pub(super) mod can_i;
 pub(super) mod changes;
+pub(super) mod hosts;
 pub(super) mod maintenance;
 pub(crate) mod maintenance_status;
 pub(crate) mod masters;
 pub(super) mod quotas;
 pub(crate) mod secret_values;
 pub(super) mod secrets;
-pub(super) mod tokens;
+mod team_settings;
+pub(super) mod teams;
+pub(crate) mod tokens;
 pub(super) mod weights;
 pub(crate) mod whitelist;

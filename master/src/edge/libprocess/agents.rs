@@ -226,12 +226,18 @@ impl MasterWire {
                 "this agent of Meseta will register again with its own protocol".to_owned(),
             ));
         }
+        // An agent receives the tasks of all teams.
+        if Subject::new(identity.role(), None).level.is_some_and(|level| level < access::Level::Operator) {
+            return Err(DropReason::Forbidden(format!(
+                "{identity} cannot register an agent: give it \"role\": \"operator\" in --credentials"
+            )));
+        }
         let subject = if *identity == Identity::Trusted {
             Subject::ADMIN
         } else {
             Subject::new("", identity.principal())
         };
-        if !decide(&self.api.acls, &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
+        if !decide(&self.api.policy.current(), &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
             return Err(DropReason::Forbidden(format!(
                 "the ACL 'register_agents' does not permit {subject} to register"
             )));

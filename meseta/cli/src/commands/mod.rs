@@ -6,6 +6,7 @@ mod common;
 mod context;
 mod framework;
 mod images;
+mod login;
 mod maintenance;
 mod masters;
 mod node;
@@ -14,10 +15,12 @@ mod quota;
 mod resolve;
 mod role;
 mod secret;
+mod team;
 mod token;
 mod top;
 mod tui;
 mod ui;
+mod user;
 
 use std::process::ExitCode;
 
@@ -71,9 +74,19 @@ pub enum UserCommand {
     /// Schedule, start or stop the maintenance of hosts
     #[command(subcommand)]
     Maintenance(maintenance::MaintenanceVerb),
+    /// Log in at the identity provider of a cluster
+    Login(login::LoginArgs),
+    /// End the login of a context
+    Logout(login::LogoutArgs),
     /// Store clusters with their logins, and switch between them
     #[command(subcommand)]
     Context(context::ContextVerb),
+    /// Create teams, and set their members, grants and limits
+    #[command(subcommand)]
+    Team(team::TeamVerb),
+    /// List, add or remove the people and programs that use the cluster
+    #[command(subcommand)]
+    User(user::UserVerb),
     /// List, create or revoke the tokens of people, frameworks and nodes
     #[command(subcommand)]
     Token(token::TokenVerb),
@@ -122,7 +135,11 @@ impl UserCommand {
             Self::Image(verb) => verb.run(),
             Self::Offer(verb) => verb.run(),
             Self::Maintenance(verb) => verb.run(),
+            Self::Login(arguments) => arguments.run(),
+            Self::Logout(arguments) => arguments.run(),
             Self::Context(verb) => verb.run(),
+            Self::Team(verb) => verb.run(),
+            Self::User(verb) => verb.run(),
             Self::Token(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
             Self::Node(verb) => verb.run(),

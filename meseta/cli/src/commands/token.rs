@@ -46,12 +46,15 @@ pub struct CreateTokenArgs {
     /// Rights of the token; with agent or master, it admits nodes to the cluster
     #[arg(long, value_parser = ["admin", "operator", "framework", "viewer", "agent", "master"])]
     role: String,
-    /// Time until the token expires [default: never]
+    /// Time until the token expires, or never [default: 90days]
     #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
-    expires: Option<Duration>,
+    expires: Option<TokenLifetime>,
     /// Number of nodes that can join with the token [default: any]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
+    /// Attributes of the agents that join with the token, such as zone:finance
+    #[arg(long, value_name = "NAME:VALUE;...")]
+    attributes: Option<String>,
     /// Format; json and yaml have all fields, the others only the token
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
     output: Format,
@@ -61,10 +64,17 @@ pub struct CreateTokenArgs {
     connection: ConnectionArgs,
 }
 
-fn parse_lifetime(text: &str) -> anyhow::Result<Duration> {
+/// The value of `--expires`. Absent: the token is valid until it is revoked.
+#[derive(Clone, Copy, Debug)]
+struct TokenLifetime(Option<Duration>);
+
+fn parse_lifetime(text: &str) -> anyhow::Result<TokenLifetime> {
+    if text == "never" {
+        return Ok(TokenLifetime(None));
+    }
     let Span(lifetime) = text.parse()?;
     ensure!(lifetime >= Duration::from_secs(1), "expected at least one second");
-    Ok(lifetime)
+    Ok(TokenLifetime(Some(lifetime)))
 }
 
 /// Returns the ID in an argument, which may also be a whole token. Its secret must not appear in messages.
@@ -101,8 +111,10 @@ impl CreateTokenArgs {
         CreateToken {
             principal: self.principal.clone(),
             role: self.role.clone(),
-            lifetime_secs: self.expires.map(|lifetime| lifetime.as_secs()),
+            lifetime_secs: self.expires.and_then(|lifetime| Some(lifetime.0?.as_secs())),
+            never_expires: matches!(self.expires, Some(TokenLifetime(None))),
             uses: self.uses,
+            attributes: self.attributes.clone(),
         }
     }
 
@@ -123,7 +135,8 @@ impl CreateTokenArgs {
 
 /// Formats the tokens. `now` is in seconds since 1970.
 fn listing(list: &TokenList, now: f64) -> Listing {
-    let mut listing = Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED"]);
+    let mut listing =
+        Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED", "ATTRIBUTES"]);
     for token in &list.tokens {
         let cells = [
             token.id.clone(),
@@ -132,6 +145,7 @@ fn listing(list: &TokenList, now: f64) -> Listing {
             token.expires.map_or("never".to_owned(), |expires| expiry(expires - now)),
             optional(token.remaining_uses),
             date(Some(token.created)),
+            optional(token.attributes.as_ref()),
         ];
         listing.push(cells, token);
     }
@@ -162,8 +176,14 @@ mod tests {
     #[test]
     fn arguments_are_parsed() {
         assert!(matches!(verb("token"), TokenVerb::List(_)));
-        let expected =
-            CreateToken { principal: None, role: "agent".into(), lifetime_secs: Some(120), uses: Some(3) };
+        let expected = CreateToken {
+            principal: None,
+            role: "agent".into(),
+            lifetime_secs: Some(120),
+            never_expires: false,
+            uses: Some(3),
+            attributes: None,
+        };
         let create = verb("token create --role=agent --expires=2mins --uses=3");
         assert!(matches!(create, TokenVerb::Create(arguments) if arguments.request() == expected));
         let token = Token::generate().unwrap();
@@ -192,6 +212,7 @@ mod tests {
             created: 1.0,
             expires,
             remaining_uses,
+            attributes: None,
         };
         let tokens = vec![
             token("aaaaaaaa", "admin", None, None),

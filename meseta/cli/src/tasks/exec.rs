@@ -18,7 +18,7 @@ use protocol::{CommandInfo, TaskState};
 use super::console::{ConsoleEnd, RemoteConsole, call_of, window_size};
 use super::flags::Assignments;
 use super::lookup::{FrameworkArg, NamedTasks, is_active, short_state};
-use crate::connection::ConnectionArgs;
+use super::scheduler::SchedulerArgs;
 use crate::exit::{self, ExitError, not_found, usage};
 use crate::output::print_progress;
 
@@ -71,7 +71,7 @@ struct ContainerArgs {
     #[arg(long, value_enum)]
     via: Option<Via>,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    connection: SchedulerArgs,
 }
 
 /// The server that a session connects to.
@@ -97,9 +97,10 @@ impl ContainerArgs {
         let not_running = || {
             not_found(format!("task {} is not running: its state is {}", task.id, short_state(task.state)))
         };
-        let id = task.container_id.as_ref().filter(|_| is_active(task.state)).ok_or_else(not_running)?.into();
+        let running = task.container_id.as_ref().filter(|_| is_active(task.state));
+        let id: v1::ContainerId = running.ok_or_else(not_running)?.into();
         let address = task.agent_address.as_ref().ok_or_else(not_running)?;
-        let direct = || ContainerEndpoint::direct(&client, address);
+        let direct = || ContainerEndpoint::direct(&client, address, &task.agent_id, &id.clone().into());
         let through_master = || ContainerEndpoint::through_master(&client, &task.agent_id);
         let endpoint = match self.via {
             Some(Via::Master) => through_master()?,

@@ -22,12 +22,14 @@ mod hooks;
 mod membership;
 mod names;
 pub mod repair;
+mod rules;
 mod scheduling;
 mod storage;
 pub mod web;
 pub mod zookeeper;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -44,6 +46,8 @@ use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::storage::OpenedRegistry;
 use crate::flags::parsers::Names;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
+use crate::login::LoginService;
+use crate::login::provider::ProviderLogins;
 use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
@@ -97,6 +101,7 @@ struct MasterSetup {
     join_token: Option<Token>,
     membership: Membership,
     master: MasterStart,
+    provider: Option<Arc<ProviderLogins>>,
 }
 
 impl MasterSetup {
@@ -116,7 +121,12 @@ impl MasterSetup {
         master.max_event_subscribers = flags.history.max_operator_event_stream_subscribers;
         master.hooks = hooks::find(Names::of(&flags.hooks))?;
         master.web = web::settings(program, listen.policy.as_deref());
-        Ok(Self { listen, join_token, membership, master })
+        master.rate_limits = flags.rate_limits.clone().unwrap_or_default();
+        if let Some(policy) = &listen.policy {
+            policy.accounts.set_own_rules(master.config.rules.clone());
+        }
+        let provider = flags.provider.provider(flags.logins.insecure)?;
+        Ok(Self { listen, join_token, membership, master, provider })
     }
 }
 
@@ -124,7 +134,7 @@ fn master_config(flags: &MasterFlags, plugins: Plugins) -> Result<MasterConfig, 
     let mut config = MasterConfig {
         hostname: flags.address.hostname(),
         cluster: flags.cluster.clone(),
-        acls: flags.permissions.acls(flags.logins.insecure)?,
+        rules: flags.model.rules(&*flags.permissions.acls(flags.logins.insecure)?),
         ..MasterConfig::default()
     };
     flags.required_logins.apply(flags.logins.insecure, &mut config)?;
@@ -153,7 +163,7 @@ async fn serve(
     survived: SurvivedSignals,
 ) -> Result<ExitCode> {
     let flags: MasterFlags = values.parse()?;
-    let MasterSetup { mut listen, join_token, membership, mut master } =
+    let MasterSetup { mut listen, join_token, membership, mut master, provider } =
         MasterSetup::new(&flags, values, program)?;
     let work_dir = WorkDir::lock(&flags.work_dir, "master")?;
     let log = flags.log.own.start("master")?;
@@ -162,7 +172,6 @@ async fn serve(
     membership.choose_advertised_ip(&mut listen).await?;
     let policy = listen.policy.clone();
     let hostname = master.config.hostname.clone();
-    let acls = master.config.acls.clone();
     master.web.directory = flags.webui_dir.clone().filter(|directory| web::is_usable(directory));
     master.web.audit_log = policy.is_some().then(|| work_dir.path().join("audit.log"));
 
@@ -170,7 +179,7 @@ async fn serve(
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
     let protect =
-        authority::protect(&node, policy.as_deref(), &hostname, &membership, join_token, work_dir.path());
+        authority::protect(&node, policy.as_ref(), &hostname, &membership, join_token, work_dir.path());
     let admission = tokio::select! {
         biased;
         signal = signals.next() => {
@@ -194,14 +203,16 @@ async fn serve(
     cluster_check::reject_duplicate(&node, identity.id, registered).await?;
 
     let replica = ReplicaConfig { hostname, tick: flags.replication.raft_tick(), ..replica_config(&node) };
+    let roles = master.config.roles.clone();
     let handle = start_group(&node, replica, opened, master)?;
     if let Some(policy) = &policy {
         access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
+        LoginService::start(&node, &handle, policy.clone(), provider)?;
     }
     if let Some(admission) = &admission {
         admission.use_registry(&handle);
     }
-    flags.scheduler.embed(&node, &handle, acls).await?;
+    flags.scheduler.embed(&node, &handle, roles).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;

@@ -147,13 +147,6 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
     let (_master, address) = start_master_with(directory.path(), &["--no-jobs"]);
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     JobsUser::of(&address).expect(&["status"], 66, "--no-jobs");
-    let passwords = directory.path().join("passwords");
-    std::fs::write(&passwords, "alice secret").unwrap();
-    JobsUser::of(&address).expect(
-        &["jobs", &format!("--credentials={}", passwords.display())],
-        64,
-        "same --acls",
-    );
     for instances in 1..=2 {
         let mut user = JobsUser::of(&address);
         let mut scheduler = user.start(&["jobs", "--port=0"]);
@@ -164,6 +157,11 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
             "running",
         );
         assert_eq!(user.until("nap", |_| true)["tasks"].as_array().unwrap().len(), instances);
+        let team = format!("team{instances}");
+        let submit = ["submit", "--name=idle", "--instances=0", "--team", &team, "--", "true"];
+        assert!(user.run(&submit).1.contains("there is no team"));
+        JobsUser::of(&address).expect(&["team", "create", &team], 0, "");
+        crate::support::wait_until("the scheduler must follow the policy", || user.run(&submit).0 == 0);
     }
 }
 

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
 pub const MAX_NAME_BYTES: usize = 128;
+/// Maximum length of the name of a job's team, in bytes: keys of the store contain it.
+pub const MAX_TEAM_BYTES: usize = 256;
 /// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value
 /// of the store.
 pub const MAX_SPEC_BYTES: usize = 256 << 10;
@@ -15,7 +17,7 @@ pub const MAX_INSTANCES: u32 = 30_000;
 pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
 /// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
 pub const MAX_NODES: u32 = 1000;
-/// Maximum number of ports, volumes, networks, constraints or sidecars of a job.
+/// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
 /// Maximum of any duration in a job file, so that sums of times cannot overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(3650 * 86_400);

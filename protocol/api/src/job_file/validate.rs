@@ -52,7 +52,10 @@ impl JobSpec {
         let rules = format!(
             "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
         );
-        require(self.name.len() <= MAX_NAME_BYTES && self.name.split('/').all(is_word), "name", &rules)?;
+        let name = self.name.base();
+        let is_valid = name.len() <= MAX_NAME_BYTES && name.split('/').all(is_word) && !self.name.is_run();
+        require(is_valid, "name", &rules)?;
+        self.validate_team()?;
         require(
             self.kind.is_some(),
             "type",
@@ -432,6 +435,11 @@ fn validate_container(
         *size.cpus > Scalar::ZERO && size.mem.amount() > Scalar::ZERO,
         &field,
         "need cpus and mem above zero",
+    )?;
+    require(
+        size.custom.len() <= MAX_LIST_ITEMS,
+        &format!("{field}.custom"),
+        &format!("can have at most {MAX_LIST_ITEMS} entries"),
     )?;
     let is_custom =
         |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());

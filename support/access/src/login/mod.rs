@@ -19,15 +19,18 @@
 mod accounts;
 mod cram;
 mod failures;
+pub mod host;
 mod jwt;
 pub mod limits;
 mod password;
 mod sealing;
 #[cfg(test)]
 mod tests;
+pub mod ticket;
 
 pub use accounts::{Accounts, PasswordAccount, TokenAccount};
 pub use cram::CramKey;
+pub(crate) use failures::network;
 pub use jwt::JwtKey;
 pub use libactor::login::{LoginError, SecretHash, Token};
 pub use sealing::SealingKey;

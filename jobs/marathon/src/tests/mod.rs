@@ -1,6 +1,8 @@
 //! The adapters on a model of a cluster, also together with Meseta's own API.
 
-use access::Acls;
+mod teams;
+
+use access::{AccessPolicy, Acls};
 use jobs::model::{self, ModelCluster, variable};
 use libactor::http::HttpRequest;
 use libactor::{Identity, Random};
@@ -8,7 +10,7 @@ use serde_json::{Value, json};
 
 struct ApiClient {
     cluster: ModelCluster,
-    acls: Acls,
+    policy: AccessPolicy,
     identity: Identity,
     /// The header with the ignored fields of the last request.
     ignored: String,
@@ -18,7 +20,7 @@ impl ApiClient {
     fn new() -> Self {
         Self {
             cluster: ModelCluster::new(3),
-            acls: Acls::default(),
+            policy: AccessPolicy::mesos(Acls::default()),
             identity: Identity::Trusted,
             ignored: String::new(),
         }
@@ -28,7 +30,7 @@ impl ApiClient {
         let request = model::request(line, body.to_string().into()).unwrap();
         let request = HttpRequest { identity: self.identity.clone(), ..request };
         let jobs = self.cluster.jobs.at(self.cluster.now);
-        let response = model::respond(jobs, &self.acls, &crate::adapters(), request);
+        let response = model::respond(jobs, &self.policy, &crate::adapters(), request);
         self.ignored = response
             .headers
             .get("meseta-ignored-fields")
@@ -227,7 +229,8 @@ fn jobs_need_the_permissions_of_a_framework() {
         { "principals": { "values": ["alice"] }, "users": { "values": ["alice"] } },
         { "principals": { "type": "ANY" }, "users": { "type": "NONE" } },
     ]);
-    client.acls = json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap();
+    client.policy =
+        AccessPolicy::mesos(json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap());
     let file = |user| json!({ "job": { "name": "a", "type": "batch", "command": "x", "user": user } });
     for (role, user, status) in
         [("viewer", "alice", 403), ("framework", "root", 403), ("framework", "alice", 200)]
@@ -235,7 +238,7 @@ fn jobs_need_the_permissions_of_a_framework() {
         client.identity = Identity::verified(role, Some("alice".into()));
         client.expect(status, "POST /meseta/v1/jobs/submit", file(user));
     }
-    assert_eq!(client.cluster.jobs.current(&"a".into()).tenant().principal.as_deref(), Some("alice"));
+    assert_eq!(client.cluster.jobs.current(&"a".into()).owner().submitter.as_deref(), Some("alice"));
     client.expect(403, "POST /v2/apps", json!({ "id": "b", "cmd": "x", "user": "root" }));
     client.expect(
         403,
@@ -245,7 +248,7 @@ fn jobs_need_the_permissions_of_a_framework() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [] }));
     client.expect(404, "GET /meseta/v1/jobs/status?name=a", Value::Null);
-    client.acls = Acls::default();
+    client.policy = AccessPolicy::mesos(Acls::default());
     client.expect(403, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));
     client.expect(403, "POST /meseta/v1/jobs/submit", file("bob"));
     client.identity = Identity::verified("viewer", Some("bob".into()));
@@ -392,14 +395,16 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
 }
 
-/// Submits a job, and returns the command of its first task.
-fn first_command(line: &str, body: Value) -> protocol::CommandInfo {
+/// Submits a job, and returns the user with which its first task replaces that of the image.
+fn first_user(line: &str, body: Value) -> Option<String> {
     let mut client = ApiClient::new();
     client.identity = Identity::verified("framework", Some("alice".into()));
     let (status, text) = client.send(line, body);
     assert!(status < 300, "{text}");
     client.cluster.run(2);
-    client.cluster.launched[0].command.clone().unwrap()
+    let task = &client.cluster.launched[0];
+    let has_image_user = task.labels.iter().any(|label| label.key == protocol::container::IMAGE_USER_LABEL);
+    task.command.clone().unwrap().user.filter(|_| !has_image_user)
 }
 
 #[test]
@@ -413,14 +418,13 @@ fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
     ] {
         let file = format!("name = 'a'\ntype = 'service'\nimage = 'app'\n{fields}");
         let job = api::job_file::JobSpec::parse(&file).unwrap();
-        let command =
-            first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
-        assert_eq!(command.user.as_deref(), expected, "{fields}");
+        let user = first_user("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
+        assert_eq!(user.as_deref(), expected, "{fields}");
     }
     for kind in ["MESOS", "DOCKER"] {
         for user in [Some("nobody"), None] {
             let app = json!({ "id": "a", "user": user, "container": { "type": kind, "docker": { "image": "app" } } });
-            assert_eq!(first_command("POST /v2/apps", app).user.as_deref(), user);
+            assert_eq!(first_user("POST /v2/apps", app).as_deref(), user);
         }
     }
 }
