@@ -6,7 +6,7 @@ use protocol::wire::registry as stored;
 use protocol::{AgentId, FrameworkId, Role, UnixTime};
 use stored::operation::Operation as Stored;
 
-use super::access::{change_to_stored, changed_policy, created, revoked_node};
+use super::access::{change_to_stored, changed_policy, created, from_json, revoked_node};
 use super::agents::{agent, agent_to_stored, drain, drain_to_stored};
 use super::frameworks::{framework, framework_to_stored};
 use super::resources::{amounts, amounts_to_stored, duration, duration_to_stored, uuid, uuid_to_stored};
@@ -153,16 +153,12 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
             Operation::ChangeAccess(AccessChange::UseToken { id, at: UnixTime(at) })
         }
         Stored::RevokeNode(stored) => Operation::ChangeAccess(revoked_node(stored)),
-        Stored::ChangeHosts(json) => {
-            Operation::ChangeAccess(AccessChange::Hosts(super::access::from_json(&json)?))
-        }
+        Stored::ChangeHosts(json) => Operation::ChangeAccess(AccessChange::Hosts(from_json(&json)?)),
         Stored::RotateJoinTokens(_) => Operation::ChangeAccess(AccessChange::RotateJoinTokens),
         Stored::WriteStore(stored) => Operation::WriteStore(store::write(stored)),
         Stored::ChangePolicy(json) => Operation::ChangeAccess(changed_policy(&json)?),
         Stored::SetSecret(stored) => Operation::ChangeAccess(secrets::set(stored)),
-        Stored::RemoveSecret(stored::SecretRef { name }) => {
-            Operation::ChangeAccess(AccessChange::RemoveSecret { name })
-        }
+        Stored::RemoveSecret(one) => Operation::ChangeAccess(AccessChange::RemoveSecret { name: one.name }),
     })
 }
 
