@@ -202,6 +202,8 @@ fn spawn_master(hosts: &NetworkHosts, directory: &Path, id: u8) -> Daemon {
             &format!("--ip={}", hosts.address(id)),
             &format!("--port={PORT}"),
             "--allocation_interval=200ms",
+            // The load runs its tasks as root.
+            "--permissions=mesos",
             &join_token,
         ])
     })
