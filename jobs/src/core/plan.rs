@@ -64,6 +64,7 @@ impl Jobs {
             stop: stopped,
             start,
             placements,
+            queue: None,
             fits: unplaced.is_none(),
             message: wait.map(|wait| wait.message).unwrap_or_default(),
         })

@@ -85,7 +85,11 @@ impl Jobs {
         let mut demands: Vec<&Demand> = self.demands.values().collect();
         demands.sort_by_key(|demand| &demand.rank);
         let entries = demands.into_iter().zip(1..).map(|(demand, position)| QueueEntry {
-            position,
+            place: api::jobs::QueuePlace { position, estimated_start: None, reserved: false },
+            class: demand.wanted.version.spec.class(),
+            user: None,
+            time_limit_secs: demand.wanted.version.spec.time_limit.as_ref().map(|limit| limit.0.as_secs()),
+            waiting: api::jobs::WaitReason::Resources,
             team: demand.rank.job.team(),
             name: Some(demand.rank.job.clone()),
             tasks: demand.wanted.count,

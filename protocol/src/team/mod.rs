@@ -1,7 +1,9 @@
 //! Teams: the owners of everything on a cluster. Not in Mesos. `docs/internals/teams.md` has the design.
 
+mod class;
 mod name;
 mod owner;
 
+pub use class::JobClass;
 pub use name::TeamName;
 pub use owner::{Owner, SUBMITTER_LABEL, TEAM_LABEL};

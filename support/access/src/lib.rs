@@ -67,6 +67,6 @@ pub use parse::ParseAclsError;
 pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
 pub use provider_login::{IssuedLogin, ProviderIdentity, ProviderLogin};
-pub use team::{Privilege, Right, Team, TeamLimits, User};
+pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
 pub use view::Visibility;

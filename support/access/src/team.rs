@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use protocol::validate::Invalid;
-use protocol::{Ranges, Role};
+use protocol::{JobClass, Ranges, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::provider_login::{IssuedLogin, ProviderIdentity};
@@ -67,6 +67,35 @@ pub struct Team {
     pub ports: Ranges,
     /// Limits of the team's objects.
     pub limits: TeamLimits,
+    /// Limits of the team's jobs in the queue.
+    #[serde(skip_serializing_if = "QueueLimits::is_empty")]
+    pub queue: QueueLimits,
+    /// The classes that the team's jobs may have. Absent: all except `urgent`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub classes: Option<BTreeSet<JobClass>>,
+}
+
+/// Limits of the jobs of a team, or of one user in all teams. An absent value means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct QueueLimits {
+    /// GPUs that the jobs use at once.
+    pub gpus: Option<u64>,
+    /// Batch jobs that have tasks at once. Further ones wait.
+    pub running_jobs: Option<u64>,
+    /// Batch jobs that wait for their first task. Further ones are refused.
+    pub waiting_jobs: Option<u64>,
+    /// The time limit of batch jobs that have none, in seconds.
+    pub default_time_secs: Option<u64>,
+    /// The longest time limit of batch jobs, in seconds.
+    pub max_time_secs: Option<u64>,
+}
+
+impl QueueLimits {
+    /// Reports whether no limit is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Limits of what a team can make the masters store and serve. The quota of its role limits its resources.
@@ -105,6 +134,9 @@ pub struct User {
     pub logins: Vec<IssuedLogin>,
     /// Settings of the personal team. Absent: those of `users`.
     pub personal_team: Option<Box<Team>>,
+    /// Limits of the jobs that the user submits, in all teams together.
+    #[serde(skip_serializing_if = "QueueLimits::is_empty")]
+    pub queue: QueueLimits,
     /// Whether the user has left. The record stays, so that no password or identity provider brings the user back.
     pub is_removed: bool,
 }

@@ -27,9 +27,10 @@ mod values;
 mod written;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::notation::{ByteSize, Span};
-use protocol::{Resource, Resources, Role, Scalar, TeamName};
+use protocol::{JobClass, Resource, Resources, Role, Scalar, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -45,6 +46,10 @@ pub use written::{Notation, Written};
 pub const SCHEMA: &str = include_str!("../../../../docs/job.schema.json");
 /// The role for persistent volumes in the team `default`, because nothing can be reserved for `*`.
 const VOLUME_ROLE: &str = "jobs";
+/// Default time between SIGTERM and SIGKILL for batch tasks. Source: Slurm.
+const BATCH_KILL_GRACE: Duration = Duration::from_secs(30);
+/// Default time between SIGTERM and SIGKILL for services. Source: Mesos.
+const SERVICE_KILL_GRACE: Duration = Duration::from_secs(3);
 
 /// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they
 /// do not know, and must be able to lead during an upgrade.
@@ -104,6 +109,11 @@ pub struct JobSpec {
     /// The role whose resources the job uses. Default: that of its team. For administrators, it is "*", or
     /// "jobs" with persistent volumes.
     pub role: Option<String>,
+    /// "service", "urgent", "normal" or "scavenger". The queue serves the classes in this order. Default: "service"
+    /// for a service, and otherwise "normal".
+    #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub class: Option<JobClass>,
     /// Jobs of a user with a higher priority start first.
     pub priority: i32,
     /// Resources of each task.
@@ -114,6 +124,10 @@ pub struct JobSpec {
     /// Constraints on agents, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
     #[serde(deserialize_with = "constraint::read_list")]
     pub constraints: Vec<Written<Constraint>>,
+    /// Conditions on agents, such as "gpu_model == h100", that apply only if such an agent has room. The first one is
+    /// the most important.
+    #[serde(deserialize_with = "constraint::read_list", skip_serializing_if = "is_default")]
+    pub prefer: Vec<Written<Constraint>>,
     /// Environment variables by name.
     pub env: BTreeMap<String, String>,
     /// Environment variables with the names of the cluster's secrets that they contain.
@@ -137,7 +151,7 @@ pub struct JobSpec {
     pub ready: Option<CheckSpec>,
     /// A check whose repeated failure kills the task.
     pub health: Option<CheckSpec>,
-    /// Time between SIGTERM and SIGKILL. Default: 3s.
+    /// Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services.
     pub kill_grace: Option<Written<Span>>,
     /// Time that a task may be unreachable before it is replaced. Default: 0s.
     pub replace_after: Option<Written<Span>>,
@@ -378,6 +392,21 @@ impl JobSpec {
     /// Returns the type of a valid job.
     pub fn kind(&self) -> JobKind {
         self.kind.unwrap_or_default()
+    }
+
+    /// Returns the class of the job in the queue.
+    pub fn class(&self) -> JobClass {
+        self.class.unwrap_or(if self.kind() == JobKind::Service {
+            JobClass::Service
+        } else {
+            JobClass::Normal
+        })
+    }
+
+    /// Returns the time between SIGTERM and SIGKILL.
+    pub fn kill_grace(&self) -> Duration {
+        let default = if self.kind() == JobKind::Service { SERVICE_KILL_GRACE } else { BATCH_KILL_GRACE };
+        self.kill_grace.as_ref().map_or(default, |grace| grace.0)
     }
 
     /// Returns the number of instances, array tasks or nodes.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use protocol::{AgentId, FrameworkId, Reason, Role, TaskId, TaskState, TeamName};
+use protocol::{AgentId, FrameworkId, JobClass, Reason, Role, TaskId, TaskState, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -321,6 +321,16 @@ pub enum WaitReason {
     VolumeAgent,
     /// The task would fit on an agent whose resources are in use.
     BusyAgents,
+    /// The free resources are reserved for a job that is ahead in the queue.
+    Reservation,
+    /// The job waits for the tasks that it has preempted.
+    Preempting,
+    /// The job's team, user or role has reached a limit, or the resources are guaranteed to other roles.
+    Limit,
+    /// The task would not end before the maintenance of the agents that have room.
+    Maintenance,
+    /// A user has held the job.
+    Held,
     /// The constraints exclude every agent, given the job's other tasks.
     OtherTasks,
     /// The task would fit on no agent, even if all were idle.
@@ -357,11 +367,33 @@ pub struct JobList {
     pub jobs: Vec<JobSummary>,
 }
 
+/// The place of a waiting job in the queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct QueuePlace {
+    /// The position among the jobs of all teams, from 1.
+    pub position: usize,
+    /// The time at which the next task starts if all tasks before it use their whole time limits. Absent if one of
+    /// those has no limit, or if the job cannot run on this cluster.
+    pub estimated_start: Option<f64>,
+    /// Whether agents are reserved for the job.
+    pub reserved: bool,
+}
+
 /// A job that waits for resources, as every client may see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct QueueEntry {
-    /// The place by priority and time of submission, from 1. Between teams, their shares decide first.
-    pub position: usize,
+    /// The place and the estimated start, whose fields are inlined in JSON.
+    #[serde(flatten)]
+    pub place: QueuePlace,
+    /// The class of the job.
+    #[schema(value_type = String)]
+    pub class: JobClass,
+    /// The person whose share the job uses, if the client may see the job.
+    pub user: Option<String>,
+    /// The time limit of each task, in seconds.
+    pub time_limit_secs: Option<u64>,
+    /// The reason why the job waits.
+    pub waiting: WaitReason,
     /// The team that owns the job.
     #[schema(value_type = String)]
     pub team: TeamName,
@@ -422,6 +454,9 @@ pub struct JobSummary {
     pub ended_at: Option<f64>,
     /// Why the job waits, if it does.
     pub waiting: Option<WaitReason>,
+    /// The place in the queue, while tasks of the job wait for resources.
+    #[serde(default)]
+    pub queue: Option<QueuePlace>,
     /// Present while tasks of the job wait for resources.
     pub wanted_offer: Option<WantedOffer>,
     /// Why the job waits or has failed, for people. Empty if there is nothing to explain.
@@ -579,6 +614,9 @@ pub struct JobPlan {
     pub placements: BTreeMap<String, usize>,
     /// Whether all tasks that may run at once fit now.
     pub fits: bool,
+    /// The place that the job would get in the queue, unless it would start at once.
+    #[serde(default)]
+    pub queue: Option<QueuePlace>,
     /// Why the others do not fit.
     pub message: String,
 }

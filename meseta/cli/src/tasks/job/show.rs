@@ -108,7 +108,7 @@ pub(super) fn queue(client: &Client) -> anyhow::Result<Listing> {
     entries.retain(|entry| client.selected_team().is_none_or(|team| entry.team == *team));
     for entry in &entries {
         let cells = [
-            entry.position.to_string(),
+            entry.place.position.to_string(),
             entry.team.to_string(),
             optional(entry.name.as_ref()),
             entry.tasks.to_string(),
