@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`jobs`], [`job_file`] | services, batch jobs and scheduled jobs |
+//! | [`usage`] | the records of ended tasks, and their sums |
 //! | [`tasks`] | finding and killing the tasks of all frameworks |
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
 //! | [`explain`] | why a framework gets no offers |
@@ -43,6 +44,7 @@ pub mod teams;
 pub mod text;
 pub mod tickets;
 pub mod tokens;
+pub mod usage;
 
 pub use error::{ApiError, ErrorCode};
 

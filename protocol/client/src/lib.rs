@@ -49,6 +49,7 @@ mod sandbox;
 mod status;
 mod teams;
 mod tickets;
+mod usage;
 
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ContextError, Selection};
