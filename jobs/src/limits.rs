@@ -21,6 +21,10 @@ pub(crate) const CROWDED_BYTES: u64 = 256 << 20;
 pub(crate) const MAX_STORED_BYTES: u64 = 384 << 20;
 /// Further space for administrators, in bytes. The store allows 512 MiB in all.
 pub(crate) const ADMIN_RESERVE_BYTES: u64 = 64 << 20;
+/// Maximum size of the descriptions of a gang's containers, which are all launched at once, in bytes.
+pub(crate) const MAX_GANG_BYTES: u64 = 128 << 20;
+/// Estimated size of one host in the variables that list the members of a gang, in bytes.
+pub(crate) const GANG_HOST_BYTES: u64 = 64;
 /// Maximum number of a team's host names and ports at load balancers, besides the ports that it was granted.
 pub(crate) const MAX_TEAM_ROUTES: u64 = 1000;
 /// Number of versions of a job that are retained. Source: Marathon.
@@ -79,8 +83,6 @@ pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub const MAX_REQUESTS: usize = 1024;
 /// Maximum number of HTTP requests that wait for a change of a job.
 pub(crate) const MAX_WATCHES: usize = 4096;
-/// A principal other than the administrators gets one of this many parts of the requests, watches and event streams.
-pub const PRINCIPAL_PARTS: usize = 8;
 /// Time for which a watch collects changes other than the end of its job. A large array changes all the time.
 pub(crate) const WATCH_COALESCING: Duration = Duration::from_millis(25);
 /// Maximum size of a request body, in bytes.

@@ -15,15 +15,11 @@ pub const BRIDGE_NETWORK: &str = "bridge";
 /// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
 pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
 /// Environment variable of a command that names its user inside its image. The user of the command is then only its
-/// account on the host.
+/// account on the host. An empty value stands for the `USER` of the image.
 pub const IMAGE_USER_VARIABLE: &str = "MESETA_IMAGE_USER";
 
 /// Account on the host of a task whose user exists only in its image.
 pub const UNPRIVILEGED_ACCOUNT: &str = "nobody";
-
-/// The label of a task whose user is only its account on the host. With the value `true`, the command runs as the user
-/// of its image, as if the framework had named the account. In a task group, the account is that of the executor.
-pub const IMAGE_USER_LABEL: &str = "meseta.image_user";
 
 /// Parameters of Docker containers that give them no access to their host and lift no limit.
 const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-search entrypoint env hostname init label \
@@ -58,9 +54,15 @@ pub fn host_account(user: &str) -> &str {
     if has_group(user) { UNPRIVILEGED_ACCOUNT } else { user }
 }
 
-/// Returns whether a task with these labels runs as the user of its image. See [`IMAGE_USER_LABEL`].
-pub fn retains_image_user(labels: &[Label]) -> bool {
-    labels.iter().any(|label| label.key == IMAGE_USER_LABEL && label.value.as_deref() == Some("true"))
+/// Returns the value of [`IMAGE_USER_VARIABLE`] in a command.
+pub fn image_user(command: &crate::CommandInfo) -> Option<&str> {
+    let variable = command.environment.0.iter().rfind(|(name, _)| name == IMAGE_USER_VARIABLE);
+    variable.map(|(_, user)| user.as_str())
+}
+
+/// Returns whether a command runs as the `USER` of its image. In a task group, its account is that of the executor.
+pub fn retains_image_user(command: &crate::CommandInfo) -> bool {
+    image_user(command) == Some("")
 }
 
 /// The build to which an agent has resolved the tag of an image. Status updates carry it as a label.

@@ -49,6 +49,8 @@ pub const MAX_COMPLETED_TASKS_PER_EXECUTOR: usize = 200;
 pub const MAX_COMPLETED_EXECUTORS: usize = 10_000;
 /// Maximum number of completed tasks that are remembered in total. Not in Mesos: about 50 MB.
 pub const MAX_COMPLETED_TASKS: usize = 20_000;
+/// Maximum size of one field of a team's completed task or executor, such as its labels, in bytes. Not in Mesos.
+pub const MAX_HISTORY_FIELD_BYTES: usize = 4 << 10;
 /// CPUs of the command executor, in thousandths. Source: Mesos `DEFAULT_EXECUTOR_CPUS`.
 pub const COMMAND_EXECUTOR_CPUS_MILLIS: u64 = 100;
 /// Memory of the command executor, in MB. Source: Mesos `DEFAULT_EXECUTOR_MEM`.

@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use access::launch::user_of;
-use access::{AccessPolicy, Action, ActionKind, Level, Requirement, Subject, decide};
+use access::{Action, ActionKind, Level, Requirement, Subject, Visibility, decide};
 use libactor::Node;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use protocol::{ExecutorInfo, FrameworkInfo, Label, Owner, Resource, Task, TaskInfo, TeamName};
+use protocol::{ExecutorInfo, FrameworkInfo, Owner, Resource, TeamName};
 
 use super::api::Api;
 use super::containers::ContainerClient;
@@ -60,7 +60,7 @@ fn requirement(actor: &str, route: &str, request: &HttpRequest) -> Requirement {
         (name, _) if name != actor => Requirement::Level(Level::Admin),
         // Executors have no level: the machine identifies them.
         (_, "/health" | "/version" | "/api/v1/executor") => Requirement::Nothing,
-        // They can only make calls on containers, which have their own rules.
+        // Executors can only make calls on containers, which have their own rules.
         (_, "/api/v1") if ContainerClient::indirect(request).is_some() => Requirement::Nothing,
         (_, "/flags") => Requirement::all(ActionKind::ViewFlags),
         (_, ::api::images::LIST) => Requirement::all(ActionKind::ViewContainer),
@@ -78,64 +78,29 @@ fn requirement(actor: &str, route: &str, request: &HttpRequest) -> Requirement {
 
 /// View permissions of a subject.
 #[derive(Clone, Debug)]
-pub(crate) struct ViewRights {
-    policy: AccessPolicy,
-    subject: Subject,
-}
+pub(crate) struct ViewRights(Visibility);
 
 impl ViewRights {
     pub(super) fn new(policy: &AgentPolicy, subject: Subject) -> Result<Self, ErrorResponse> {
-        Ok(Self { policy: policy.current(&subject)?, subject })
+        Ok(Self(Visibility::new(&policy.current(&subject)?, &subject)))
     }
 
     fn is_restricted(&self, kinds: &[ActionKind]) -> bool {
-        self.subject.level != Some(Level::Admin) && kinds.iter().any(|kind| self.policy.restrict(*kind))
+        !self.0.subject().is_admin() && kinds.iter().any(|kind| self.0.policy().restrict(*kind))
     }
 
     pub(super) fn allows(&self, kind: ActionKind, object: &str, team: &TeamName) -> bool {
-        decide(&self.policy, &self.subject, &Action::on(kind, object).in_team(team)).allowed
+        decide(self.0.policy(), self.0.subject(), &Action::on(kind, object).in_team(team)).allowed
     }
 
     /// Returns whether the subject may see the flags of the agent.
     pub(crate) fn flags(&self) -> bool {
-        decide(&self.policy, &self.subject, &Action::all(ActionKind::ViewFlags)).allowed
-    }
-
-    fn framework(&self, info: &FrameworkInfo) -> bool {
-        self.allows(ActionKind::ViewFramework, user_of(None, &info.user), &Owner::of_framework(info).team)
-    }
-
-    /// Returns whether the subject may see a task or an executor. One that a framework runs for another owner is
-    /// treated as if that owner had a framework of its own.
-    fn part(
-        &self,
-        kind: ActionKind,
-        framework: &FrameworkInfo,
-        labels: &[Label],
-        user: Option<&str>,
-    ) -> bool {
-        let owner = Owner::of(labels, framework);
-        let of_framework = user.filter(|_| owner != Owner::of_framework(framework));
-        self.allows(ActionKind::ViewFramework, user_of(of_framework, &framework.user), &owner.team)
-            && self.allows(kind, user_of(user, &framework.user), &owner.team)
-    }
-
-    fn executor(&self, framework: &FrameworkInfo, executor: &ExecutorInfo) -> bool {
-        self.part(ActionKind::ViewExecutor, framework, &executor.labels, executor.command.user.as_deref())
+        decide(self.0.policy(), self.0.subject(), &Action::all(ActionKind::ViewFlags)).allowed
     }
 
     fn container(&self, framework: &FrameworkInfo, executor: &ExecutorInfo) -> bool {
         let user = user_of(executor.command.user.as_deref(), &framework.user);
         self.allows(ActionKind::ViewContainer, user, &Owner::of(&executor.labels, framework).team)
-    }
-
-    fn task(&self, framework: &FrameworkInfo, task: &Task) -> bool {
-        self.part(ActionKind::ViewTask, framework, &task.labels, task.user.as_deref())
-    }
-
-    fn queued_task(&self, framework: &FrameworkInfo, task: &TaskInfo) -> bool {
-        let user = task.command.as_ref().and_then(|command| command.user.as_deref());
-        self.part(ActionKind::ViewTask, framework, &task.labels, user)
     }
 
     /// Returns the part of a snapshot whose containers the subject may see.
@@ -164,16 +129,16 @@ impl ViewRights {
             let is_empty = framework.tasks.is_empty()
                 && framework.executors.is_empty()
                 && framework.completed_executors.is_empty();
-            !is_empty || self.framework(&framework.info)
+            !is_empty || self.0.framework(&framework.info)
         });
         for framework in &mut visible.completed_frameworks {
             let CompletedFramework { info, completed_executors } = &**framework;
             let completed_executors = self.completed(info, completed_executors);
             *framework = Arc::new(CompletedFramework { info: info.clone(), completed_executors });
         }
-        visible
-            .completed_frameworks
-            .retain(|framework| !framework.completed_executors.is_empty() || self.framework(&framework.info));
+        visible.completed_frameworks.retain(|framework| {
+            !framework.completed_executors.is_empty() || self.0.framework(&framework.info)
+        });
         let info = &mut visible.config.info;
         let role = |resource: &Resource| {
             let mut roles = resource.reservations.iter().map(|reservation| reservation.role.as_str());
@@ -185,11 +150,11 @@ impl ViewRights {
 
     fn filter(&self, framework: &mut Framework) {
         let info = &framework.info;
-        framework.tasks.retain(|_, task| self.task(info, task));
-        framework.executors.retain(|_, executor| self.executor(info, &executor.info));
+        framework.tasks.retain(|_, task| self.0.task(info, task));
+        framework.executors.retain(|_, executor| self.0.executor(info, &executor.info));
         for executor in framework.executors.values_mut() {
-            executor.queued.retain(|work| work.tasks().iter().all(|task| self.queued_task(info, task)));
-            executor.completed_tasks.retain(|task| self.task(info, task));
+            executor.queued.retain(|work| work.tasks().iter().all(|task| self.0.queued_task(info, task)));
+            executor.completed_tasks.retain(|task| self.0.task(info, task));
         }
         framework.completed_executors = self.completed(info, &framework.completed_executors);
     }
@@ -199,10 +164,10 @@ impl ViewRights {
         info: &FrameworkInfo,
         all: &VecDeque<Arc<CompletedExecutor>>,
     ) -> VecDeque<Arc<CompletedExecutor>> {
-        let visible = all.iter().filter(|run| self.executor(info, &run.info));
+        let visible = all.iter().filter(|run| self.0.executor(info, &run.info));
         let without_tasks = |run: &Arc<CompletedExecutor>| {
             let mut run = (**run).clone();
-            run.completed_tasks.retain(|task| self.task(info, task));
+            run.completed_tasks.retain(|task| self.0.task(info, task));
             Arc::new(run)
         };
         visible.map(without_tasks).collect()

@@ -92,8 +92,15 @@ impl ReadRights for SandboxRights {
     }
 }
 
-/// Returns the real paths by virtual path, without the sandboxes of teams that the subject may not see.
-pub(super) fn visible_paths(api: &Api, subject: &Subject) -> Result<BTreeMap<String, String>, ErrorResponse> {
+/// The body of `/files/debug`.
+#[derive(serde::Serialize)]
+#[serde(transparent)]
+pub(super) struct ServedPaths {
+    real_by_virtual: BTreeMap<String, String>,
+}
+
+/// Returns the paths that the agent serves, without the sandboxes of teams that the subject may not see.
+pub(super) fn visible_paths(api: &Api, subject: &Subject) -> Result<ServedPaths, ErrorResponse> {
     let mut paths = api.files.debug();
     if api.policy.current(subject)?.separates_teams() {
         paths.retain(|_, real| {
@@ -103,7 +110,7 @@ pub(super) fn visible_paths(api: &Api, subject: &Subject) -> Result<BTreeMap<Str
             permit.check(ActionKind::ViewExecutor, user.as_deref()).is_ok()
         });
     }
-    Ok(paths)
+    Ok(ServedPaths { real_by_virtual: paths })
 }
 
 /// Splits a virtual path into its names.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ::access::{Requirement, Subject};
+use ::access::{RequestSlots, Requirement, Subject};
 use ::api::tickets::{IssuedTicket, TicketScope};
 use bytes::Bytes;
 use files::{FileInfo, FilesError, ReadFile};
@@ -14,7 +14,6 @@ use libactor::{Reply, SpawnError, VerifiedIdentity, actor, message};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use serde::Serialize;
 use serde_json::json;
-use tokio::sync::Semaphore;
 
 use super::access::{self, ViewRights};
 use super::api::Api;
@@ -35,12 +34,13 @@ struct IssueTicket(VerifiedIdentity, TicketScope);
 
 struct Inspector {
     api: Arc<Api>,
-    permits: Arc<Semaphore>,
+    slots: RequestSlots,
 }
 
 /// Starts the inspector beside the agent's actor with this name.
 pub(crate) fn start(api: &Arc<Api>, agent: &str) -> Result<(), SpawnError> {
-    let inspector = Inspector { api: api.clone(), permits: Arc::new(Semaphore::new(MAX_INSPECTIONS)) };
+    let inspector =
+        Inspector { api: api.clone(), slots: RequestSlots::with_part(MAX_INSPECTIONS, MAX_INSPECTIONS / 2) };
     api.node.spawn_local(&inspector_name(agent), inspector).map(drop)
 }
 
@@ -51,20 +51,24 @@ impl Inspector {
     }
 
     fn inspect(&mut self, Inspect(inspection): Inspect, reply: Reply<InspectionResult>) {
-        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
+        let subject = Subject::new(&inspection.role, inspection.principal.as_deref());
+        let Some(slot) = self.slots.try_acquire(subject.clone()) else {
             return reply.send(failure(ErrorResponse::unavailable()));
         };
         let api = self.api.clone();
         tokio::spawn(async move {
-            reply.send(answer(&api, inspection).await.unwrap_or_else(failure));
-            drop(permit);
+            reply.send(answer(&api, subject, inspection.target).await.unwrap_or_else(failure));
+            drop(slot);
         });
     }
 }
 
-async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, ErrorResponse> {
-    let subject = Subject::new(&inspection.role, inspection.principal.as_deref());
-    let body = match inspection.target {
+async fn answer(
+    api: &Api,
+    subject: Subject,
+    target: InspectionTarget,
+) -> Result<InspectionResult, ErrorResponse> {
+    let body = match target {
         InspectionTarget::File { location, offset, length } => {
             let (client, path) = open(api, &subject, &location).await?;
             return Ok(file_part(client.files.read(&path, offset, length).await?));

@@ -92,7 +92,7 @@ impl TaskContainer {
         let checks = TaskChecks::from_task(task)?;
         self.link_sandbox(task).map_err(LaunchFailure::LinkSandbox)?;
         let mut command = task.command.clone().ok_or(LaunchFailure::NoCommand)?;
-        if protocol::container::retains_image_user(&task.labels) {
+        if protocol::container::retains_image_user(&command) {
             command.user = None;
         }
         environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));

@@ -209,8 +209,6 @@ pub struct JobRecord {
     pub tag: String,
     /// The principal that has created the job; absent for administrators.
     pub owner: Option<String>,
-    /// Whether the team was a shared one at the last submission. Nothing else tells a removed team from a personal one.
-    pub in_shared_team: bool,
     /// The number of the current version.
     pub version: u64,
     /// The serial number of the last task.

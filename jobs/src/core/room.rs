@@ -10,7 +10,8 @@ use super::submissions::is_scaling;
 use super::table::record_bytes;
 use super::{AppGroup, Instance, JobRecord, JobVersion, Jobs, Refusal, TaskKey, VersionKey};
 use crate::limits::{
-    ADMIN_RESERVE_BYTES, CROWDED_BYTES, HISTORY_BYTES, MAX_JOBS, MAX_STORED_BYTES, SWEEP_INTERVAL,
+    ADMIN_RESERVE_BYTES, CROWDED_BYTES, GANG_HOST_BYTES, HISTORY_BYTES, MAX_GANG_BYTES, MAX_JOBS,
+    MAX_STORED_BYTES, SWEEP_INTERVAL,
 };
 
 /// A record that no decision needs any more.
@@ -100,6 +101,7 @@ impl Jobs {
         if self.serves_admin {
             return Ok(());
         }
+        versions.iter().try_for_each(check_gang_size)?;
         self.check_volume_count(team, versions)?;
         self.check_job_count(team, growth.jobs)?;
         self.check_bytes(team, &growth)
@@ -226,4 +228,21 @@ impl Jobs {
             }
         }
     }
+}
+
+/// Refuses a gang whose launch would need too much of the master's memory.
+fn check_gang_size(version: &JobVersion) -> Result<(), Refusal> {
+    let spec = &version.spec;
+    let nodes = u64::from(spec.nodes.unwrap_or(0));
+    let containers = nodes * (1 + spec.sidecars.len() as u64);
+    if nodes > 0
+        && containers * (record_bytes(&spec.name, version) + nodes * GANG_HOST_BYTES) > MAX_GANG_BYTES
+    {
+        return Err(Refusal::Invalid(format!(
+            "the descriptions of the {containers} containers of '{}' exceed {MAX_GANG_BYTES} bytes together; use fewer \
+             nodes or sidecars, or download large files with 'fetch'",
+            spec.name
+        )));
+    }
+    Ok(())
 }

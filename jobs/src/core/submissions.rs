@@ -284,7 +284,6 @@ impl Jobs {
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
-        self.tables.jobs.edit(name).in_shared_team = self.policy.directory.teams.contains_key(&team);
         self.update_claims(name);
         self.release_equal_versions(&version);
         self.grown.insert(team);

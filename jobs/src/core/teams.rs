@@ -5,7 +5,7 @@ use api::job_file::JobId;
 use protocol::TeamName;
 use protocol::user::user_of;
 
-use super::{JobRecord, JobResult, JobVersion, Jobs};
+use super::{JobResult, JobVersion, Jobs};
 
 impl JobVersion {
     /// Returns the subject whose rights the tasks of this version have.
@@ -25,8 +25,8 @@ impl Jobs {
 
     /// Replaces the policy, and stops the jobs of the teams and users that the change removes.
     ///
-    /// The first policy of a new leader may lack the newest teams. So the jobs of a team that it lacks are left to the
-    /// next sweep.
+    /// The first policy of a new leader may be older than the return of a team. So the jobs of a team that was removed
+    /// before that policy are left to the next sweep.
     pub fn set_policy(&mut self, policy: &AccessPolicy) {
         let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
         let new = &policy.directory;
@@ -35,7 +35,7 @@ impl Jobs {
             return;
         }
         let is_removed = |team: &&TeamName| {
-            new.is_removed(team.as_str()) || (old.teams.contains_key(*team) && !new.teams.contains_key(*team))
+            new.is_dissolved(team) && (old.has_team(team) || new.is_removed(team.as_str()))
         };
         let removed: Vec<TeamName> = self.tables.jobs.teams().filter(is_removed).cloned().collect();
         for team in removed {
@@ -52,14 +52,12 @@ impl Jobs {
     /// Stops the jobs of a team if that team, or its person, was removed.
     pub(super) fn stop_orphans(&mut self, team: &TeamName) {
         let directory = &self.policy.directory;
-        if team.is_default() || directory.teams.contains_key(team) {
+        if !directory.is_dissolved(team) {
             return;
         }
-        let has_left = directory.is_removed(team.as_str());
-        let is_orphan = |job: &JobRecord| job.is_active() && (has_left || job.in_shared_team);
         let names = self.tables.jobs.names_in(team, "");
-        let orphans: Vec<JobId> = names.filter(|name| is_orphan(&self.tables.jobs[*name])).cloned().collect();
-        let noun = if has_left { "user" } else { "team" };
+        let orphans: Vec<JobId> = names.filter(|name| self.is_active(name)).cloned().collect();
+        let noun = if directory.is_removed(team.as_str()) { "user" } else { "team" };
         for name in orphans {
             self.decide(&name, JobResult::Stopped, format!("the {noun} '{team}' was removed"));
         }

@@ -84,7 +84,14 @@ impl Jobs {
             None => (status.task_id.clone(), None),
         };
         let mut has_new_digests = false;
-        if let Some(key) = self.task_keys.get(&main).cloned() {
+        let key = self.task_keys.get(&main).cloned();
+        // A new master forwards the updates of tasks whose agents it does not know yet.
+        if let Some(key) = &key
+            && let Some(agent_id) = &status.agent_id
+            && *agent_id != self.tables.tasks[key].agent_id
+        {
+            tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
+        } else if let Some(key) = key {
             has_new_digests = self.record_digests(&key, &status);
             match sidecar {
                 Some(name) => self.update_sidecar(&key, name, &status),

@@ -72,8 +72,7 @@ impl<'a> Caller<'a> {
 
     /// Returns the team of the jobs that this client submits without naming a team.
     pub fn home_team(&self) -> TeamName {
-        let has_own_team = self.policy.separates_teams() && !self.subject.is_admin();
-        self.subject.principal.as_deref().filter(|_| has_own_team).map(TeamName::personal).unwrap_or_default()
+        if self.policy.separates_teams() { self.subject.own_team() } else { TeamName::default() }
     }
 
     /// Returns the job that a name stands for in a lookup. A submission never uses this, because anybody who manages a
@@ -142,6 +141,10 @@ impl<'a> Caller<'a> {
     /// The client lacks the permission.
     pub fn may_deploy(&self, team: &TeamName, creator: Option<&str>) -> Result<(), Refusal> {
         self.require(ActionKind::Deploy, None, team)?;
+        self.may_replace_creator(team, creator)
+    }
+
+    fn may_replace_creator(&self, team: &TeamName, creator: Option<&str>) -> Result<(), Refusal> {
         if self.policy.separates_teams() || self.principal().as_deref() == creator {
             return Ok(());
         }
@@ -156,7 +159,7 @@ impl<'a> Caller<'a> {
         let team = name.team();
         self.require(ActionKind::Deploy, None, &team)?;
         let Some(job) = self.jobs.tables().jobs.get(name) else { return Ok(()) };
-        self.may_deploy(&team, job.owner.as_deref()).map_err(|_| {
+        self.may_replace_creator(&team, job.owner.as_deref()).map_err(|_| {
             Refusal::Forbidden(format!("only its owner and operators may change the job '{name}'"))
         })
     }
@@ -209,10 +212,9 @@ impl<'a> Caller<'a> {
             ));
         }
         let directory = &self.policy.directory;
-        let is_known = directory.teams.contains_key(team)
-            || directory.users.contains_key(team.as_str())
-            || self.jobs.tables().jobs.names_in(team, "").next().is_some();
-        if is_known && !directory.is_removed(team.as_str()) {
+        // A principal that has only a token is known by its jobs.
+        let has_jobs = self.jobs.tables().jobs.names_in(team, "").next().is_some();
+        if directory.has_team(team) || (has_jobs && !directory.is_dissolved(team)) {
             return Ok(());
         }
         Err(Refusal::Invalid(format!("there is no team '{team}'; 'meseta team list' shows all")))
@@ -223,9 +225,8 @@ impl<'a> Caller<'a> {
         let directory = &self.policy.directory;
         let own = self.subject.principal.as_deref().and_then(|principal| directory.account(principal));
         let account = own.map(str::to_owned).or_else(|| directory.team(team).accounts.first().cloned());
-        account.ok_or_else(|| Refusal::Forbidden(format!(
-                "{} has no Unix account; an administrator can set one with 'meseta user add NAME --account=...'", self.subject
-)))
+        let advice = "an administrator can set one with 'meseta user add NAME --account=...'";
+        account.ok_or_else(|| Refusal::Forbidden(format!("{} has no Unix account; {advice}", self.subject)))
     }
 
     /// Applies the users that are no accounts of the client only inside their images, where they need no grant.
@@ -307,8 +308,9 @@ impl<'a> Caller<'a> {
         // This comes first, so that no other error reveals anything about the jobs of a team.
         self.may_change(&spec.name)?;
         self.require_team(&spec.name.team())?;
-        if spec.role.is_none() {
-            spec.role = self.default_role(&spec.name);
+        // The role `*` would give a team a second share of the cluster.
+        if spec.role.as_deref().is_none_or(|role| role == "*") {
+            spec.role = self.default_role(&spec.name).or(spec.role);
         }
         let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
         self.confine_users(&mut spec, running);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::job_file::{CommandLine, FetchSpec, Sidecar};
 use api::jobs::exit_status::NOT_STARTED;
-use protocol::container::host_account;
+use protocol::container::{IMAGE_USER_VARIABLE, host_account};
 use protocol::wire::v1::environment::{Variable, variable};
 use protocol::wire::v1::{CommandInfo, Environment, command_info};
 
@@ -57,6 +57,9 @@ impl TaskContext<'_> {
         let mut variables = self.variables();
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
+        if fields.image.is_some() && self.named_user(fields).is_none() {
+            variables.entry(IMAGE_USER_VARIABLE.to_owned()).or_default();
+        }
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
             environment: Some(environment(variables, &fields.secrets)),

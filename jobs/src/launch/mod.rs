@@ -15,7 +15,6 @@ mod environment;
 use std::collections::BTreeMap;
 
 use api::job_file::{JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
-use protocol::container::IMAGE_USER_LABEL;
 use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
 use protocol::validate::{self, Invalid};
 use protocol::wire::{convert, v1};
@@ -229,9 +228,6 @@ impl TaskContext<'_> {
         let mut labels = self.version.spec.labels.clone();
         if self.version.origin != JobOrigin::Native {
             labels.insert(API_LABEL.to_owned(), self.version.origin.framework().to_owned());
-        }
-        if fields.image.is_some() && self.named_user(fields).is_none() {
-            labels.insert(IMAGE_USER_LABEL.to_owned(), "true".to_owned());
         }
         if !fields.main {
             labels.insert(KIND_LABEL.to_owned(), if fields.init { "init" } else { "sidecar" }.to_owned());

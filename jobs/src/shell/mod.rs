@@ -8,7 +8,6 @@ mod actor;
 mod agents;
 mod requests;
 mod server;
-mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::SharedPolicy;
+use access::{RequestSlots, SharedPolicy};
 use libactor::{Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
 use protocol::{AgentId, Role};
@@ -29,7 +28,6 @@ pub use agents::InvalidAgent;
 
 use self::actor::Chore;
 use self::server::ServerInput;
-use self::slots::RequestSlots;
 use crate::core::{Capacity, Input, Jobs};
 use crate::http::AdapterFactory;
 use crate::limits::{AGENTS_INTERVAL, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};

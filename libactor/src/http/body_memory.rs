@@ -18,6 +18,18 @@ pub(super) struct ChargedBytes {
     taken: Option<OwnedSemaphorePermit>,
 }
 
+/// The share of a client has no room for more bytes of bodies.
+pub(super) struct ShareExceeded;
+
+impl From<ShareExceeded> for RequestError {
+    fn from(_: ShareExceeded) -> Self {
+        Self::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "Too many large requests at once: send them one after another",
+        )
+    }
+}
+
 impl ChargedBytes {
     /// Uses a share that has room for two bodies of the maximum size.
     pub(super) fn new(charge: &Charge, limits: &HttpLimits) -> Self {
@@ -29,17 +41,20 @@ impl ChargedBytes {
     }
 
     /// Charges bytes that were just taken from the node's `memory`.
-    pub(super) fn add(&mut self, bytes: usize, memory: &Semaphore) -> Result<(), RequestError> {
+    pub(super) fn add(&mut self, bytes: usize, memory: &Semaphore) -> Result<(), ShareExceeded> {
         let Some(share) = self.share.clone() else { return Ok(()) };
         let more = share.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).ok();
-        let Some(mut more) = more.filter(|_| memory.available_permits() >= self.reserve) else {
-            let text = "Too many large requests at once: send them one after another";
-            return Err(RequestError::new(StatusCode::TOO_MANY_REQUESTS, text));
-        };
+        let mut more = more.filter(|_| memory.available_permits() >= self.reserve).ok_or(ShareExceeded)?;
         if let Some(taken) = self.taken.take() {
             more.merge(taken);
         }
         self.taken = Some(more);
         Ok(())
+    }
+
+    /// Releases the bytes of a body, before the next one on the same connection.
+    #[cfg(feature = "libprocess")]
+    pub(super) fn release(&mut self) {
+        self.taken = None;
     }
 }

@@ -12,6 +12,7 @@ use flate2::write::GzEncoder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HeaderMap;
+use super::body_memory::ChargedBytes;
 use super::shared::{Chunks, SharedReader, worker, workers};
 use crate::limits::{GZIP_INLINE_BYTES, SHARED_CHUNK_BYTES};
 
@@ -120,27 +121,36 @@ pub(crate) enum DecompressError {
     TooLarge,
     /// There is no memory for the body at the moment.
     NoRoom,
+    /// The share of the client has no room for the body.
+    ShareExceeded,
 }
 
-/// Decompresses the body of a request, within a limit in bytes and the memory that all bodies share.
-pub(crate) async fn decompress(
+/// Decompresses the body of a request, within a limit in bytes and the memory that all bodies share. Charges each
+/// piece at once, so that small requests cannot inflate beyond the share of their client.
+pub(super) async fn decompress(
     body: Bytes,
     limit: usize,
     memory: &Arc<Semaphore>,
+    charged: &mut ChargedBytes,
 ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), DecompressError> {
     let worker = WORKERS.acquire().await.expect("the semaphore is never closed");
     let memory = memory.clone();
+    // The thread continues if the client leaves, so it owns the charge meanwhile.
+    let mut moved = std::mem::take(charged);
     let unpacked = tokio::task::spawn_blocking(move || {
         let _worker = worker;
-        decompress_now(&body, limit, &memory)
+        (decompress_now(&body, limit, &memory, &mut moved), moved)
     });
-    unpacked.await.unwrap_or(Err(DecompressError::Garbage))
+    let (result, moved) = unpacked.await.map_err(|_| DecompressError::Garbage)?;
+    *charged = moved;
+    result
 }
 
 fn decompress_now(
     body: &[u8],
     limit: usize,
     memory: &Arc<Semaphore>,
+    charged: &mut ChargedBytes,
 ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), DecompressError> {
     let mut decoder = MultiGzDecoder::new(body);
     let mut whole = Vec::new();
@@ -156,6 +166,7 @@ fn decompress_now(
         }
         let more =
             memory.clone().try_acquire_many_owned(count as u32).map_err(|_| DecompressError::NoRoom)?;
+        charged.add(count, memory).map_err(|_| DecompressError::ShareExceeded)?;
         match &mut taken {
             Some(taken) => taken.merge(more),
             None => taken = Some(more),
@@ -196,15 +207,25 @@ mod tests {
     fn decompressed_bodies_are_limited() {
         let memory = Arc::new(Semaphore::new(3000));
         let packed = compress_now(&[7; 2000]).unwrap();
-        let (whole, permit) = decompress_now(&packed, 2000, &memory).unwrap();
+        let (whole, permit) = decompress_now(&packed, 2000, &memory, &mut ChargedBytes::default()).unwrap();
         assert_eq!(whole, vec![7; 2000]);
         assert_eq!(memory.available_permits(), 1000);
-        assert_eq!(decompress_now(&packed, 2000, &memory).unwrap_err(), DecompressError::NoRoom);
-        drop(permit);
-        assert_eq!(decompress_now(&packed, 1999, &memory).unwrap_err(), DecompressError::TooLarge);
-        assert_eq!(decompress_now(b"nope", 2000, &memory).unwrap_err(), DecompressError::Garbage);
         assert_eq!(
-            decompress_now(&packed[..packed.len() - 9], 2000, &memory).unwrap_err(),
+            decompress_now(&packed, 2000, &memory, &mut ChargedBytes::default()).unwrap_err(),
+            DecompressError::NoRoom
+        );
+        drop(permit);
+        assert_eq!(
+            decompress_now(&packed, 1999, &memory, &mut ChargedBytes::default()).unwrap_err(),
+            DecompressError::TooLarge
+        );
+        assert_eq!(
+            decompress_now(b"nope", 2000, &memory, &mut ChargedBytes::default()).unwrap_err(),
+            DecompressError::Garbage
+        );
+        assert_eq!(
+            decompress_now(&packed[..packed.len() - 9], 2000, &memory, &mut ChargedBytes::default())
+                .unwrap_err(),
             DecompressError::Garbage
         );
         assert_eq!(memory.available_permits(), 3000);

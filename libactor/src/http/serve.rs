@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::body_memory::ChargedBytes;
+use super::body_memory::{ChargedBytes, ShareExceeded};
 use super::connection::HttpIo;
 use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
@@ -280,10 +280,7 @@ async fn read(
         serving.has_body();
         (None, whole)
     };
-    let (body, more) = decode_body(server, &parts.headers, body).await?;
-    if more.is_some() {
-        facts.charged.add(body.len(), &server.memory)?;
-    }
+    let (body, more) = decode_body(server, &parts.headers, body, &mut facts.charged).await?;
     facts.body = body.clone();
     facts.memory = [permit, more];
     let request = HttpRequest {
@@ -354,6 +351,7 @@ async fn decode_body(
     server: &HttpServer,
     headers: &HeaderMap,
     body: Bytes,
+    charged: &mut ChargedBytes,
 ) -> Result<(Bytes, MemoryPermit), RequestError> {
     let list = headers.get(CONTENT_ENCODING).map_or("", |value| value.to_str().unwrap_or("?"));
     let encodings: Vec<&str> =
@@ -361,7 +359,8 @@ async fn decode_body(
     match encodings[..] {
         [] => Ok((body, None)),
         [name] if name.eq_ignore_ascii_case("gzip") || name.eq_ignore_ascii_case("x-gzip") => {
-            let decompressed = gzip::decompress(body, server.limits.body_bytes, &server.memory).await;
+            let decompressed =
+                gzip::decompress(body, server.limits.body_bytes, &server.memory, charged).await;
             decompressed.map_err(|error| match error {
                 // Source: Mesos.
                 DecompressError::Garbage => {
@@ -369,6 +368,7 @@ async fn decode_body(
                 }
                 DecompressError::TooLarge => too_large(server),
                 DecompressError::NoRoom => no_room(),
+                DecompressError::ShareExceeded => ShareExceeded.into(),
             })
         }
         _ => {

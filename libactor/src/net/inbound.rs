@@ -124,9 +124,8 @@ async fn rejected(
     held: Option<&HeldAddress>,
     remote: SocketAddr,
 ) -> ConnectionError {
-    let (Identity::Verified(identity), Some(held)) = (identity, held) else {
-        return std::future::pending().await;
-    };
+    let Identity::Verified(identity) = identity else { return std::future::pending().await };
+    let Some(held) = held else { return std::future::pending().await };
     tokio::select! {
         () = security.clone().rejected(identity) => ConnectionError::Revoked,
         () = held.lost() => ConnectionError::ForgedAddress(remote),

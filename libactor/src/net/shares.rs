@@ -38,9 +38,14 @@ impl Shares {
         }
     }
 
+    /// Returns access to the limits of a share, without counting a connection.
+    pub(crate) fn empty_charge(&self, name: String) -> Charge {
+        Charge { share: name.into(), limits: self.limits.clone(), permits: Vec::new() }
+    }
+
     /// Counts a request or connection. Returns `None` if this share, or all together, have too many.
     pub(crate) fn charge(&self, name: String) -> Option<Charge> {
-        let mut charge = Charge { share: name.into(), limits: self.limits.clone(), permits: Vec::new() };
+        let mut charge = self.empty_charge(name);
         charge.hold(charge.limit("connections", self.connections_of_one).try_acquire_owned().ok()?);
         charge.hold(self.connections.clone().try_acquire_owned().ok()?);
         Some(charge)

@@ -29,7 +29,7 @@ fn text(length: usize) -> String {
     String::from_utf8(numbers.take(length).collect()).unwrap()
 }
 
-fn pack(body: &[u8]) -> Vec<u8> {
+pub(crate) fn pack(body: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(body).unwrap();
     encoder.finish().unwrap()

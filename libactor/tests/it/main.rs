@@ -24,6 +24,7 @@ mod requests;
 mod revocation;
 mod security;
 mod semantics;
+mod shares;
 mod shell;
 mod streams;
 mod supervise;

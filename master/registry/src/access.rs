@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use access::{AccessState, AccessToken, PolicyChange, PolicyRejection, ProviderLogin};
+use access::{AccessState, AccessToken, CHOSEN_NAME_SUFFIX, PolicyChange, PolicyRejection, ProviderLogin};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
@@ -129,6 +129,13 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
         return Err(PolicyRejection::NameTaken.into());
     }
     if let PolicyChange::LogIn(login) = change {
+        // A principal with only a token has no record, but may own jobs and secrets.
+        if login.name.ends_with(CHOSEN_NAME_SUFFIX)
+            && !access.policy.directory.users.contains_key(&login.name)
+            && access.tokens.values().any(|token| is_login_of(token, &login.name))
+        {
+            return Err(PolicyRejection::NameTaken.into());
+        }
         return log_in(access, change, login);
     }
     access.policy.apply(change)?;
@@ -309,5 +316,24 @@ mod tests {
         assert_eq!(revoke("b", 49, 90), Err(AccessRejection::TooManyRevokedNodes));
         assert_eq!(revoke("b", 50, 90), Ok(()));
         assert!(!state.access.revoked_nodes.contains_key("a"));
+    }
+
+    #[test]
+    fn chosen_name_does_not_take_over_the_principal_of_a_token() {
+        let mut state = State::default();
+        let AccessChange::CreateToken { id, mut token } = create("given", None, None) else { unreachable!() };
+        token.principal = "p@oidc".into();
+        token.role = "framework".into();
+        state.change_access(&AccessChange::CreateToken { id, token }).unwrap();
+        let identity = access::ProviderIdentity::new("issuer", "1");
+        let login = ProviderLogin {
+            name: "p@oidc".into(),
+            identity,
+            groups: BTreeSet::new(),
+            account: None,
+            token: None,
+        };
+        let change = AccessChange::Policy(Box::new(PolicyChange::LogIn(login)));
+        assert_eq!(state.change_access(&change), Err(PolicyRejection::NameTaken.into()));
     }
 }

@@ -107,7 +107,7 @@ impl State {
         let Some(id) = &agent.id else { return };
         let info = agent.clone();
         if let Some(node) = node {
-            self.pin_host(node.key.into(), agent);
+            self.pin_host(node, agent);
         }
         let node = AgentNode::update(self.node(id).copied(), node);
         match (self.unreachable.remove(id), self.admitted.get_mut(id)) {

@@ -5,13 +5,14 @@
 //! belong to the key of the host's certificate, which outlasts the IDs of its agent. Only masters have this table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use libactor::login::KeyFingerprint;
 use protocol::{AgentId, AgentInfo, Attribute, AttributeValue, Attributes, FaultDomain};
 use serde::{Deserialize, Serialize};
 
-use crate::{AccessRejection, State};
+use crate::{AccessRejection, AgentNode, State};
 
 /// Maximum number of hosts without an agent in the registry. Beyond it, all such hosts are forgotten.
 const MAX_ABSENT_HOSTS: usize = 10_000;
@@ -53,6 +54,9 @@ struct HostPin {
     hostname: String,
     domain: Option<FaultDomain>,
     attributes: Attributes,
+    /// The last address that the host has proven.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ip: Option<IpAddr>,
 }
 
 /// The attributes that come from administrators.
@@ -94,6 +98,11 @@ pub enum DescriptionRejection {
          'meseta agents assign AGENT --attributes={0}:VALUE'"
     )]
     Protected(String),
+    #[error(
+        "a host with another address has this host name; choose another --hostname, or if this host replaces that \
+         one, let an administrator run 'meseta agents unpin {0}'"
+    )]
+    NameTaken(HostKey),
 }
 
 impl AgentHosts {
@@ -105,9 +114,12 @@ impl AgentHosts {
     /// Checks the description with which an agent registers.
     ///
     /// # Errors
-    /// The description differs from the pinned one, or a new host declares an attribute of the administrators.
-    pub fn review(&self, host: &HostKey, info: &AgentInfo) -> Result<(), DescriptionRejection> {
+    /// The description differs from the pinned one, or a new host declares an attribute of the administrators or
+    /// the name of another host.
+    pub fn review(&self, node: AgentNode, info: &AgentInfo) -> Result<(), DescriptionRejection> {
+        let host = &HostKey::from(node.key);
         let Some(pin) = self.pins.get(host) else {
+            self.check_free_name(&info.hostname, node.ip)?;
             let trusted = self.trusted_attributes(host, &info.attributes);
             let refused = info.attributes.0.iter().find(|one| !trusted.0.contains(one));
             return refused.map_or(Ok(()), |one| Err(DescriptionRejection::Protected(one.name.clone())));
@@ -122,6 +134,15 @@ impl AgentHosts {
             return Ok(());
         };
         Err(DescriptionRejection::Changed { host: host.clone(), before })
+    }
+
+    /// Checks that a new key may use a host name. At the same address, the key belongs to a reinstalled host or to a
+    /// second agent on that host.
+    fn check_free_name(&self, hostname: &str, ip: Option<IpAddr>) -> Result<(), DescriptionRejection> {
+        let is_rival =
+            |pin: &HostPin| pin.hostname.eq_ignore_ascii_case(hostname) && (ip.is_none() || pin.ip != ip);
+        let rival = self.pins.iter().find(|(_, pin)| is_rival(pin));
+        rival.map_or(Ok(()), |(host, _)| Err(DescriptionRejection::NameTaken(host.clone())))
     }
 
     /// Returns the attributes that count for a host. For a name that administrators use, a host retains only the
@@ -193,8 +214,10 @@ impl State {
     }
 
     /// Pins the description of an admitted agent, which the master has reviewed.
-    pub(super) fn pin_host(&mut self, host: HostKey, info: &AgentInfo) {
+    pub(super) fn pin_host(&mut self, node: AgentNode, info: &AgentInfo) {
+        let host = HostKey::from(node.key);
         let pin = HostPin {
+            ip: node.ip,
             hostname: info.hostname.clone(),
             domain: info.domain.clone(),
             attributes: info.attributes.clone(),

@@ -5,7 +5,7 @@
 //! it names. So does an administrator, who could create a token for any principal.
 
 use access::change::prohibition;
-use access::launch::{acting_subject, authorize_task};
+use access::launch::{AuthorizedOwner, authorize_task};
 use access::{Action, ActionKind, Level, Reason, Requirement, Subject, decide};
 use protocol::validate::Invalid;
 use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
@@ -77,9 +77,8 @@ impl Master {
         executor: Option<&ExecutorInfo>,
         task: &TaskInfo,
     ) -> Result<(), Invalid> {
-        authorize_task(&self.policy, scheduler, framework, executor, task)?;
-        let owner = Owner::of(&task.labels, framework);
-        let subject = acting_subject(&self.policy, scheduler, framework, &owner)?;
+        let AuthorizedOwner { team, subject } =
+            authorize_task(&self.policy, scheduler, framework, executor, task)?;
         if subject.is_admin() {
             return Ok(());
         }
@@ -89,13 +88,13 @@ impl Master {
         let volumes = task.resources.iter().chain(of_executor).filter(|one| one.volume().is_some());
         for used in volumes.map(|volume| volume.role_name()).chain([role.as_str()]) {
             let decision =
-                decide(&self.policy, &subject, &Action::on(ActionKind::UseRole, used).in_team(&owner.team));
+                decide(&self.policy, &subject, &Action::on(ActionKind::UseRole, used).in_team(&team));
             if !decision.allowed {
                 return Err(Invalid(decision.explained(format!("Not authorized to use the role '{used}'"))));
             }
         }
-        self.task_memory.check_room(&owner.team)?;
-        self.check_charged_role(&owner.team, role)
+        self.task_memory.check_room(&team)?;
+        self.check_charged_role(&team, role)
     }
 
     /// Checks that a subject may act for a subscribed framework. From then on, it has the principal of the framework.

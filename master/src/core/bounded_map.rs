@@ -31,6 +31,11 @@ impl<K: Hash + Eq + Clone, V> BoundedMap<K, V> {
         self.insert_in((), key, value)
     }
 
+    /// Returns the values, the oldest first.
+    pub fn by_age(&self) -> impl Iterator<Item = &V> {
+        self.groups.values().flat_map(BTreeMap::values).filter_map(|key| self.get(key))
+    }
+
     /// Reports whether the next entry would replace the oldest.
     pub fn is_full(&self) -> bool {
         self.is_full_in(&())

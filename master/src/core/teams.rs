@@ -86,10 +86,14 @@ impl Master {
         )))
     }
 
-    /// Checks that a team does not evade the limit of its role by using the role `*`.
+    /// Checks that a team does not evade the share or the limit of its role by using the role `*`. A personal team
+    /// without a limit may use it, because frameworks for Mesos do so by default.
     pub(super) fn check_charged_role(&self, team: &TeamName, role: &Role) -> Result<(), Invalid> {
         if !role.is_default() || !self.policy.separates_teams() {
             return Ok(());
+        }
+        if let Some(own) = self.policy.directory.teams.get(team).and_then(|shared| shared.roles.first()) {
+            return Err(Invalid(format!("The team '{team}' must use its role '{own}' instead of '*'")));
         }
         let has_limit =
             |role: Role| self.registry.quotas.get(&role).is_some_and(|quota| !quota.limits.is_empty());

@@ -23,6 +23,8 @@ use super::view_rights::ViewRights;
 /// Maximum number of different pages that wait to be written; further ones get 503. Not in Mesos: clients choose the
 /// parameters, and few pages are written at a time.
 const MAX_PENDING_PAGES: usize = 256;
+/// Number of these pages that are left to the clients who see everything, such as administrators.
+const RESERVED_PAGES: usize = 64;
 /// Size of the write buffer, in bytes. Not in Mesos.
 const BUFFER: usize = 64 << 10;
 
@@ -117,7 +119,8 @@ impl Pages {
                 self.shared.increment();
                 return Some(body);
             }
-            if waiting.len() >= MAX_PENDING_PAGES {
+            let reserved = if rights.is_some() { RESERVED_PAGES } else { 0 };
+            if waiting.len() + reserved >= MAX_PENDING_PAGES {
                 return None;
             }
         }
@@ -191,8 +194,7 @@ mod tests {
         })
     }
 
-    #[tokio::test]
-    async fn pending_pages_are_limited_and_cancelled_with_their_clients() {
+    fn pages() -> Arc<Pages> {
         let metrics = libactor::Metrics::default();
         let view = Arc::new(View::new(Arc::default(), || Input::Inspect, MOST));
         // All pages that are requested before the first `await` are waiting.
@@ -203,7 +205,23 @@ mod tests {
             started_at: Time::default(),
             log_file: None,
         });
-        let pages = Arc::new(Pages::new(view, process_info, metrics.counter("shared")));
+        Arc::new(Pages::new(view, process_info, metrics.counter("shared")))
+    }
+
+    #[tokio::test]
+    async fn members_together_leave_pages_to_administrators() {
+        let pages = pages();
+        let body = |subject| {
+            pages.body(Page::Tasks, Filter::default(), ViewRights::of(&Default::default(), &subject))
+        };
+        let members = (0..MAX_PENDING_PAGES).map(|number| Subject::new("viewer", Some(&number.to_string())));
+        let _bodies: Vec<_> = members.map(body).collect();
+        assert!(body(Subject::ADMIN).is_some());
+    }
+
+    #[tokio::test]
+    async fn pending_pages_are_limited_and_cancelled_with_their_clients() {
+        let pages = pages();
         let body = |offset| pages.body(Page::Tasks, Filter { offset, ..Filter::default() }, None);
         let bodies: Vec<_> = (0..MAX_PENDING_PAGES).map(|offset| body(offset).unwrap()).collect();
         assert!(body(MAX_PENDING_PAGES).is_none());

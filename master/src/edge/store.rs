@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use access::{Action, ActionKind, Level, SharedPolicy, Subject, decide};
+use access::{Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
 use protocol::TeamName;
@@ -12,7 +12,7 @@ use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
@@ -40,7 +40,7 @@ struct StoreServer {
     policy: SharedPolicy,
     /// Maximum size of a principal's keys, in bytes.
     quota: u64,
-    watches: Semaphore,
+    watches: RequestSlots,
 }
 
 struct StoreActor;
@@ -65,7 +65,7 @@ pub(crate) fn start(
         clock,
         policy: site.policy.clone(),
         quota,
-        watches: Semaphore::new(MAX_WATCHES),
+        watches: RequestSlots::new(MAX_WATCHES),
     });
     let install = |install: &mut Install<StoreActor>| {
         for (path, help) in [
@@ -113,14 +113,19 @@ impl StoreServer {
     }
 
     async fn serve(&self, identity: &Identity, request: StoreRequest) -> StoreResult {
-        let owner = self.owner(&Subject::new(identity.role(), identity.principal()), &request)?;
+        let subject = Subject::new(identity.role(), identity.principal());
+        let owner = self.owner(&subject, &request)?;
         let quota = if owner == ADMINISTRATORS { ADMINISTRATORS_QUOTA } else { self.quota };
         let revision = match request {
             StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
             StoreRequest::List { prefix, after } => {
                 return Ok(self.read(&owner).await?.list(&prefix, &after));
             }
-            StoreRequest::Watch { prefix, revision } => self.watch(&owner, &prefix, revision).await?,
+            StoreRequest::Watch { prefix, revision } => {
+                let too_many = || StoreError::Unavailable("too many watches are waiting already".to_owned());
+                let _slot = self.watches.try_acquire(subject).ok_or_else(too_many)?;
+                self.watch(&owner, &prefix, revision).await?
+            }
             StoreRequest::Write(transaction) => {
                 transaction.validate()?;
                 match self.ask(MembersRequest::WriteStore(StoreWrite { owner, quota, transaction })).await {
@@ -150,8 +155,6 @@ impl StoreServer {
         if prefix.len() > MAX_KEY_BYTES {
             return Err(StoreError::Invalid(format!("a prefix has at most {MAX_KEY_BYTES} bytes")));
         }
-        let too_many = |_| StoreError::Unavailable(format!("{MAX_WATCHES} watches are waiting already"));
-        let _permit = self.watches.try_acquire().map_err(too_many)?;
         let mut revisions = self.revisions.clone();
         let mut seen = known;
         let deadline = self.clock.now() + WATCH_TIMEOUT;

@@ -175,3 +175,36 @@ fn exit_of_a_scheduler_is_detected() {
         master.stop();
     });
 }
+
+#[tokio::test]
+async fn native_driver_that_exceeds_its_rate_limit_gets_an_error() {
+    let test = async {
+        let here = node().await;
+        let there = node().await;
+        let mut start = Start::alone(&here, MasterConfig::default(), 7);
+        let limits = r#"{"aggregate_default_qps": 0.001, "aggregate_default_capacity": 2}"#;
+        start.master.rate_limits = limits.parse().unwrap();
+        let master = master::start(&here, start).unwrap();
+        assert!(master.leads().await);
+        let mut scheduler = TestActor::<Event>::new(&there, "s1");
+        let call = Call::Subscribe {
+            framework: FrameworkInfo::new("f"),
+            suppressed_roles: BTreeSet::new(),
+            offer_constraints: Default::default(),
+        };
+        scheduler.me.tell(&master.pid(), SchedulerCall { framework_id: None, call }).unwrap();
+        let Event::Subscribed { framework_id, .. } = scheduler.next().await else {
+            panic!("the first event is Subscribed");
+        };
+        for _ in 0..4 {
+            let call = Call::Reconcile { tasks: Vec::new() };
+            scheduler
+                .me
+                .tell(&master.pid(), SchedulerCall { framework_id: Some(framework_id.clone()), call })
+                .unwrap();
+        }
+        let event = scheduler.next().await;
+        assert!(matches!(&event, Event::Error(text) if text.ends_with("capacity(2) exceeded")), "{event:?}");
+    };
+    LocalSet::new().run_until(test).await;
+}

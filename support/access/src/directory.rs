@@ -42,6 +42,14 @@ impl Directory {
         self.removed_teams.contains(team) || self.is_removed(team.as_str())
     }
 
+    /// Reports whether a team is known and not dissolved. Whatever an administrator creates under another name, by a
+    /// typing error, would belong to whoever gets that name later.
+    pub fn has_team(&self, team: &TeamName) -> bool {
+        let is_known =
+            team.is_default() || self.teams.contains_key(team) || self.users.contains_key(team.as_str());
+        is_known && !self.is_dissolved(team)
+    }
+
     /// Returns the right of a principal in a team, as a member or through a group.
     pub fn right(&self, principal: &str, name: &TeamName) -> Option<Right> {
         if self.is_removed(principal) || self.removed_teams.contains(name) {

@@ -8,6 +8,15 @@ use protocol::validate::Invalid;
 use protocol::wire::v1::ContainerInfo;
 use protocol::{ExecutorInfo, FrameworkInfo, Owner, TaskInfo, TeamName};
 
+/// The team and the rights with which a task may run.
+#[derive(Debug)]
+pub struct AuthorizedOwner {
+    /// The team that owns the task.
+    pub team: TeamName,
+    /// The scheduler, or the submitter for whom it acts.
+    pub subject: Subject,
+}
+
 /// Checks that a subject may launch a task for the owner that the task names, and that this owner may run the task
 /// as it is described. `executor` is that of a task group.
 ///
@@ -19,7 +28,7 @@ pub fn authorize_task(
     framework: &FrameworkInfo,
     executor: Option<&ExecutorInfo>,
     task: &TaskInfo,
-) -> Result<(), Invalid> {
+) -> Result<AuthorizedOwner, Invalid> {
     let executor = executor.or(task.executor.as_ref());
     Owner::validate_labels(&task.labels)?;
     let owner = Owner::of(&task.labels, framework);
@@ -31,34 +40,34 @@ pub fn authorize_task(
             ));
         }
     }
-    let subject = &acting_subject(policy, subject, framework, &owner)?;
+    let subject = acting_subject(policy, subject, framework, &owner)?;
     let executor_user = executor.map(|executor| user_of(executor.command.user.as_deref(), &framework.user));
     // A task of a pod inherits the user of its executor.
     let inherited = executor_user.unwrap_or(&framework.user);
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), inherited));
     for user in [executor_user, own_user].into_iter().flatten() {
-        let decision = decide(policy, subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
+        let decision = decide(policy, &subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to launch as user '{user}'"))));
         }
     }
     if subject.is_admin() {
-        return Ok(());
+        return Ok(AuthorizedOwner { team: owner.team, subject });
     }
     let of_task = task.details.as_ref().and_then(|details| details.read().container);
     let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
     let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
-    [of_task, of_executor]
-        .iter()
-        .flatten()
-        .try_for_each(|container| authorize_container(policy, subject, &owner.team, user, container))
+    for container in [of_task, of_executor].iter().flatten() {
+        authorize_container(policy, &subject, &owner.team, user, container)?;
+    }
+    Ok(AuthorizedOwner { team: owner.team, subject })
 }
 
 /// Returns the subject whose rights apply to a task: the scheduler, or the submitter for whom it acts.
 ///
 /// # Errors
 /// The scheduler may not launch tasks for this owner.
-pub fn acting_subject(
+fn acting_subject(
     policy: &AccessPolicy,
     scheduler: &Subject,
     framework: &FrameworkInfo,

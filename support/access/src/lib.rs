@@ -24,6 +24,7 @@
 //! | [`realm`] | the parts of the HTTP API that have their own login |
 //! | `provider_login` | users and tokens that result from logins at an identity provider |
 //! | [`shares`] | the owners to which requests are charged, and their limits |
+//! | `slots` | the division of one endpoint between principals and administrators |
 //! | [`audit`] | the log of changes and rejected requests |
 
 pub mod acls;
@@ -48,6 +49,7 @@ pub mod policy_change;
 mod provider_login;
 pub mod realm;
 pub mod shares;
+mod slots;
 pub mod team;
 #[cfg(test)]
 mod team_tests;
@@ -66,7 +68,8 @@ pub use level::{Level, Subject};
 pub use parse::ParseAclsError;
 pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
-pub use provider_login::{IssuedLogin, ProviderIdentity, ProviderLogin};
+pub use provider_login::{CHOSEN_NAME_SUFFIX, IssuedLogin, ProviderIdentity, ProviderLogin};
+pub use slots::{PRINCIPAL_PARTS, RequestSlot, RequestSlots};
 pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
 pub use view::Visibility;

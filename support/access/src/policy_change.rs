@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::{Directory, covers_host_name, is_ordinary_account};
 use crate::policy::{AccessPolicy, Rules};
-use crate::provider_login::ProviderLogin;
+use crate::provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
 use crate::team::{Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
@@ -84,6 +84,10 @@ pub enum PolicyRejection {
     RemovedUser,
     #[error("this user has logged in too often: try again in ten minutes")]
     TooManyLogins,
+    #[error(
+        "anybody can still choose this name at the identity provider: let the person run 'meseta login' first"
+    )]
+    NoLoginYet,
 }
 
 impl AccessPolicy {
@@ -162,6 +166,7 @@ impl Directory {
         drop(taken);
         self.teams.insert(name.clone(), team.clone());
         for member in team.members.keys() {
+            self.check_grantee(member)?;
             if self.ensure_user(member)?.is_removed {
                 return Err(PolicyRejection::RemovedMember);
             }
@@ -205,8 +210,9 @@ impl Directory {
         account: Option<&str>,
         teams: &BTreeMap<TeamName, Right>,
     ) -> Result<(), PolicyRejection> {
+        self.check_grantee(name)?;
         let user = self.ensure_user(name)?;
-        if user.is_removed {
+        if user.is_removed && !name.ends_with(CHOSEN_NAME_SUFFIX) {
             // The person may have another account at the identity provider by now.
             user.identity = None;
         }

@@ -11,6 +11,9 @@ use crate::directory::is_ordinary_account;
 use crate::policy_change::MAX_USERS;
 use crate::{AccessToken, Directory, PolicyRejection};
 
+/// End of the names that people may have chosen themselves. Such a name proves nothing, so only a login creates the
+/// user, and the user never passes to another person.
+pub const CHOSEN_NAME_SUFFIX: &str = "@oidc";
 /// Maximum number of tokens that a user has from logins. A further one replaces the oldest.
 const MAX_LOGINS: usize = 8;
 /// Time within which a user gets at most [`MAX_LOGINS`] tokens, because every agent receives each change.
@@ -89,6 +92,9 @@ impl Directory {
         if user.is_removed {
             return Err(PolicyRejection::RemovedUser);
         }
+        if !is_new && user.identity.is_none() && login.name.ends_with(CHOSEN_NAME_SUFFIX) {
+            return Err(PolicyRejection::NameTaken);
+        }
         if *user.identity.get_or_insert_with(|| login.identity.clone()) != login.identity {
             return Err(PolicyRejection::NameTaken);
         }
@@ -104,6 +110,14 @@ impl Directory {
             }
         }
         user.logins.push(IssuedLogin { token_id: id.clone(), at: token.created });
+        Ok(())
+    }
+
+    /// Checks that rights do not go to a name that anybody could still choose.
+    pub(crate) fn check_grantee(&self, name: &str) -> Result<(), PolicyRejection> {
+        if name.ends_with(CHOSEN_NAME_SUFFIX) && !self.users.contains_key(name) {
+            return Err(PolicyRejection::NoLoginYet);
+        }
         Ok(())
     }
 
@@ -169,5 +183,41 @@ mod tests {
         let groups = (0..1000).map(|number| format!("group{number}")).chain(["zoo".into()]).collect();
         let stored = with_team().directory.groups_to_store(groups);
         assert!(stored.contains("zoo") && stored.len() < 50, "{stored:?}");
+    }
+
+    fn add_user(name: &str) -> PolicyChange {
+        PolicyChange::AddUser { name: name.into(), account: None, teams: [].into() }
+    }
+
+    #[test]
+    fn only_a_trusted_name_can_be_prepared_for_its_first_login() {
+        let mut policy = AccessPolicy::default();
+        policy.apply(&add_user("alice")).unwrap();
+        policy.apply(&login("alice", "1")).unwrap();
+        let team = Team {
+            roles: vec!["ml".into()],
+            members: [("bob@oidc".into(), Right::View)].into(),
+            ..Team::default()
+        };
+        let grants = [add_user("bob@oidc"), PolicyChange::CreateTeam { name: "ml".parse().unwrap(), team }];
+        for grant in &grants {
+            assert_eq!(policy.apply(grant), Err(PolicyRejection::NoLoginYet));
+        }
+        policy.apply(&login("bob@oidc", "2")).unwrap();
+        for grant in &grants {
+            policy.apply(grant).unwrap();
+        }
+    }
+
+    #[test]
+    fn existing_user_with_a_chosen_name_passes_to_no_other_person() {
+        let mut policy = AccessPolicy::default();
+        policy.apply(&login("bob@oidc", "1")).unwrap();
+        for name in ["bob@oidc", "unbound@oidc"] {
+            policy.apply(&PolicyChange::RemoveUser { name: name.into() }).unwrap();
+            policy.apply(&add_user(name)).unwrap();
+            assert_eq!(policy.apply(&login(name, "2")), Err(PolicyRejection::NameTaken));
+        }
+        policy.apply(&login("bob@oidc", "1")).unwrap();
     }
 }

@@ -3,6 +3,8 @@
 //! The node limits the connections, bodies and messages of each share. The table here adds the requests for which an
 //! endpoint has less room than that. Each number is a fraction of the endpoint's own limit.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -57,6 +59,16 @@ pub fn limit_of(daemon: &str, path: &[String]) -> Option<RequestLimit> {
         ["login", ..] => limit("logins", 4, WAIT_FOR_RESPONSES),
         _ => None,
     }
+}
+
+/// Returns the position of the entry that a full list evicts: the oldest one of the owner with the most entries, so
+/// that a flood displaces nothing of other owners. `owners` starts with the owner of the oldest entry.
+pub fn position_to_evict<T: Ord>(owners: impl IntoIterator<Item = T>) -> Option<usize> {
+    let mut positions: BTreeMap<T, Vec<usize>> = BTreeMap::new();
+    for (position, owner) in owners.into_iter().enumerate() {
+        positions.entry(owner).or_default().push(position);
+    }
+    positions.into_values().min_by_key(|own| (Reverse(own.len()), own[0])).map(|own| own[0])
 }
 
 #[cfg(test)]

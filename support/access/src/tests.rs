@@ -237,6 +237,7 @@ fn tasks_need_the_rights_that_they_request() {
     let info = |user: &str| FrameworkInfo { user: user.into(), ..FrameworkInfo::new("f") };
     let launch = |framework_user: &str, user: Option<&str>, container: v1::ContainerInfo| {
         launch::authorize_task(&acls, &framework("f"), &info(framework_user), None, &task(user, container))
+            .map(drop)
     };
     let plain = v1::ContainerInfo::default;
     assert_eq!(launch("alice", None, plain()), Ok(()));
@@ -283,7 +284,8 @@ fn tasks_need_the_rights_that_they_request() {
     }
     // ACLs do not restrict administrators.
     assert_eq!(
-        launch::authorize_task(&acls, &Subject::ADMIN, &info("root"), None, &task(None, volume("/"))),
+        launch::authorize_task(&acls, &Subject::ADMIN, &info("root"), None, &task(None, volume("/")))
+            .map(drop),
         Ok(())
     );
 }

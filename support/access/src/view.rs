@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::team::TEAM_LABEL;
 use protocol::user::user_of;
-use protocol::{ExecutorInfo, FrameworkInfo, Label, Owner, Role, Task, TeamName};
+use protocol::{ExecutorInfo, FrameworkInfo, Label, Owner, Role, Task, TaskInfo, TeamName};
 
 use crate::action::{Action, ActionKind};
 use crate::decision::decide;
@@ -64,6 +64,12 @@ impl Visibility {
     /// Reports whether a task is visible. If so, its framework is shown too.
     pub fn task(&self, framework: &FrameworkInfo, task: &Task) -> bool {
         self.part(ActionKind::ViewTask, framework, task.user.as_deref(), &task.labels)
+    }
+
+    /// Reports whether a task that waits for its executor is visible.
+    pub fn queued_task(&self, framework: &FrameworkInfo, task: &TaskInfo) -> bool {
+        let user = task.command.as_ref().and_then(|command| command.user.as_deref());
+        self.part(ActionKind::ViewTask, framework, user, &task.labels)
     }
 
     /// Reports whether an executor is visible.

@@ -254,15 +254,8 @@ impl Provider {
             let more: UserInfo = request.request(self).map_err(unusable)?;
             sources.push(serde_json::to_value(more).map_err(unusable)?);
         }
-        let claim = |name: &str| sources.iter().find_map(|claims| claims.get(name));
-        let Some(name) = claim(name_claim).and_then(Value::as_str) else {
-            let advice = "check --oidc_name_claim and --oidc_scopes of the masters";
-            return Err(ProviderError::Denied(format!("it reports no claim '{name_claim}'; {advice}")));
-        };
-        if name_claim == "email" && claim("email_verified") != Some(&Value::Bool(true)) {
-            return Err(ProviderError::Denied("verify your e-mail address there first".into()));
-        }
-        let groups = match claim(groups_claim) {
+        let name = name_in(&sources, name_claim)?;
+        let groups = match sources.iter().find_map(|claims| claims.get(groups_claim)) {
             Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).map(Into::into).collect(),
             Some(Value::String(only)) => BTreeSet::from([only.clone()]),
             _ => BTreeSet::new(),
@@ -315,6 +308,19 @@ impl SyncHttpClient for Provider {
     }
 }
 
+/// Returns the name of a person from the first set of claims that has one. An e-mail address must be verified.
+fn name_in<'a>(sources: &'a [Value], name_claim: &str) -> Result<&'a str, ProviderError> {
+    let Some(name) = sources.iter().find_map(|claims| claims[name_claim].as_str()) else {
+        let advice = "check --oidc_name_claim and --oidc_scopes of the masters";
+        return Err(ProviderError::Denied(format!("it reports no claim '{name_claim}'; {advice}")));
+    };
+    let verifies = |claims: &Value| claims["email"] == name && claims["email_verified"] == true;
+    if name_claim == "email" && !sources.iter().any(verifies) {
+        return Err(ProviderError::Denied("verify your e-mail address there first".into()));
+    }
+    Ok(name)
+}
+
 fn read(response: ureq::http::Response<ureq::Body>) -> Result<HttpResponse, ureq::Error> {
     let (head, body) = response.into_parts();
     Ok(HttpResponse::from_parts(head, body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?))
@@ -332,5 +338,27 @@ fn with_causes(error: &dyn Error) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {}", with_causes(cause)),
         None => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::name_in;
+
+    #[test]
+    fn email_address_is_a_name_only_if_that_address_is_verified() {
+        let claimed = json!({ "email": "boss@example.org", "nickname": "eve" });
+        for (email, is_verified, is_accepted) in [
+            ("boss@example.org", true, true),
+            ("boss@example.org", false, false),
+            ("eve@example.org", true, false),
+        ] {
+            let sources = [claimed.clone(), json!({ "email": email, "email_verified": is_verified })];
+            assert_eq!(name_in(&sources, "email").is_ok(), is_accepted, "{sources:?}");
+            assert!(name_in(&sources[..1], "email").is_err());
+            assert!(matches!(name_in(&sources, "nickname"), Ok("eve")));
+        }
     }
 }

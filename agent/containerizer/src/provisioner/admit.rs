@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use libactor::sync::lock;
-use protocol::container::{IMAGE_USER_VARIABLE, UNPRIVILEGED_ACCOUNT, image_name};
+use protocol::container::{UNPRIVILEGED_ACCOUNT, image_name, image_user};
 use protocol::wire::v1::container_info::Type;
 use protocol::wire::v1::volume::source;
 use protocol::wire::v1::{ContainerInfo, Volume};
@@ -144,11 +144,11 @@ impl Provisioner {
         provision.plan.namespaces.pid = !shares_processes;
         let mapping = if provision.docker.is_none() { self.id_mapping()? } else { IdMapping::Off };
         let command = &mut spec.executor.command;
-        if let Some((_, user)) = command.environment.0.iter().rfind(|(name, _)| name == IMAGE_USER_VARIABLE) {
+        if let Some(user) = image_user(command).filter(|user| !user.is_empty()) {
             if mapping == IdMapping::Off {
                 return Err(ProvisionError::ImageUserWithoutNamespace);
             }
-            command.user = Some(user.clone());
+            command.user = Some(user.to_owned());
         }
         if mapping == IdMapping::Off {
             return Ok(());

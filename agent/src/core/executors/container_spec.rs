@@ -60,7 +60,7 @@ impl Agent {
             // For sessions, which have the variables of the task.
             executor.command.environment.clone_from(&command.environment);
             executor.command.secrets.clone_from(&command.secrets);
-            if protocol::container::retains_image_user(&first.labels) {
+            if protocol::container::retains_image_user(command) {
                 executor.command.user = None;
             }
         }
@@ -204,7 +204,7 @@ pub(in crate::core) fn command_executor_info(framework_id: &FrameworkId, task: &
     .into_iter()
     .collect::<Resources>();
     info.shutdown_grace_period = None;
-    // They also name the owner of the sandbox.
+    // The labels also name the owner of the sandbox.
     info.labels.clone_from(&task.labels);
     info
 }

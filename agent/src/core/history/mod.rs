@@ -5,11 +5,11 @@
 //! there may be many frameworks, the total is limited too. Entries are shared with snapshots, because they hardly ever
 //! change.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use access::shares::position_to_evict;
 use protocol::{ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Task, TaskId};
 
 use crate::core::Output;
@@ -79,10 +79,11 @@ impl Agent {
     pub(in crate::core) fn complete_task(
         &mut self,
         framework_id: &FrameworkId,
-        task: Task,
+        mut task: Task,
         out: &mut Vec<Output>,
     ) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        shorten::task(&framework.info, &mut task);
         let runs = framework.completed_executors.iter_mut().rev();
         let run = runs.filter(|run| run.unacknowledged.contains(&task.task_id)).map(Arc::make_mut).next();
         let tasks = match run {
@@ -108,10 +109,11 @@ impl Agent {
     pub(in crate::core) fn complete_executor(
         &mut self,
         framework_id: &FrameworkId,
-        executor: Executor,
+        mut executor: Executor,
         out: &mut Vec<Output>,
     ) {
         let framework = self.frameworks.get_mut(framework_id).expect("every container has a framework");
+        shorten::executor(&framework.info, &mut executor.info);
         let unacknowledged = framework.tasks_of(&executor).map(|task| task.task_id.clone()).collect();
         framework.completed_executors.push_back(Arc::new(CompletedExecutor {
             info: executor.info,
@@ -179,8 +181,13 @@ impl Agent {
         }
     }
 
+    /// Evicts the oldest completed framework of the team with the most.
     fn evict_oldest_framework(&mut self, out: &mut Vec<Output>) {
-        let Some(framework) = self.history.frameworks.pop_front() else { return };
+        let teams = self.history.frameworks.iter().map(|framework| Owner::of_framework(&framework.info).team);
+        let Some(framework) = position_to_evict(teams).and_then(|at| self.history.frameworks.remove(at))
+        else {
+            return;
+        };
         let framework_id = framework.info.id.clone().expect("a registered framework has an id");
         let runs = &framework.completed_executors;
         for (at, run) in runs.iter().enumerate() {
@@ -194,12 +201,12 @@ impl Agent {
     /// a framework that they share.
     fn evict_oldest_run(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let mut positions: BTreeMap<Owner, Vec<usize>> = BTreeMap::new();
-        for (position, run) in framework.completed_executors.iter().enumerate() {
-            positions.entry(Owner::of(&run.info.labels, &framework.info)).or_default().push(position);
-        }
-        let most = positions.into_values().min_by_key(|own| (Reverse(own.len()), own[0]));
-        let Some(run) = most.and_then(|own| framework.completed_executors.remove(own[0])) else { return };
+        let owners =
+            framework.completed_executors.iter().map(|run| Owner::of(&run.info.labels, &framework.info));
+        let Some(run) = position_to_evict(owners).and_then(|at| framework.completed_executors.remove(at))
+        else {
+            return;
+        };
         let last = !framework.executors.contains_key(&run.info.executor_id)
             && !framework
                 .completed_executors
@@ -255,5 +262,6 @@ impl Agent {
 }
 
 mod report;
+mod shorten;
 #[cfg(test)]
 pub(in crate::core) mod tests;

@@ -199,3 +199,39 @@ fn flood_of_one_owner_evicts_no_run_of_another() {
         (0..MAX_COMPLETED_EXECUTORS_PER_FRAMEWORK).map(|_| harness.run_and_fail("F", "e")).collect();
     assert_eq!(harness.detached, [(flood[0].clone(), false)]);
 }
+
+/// Returns an agent on which a task of the team `lab` has failed, with a label of this size.
+fn with_history_of_a_team(label_bytes: usize) -> Harness {
+    let mut harness = Harness::new();
+    let labels = Owner { team: "lab".parse().unwrap(), submitter: None }.labels();
+    let framework = FrameworkInfo { id: Some("F".into()), labels: labels.clone(), ..FrameworkInfo::new("f") };
+    let mut task =
+        TaskInfo::command("t", "S".into(), "cpus:0.1".parse().unwrap(), CommandInfo::shell("true"));
+    task.labels = labels;
+    task.labels.push(protocol::Label { key: "note".into(), value: Some("x".repeat(label_bytes)) });
+    harness.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+    let container_id = harness.launched.take().unwrap();
+    harness.feed(Input::ContainerLaunched { container_id, result: Err("no".into()) });
+    harness
+}
+
+#[test]
+fn history_drops_large_labels_but_not_the_owner() {
+    for (bytes, is_retained) in [(100, true), (100_000, false)] {
+        let harness = with_history_of_a_team(bytes);
+        let run = &harness.agent.completed_frameworks()[0].completed_executors[0];
+        for labels in [&run.info.labels, &run.completed_tasks[0].labels] {
+            assert_eq!(labels.iter().any(|label| label.key == "note"), is_retained);
+            assert_eq!(Owner::of(labels, &FrameworkInfo::new("")).team.as_str(), "lab");
+        }
+    }
+}
+
+#[test]
+fn flood_of_frameworks_evicts_none_of_another_team() {
+    let mut harness = with_history_of_a_team(0);
+    let flood: Vec<ContainerId> = (0..MAX_COMPLETED_FRAMEWORKS)
+        .map(|number| harness.run_and_fail(&format!("G{number}"), "e"))
+        .collect();
+    assert_eq!(harness.detached, [(flood[0].clone(), true)]);
+}

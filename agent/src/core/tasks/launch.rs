@@ -173,7 +173,7 @@ impl Agent {
             if let Some(executor) = &mut task.executor {
                 executor.labels.clear();
             }
-            authorize_task(&policy, &subject, &own, None, &task)
+            authorize_task(&policy, &subject, &own, None, &task).map(drop)
         });
         let reason = match work {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,

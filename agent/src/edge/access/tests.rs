@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
-use protocol::{AgentInfo, CommandInfo, FrameworkId, Resources, TaskState};
+use protocol::{AgentInfo, CommandInfo, FrameworkId, Resources, Task, TaskInfo, TaskState};
 
 use super::*;
 use crate::core::{AgentConfig, RegistrationPhase};
@@ -58,10 +58,8 @@ fn snapshot() -> Arc<Snapshot> {
 }
 
 fn rights(json: &str) -> ViewRights {
-    ViewRights {
-        policy: AccessPolicy::mesos(json.parse().unwrap()),
-        subject: Subject::new("viewer", Some("alice")),
-    }
+    let policy = access::AccessPolicy::mesos(json.parse().unwrap());
+    ViewRights(Visibility::new(&policy, &Subject::new("viewer", Some("alice"))))
 }
 
 #[test]

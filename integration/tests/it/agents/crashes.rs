@@ -143,7 +143,8 @@ impl Workload {
             let Some(last) = history.statuses.last().filter(|last| !last.state.is_terminal()) else {
                 continue;
             };
-            if expected.must_be_killed {
+            // An earlier kill could end the task before it has recorded its run.
+            if expected.must_be_killed && self.framework.run_count(id.as_str()) > 0 {
                 self.framework.kill(id.as_str());
             }
             if let (true, Some(executor), Some(agent_id)) =
@@ -244,6 +245,24 @@ impl CrashTest {
         }
     }
 
+    /// Keeps the frameworks busy until each has started a further task, and most of its tasks have started. On a busy
+    /// host, that takes longer than any fixed uptime of the agent.
+    fn run_until_progress(&mut self) {
+        let start = self.clock.now();
+        let before: Vec<usize> = self.workloads.iter().map(Workload::started_tasks).collect();
+        let has_progressed = |(workload, before): (&Workload, &usize)| {
+            workload.started_tasks() > (workload.tasks.len() / 2).max(*before)
+        };
+        while !self.workloads.iter().zip(&before).all(has_progressed) {
+            assert!(
+                self.clock.now().since(start) < TIMEOUT * 2,
+                "tasks do not start: {}",
+                self.describe_active_tasks()
+            );
+            self.run_workloads(RESEND_INTERVAL);
+        }
+    }
+
     /// Describes the active tasks, and appends the agent's log.
     fn describe_active_tasks(&mut self) -> String {
         let mut text = String::new();
@@ -288,6 +307,10 @@ fn task_results_survive_repeated_agent_crashes() {
     let random = Random::new(seed);
     let mut test = CrashTest { workloads, cluster, random, clock: clock.clone(), last_resend: start };
     for crash in 0..crashes {
+        // The other crashes can also interrupt the recovery.
+        if crash % 2 == 0 {
+            test.run_until_progress();
+        }
         let uptime = Duration::from_millis(50 + test.random.below(1_200));
         test.run_workloads(uptime);
         test.cluster.kill_agent();
@@ -300,6 +323,7 @@ fn task_results_survive_repeated_agent_crashes() {
             assert!(violations.is_empty(), "after crash {crash}: {violations:#?}");
         }
     }
+    test.run_until_progress();
     fs::write(test.cluster.shared_dir().join("exit"), "").unwrap();
     test.wait_for_tasks();
     let CrashTest { cluster, workloads, .. } = &test;
@@ -311,7 +335,6 @@ fn task_results_survive_repeated_agent_crashes() {
         let started = workload.started_tasks();
         let messages = workload.framework.messages();
         println!("{:?}: {started} of {tasks} tasks have started, {messages} messages", workload.api);
-        assert!(started * 2 > tasks, "only {started} of {tasks} tasks have started");
     }
     println!("{crashes} crashes, {:?}", clock.now().since(start));
 }

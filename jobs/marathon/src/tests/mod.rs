@@ -403,7 +403,7 @@ fn first_user(line: &str, body: Value) -> Option<String> {
     assert!(status < 300, "{text}");
     client.cluster.run(2);
     let task = &client.cluster.launched[0];
-    let has_image_user = task.labels.iter().any(|label| label.key == protocol::container::IMAGE_USER_LABEL);
+    let has_image_user = task.command.as_ref().and_then(protocol::container::image_user).is_some();
     task.command.clone().unwrap().user.filter(|_| !has_image_user)
 }
 

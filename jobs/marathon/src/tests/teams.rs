@@ -172,8 +172,9 @@ fn team_that_was_removed_without_a_scheduler_is_noticed_by_the_sweep() {
     client.by("bob").submit(200, "a@ml", json!({}));
     client.submit(200, "own", json!({}));
     client.policy = AccessPolicy::default();
-    client.cluster.jobs.set_policy(&client.policy);
+    Arc::make_mut(&mut client.policy.directory).removed_teams.insert("ml".parse().unwrap());
     client.cluster.fail_over();
+    client.cluster.jobs.set_policy(&AccessPolicy::default());
     assert_eq!(client.by("admin").job("a")["state"], "running");
     client.cluster.run(65);
     assert_eq!(client.job("a")["message"], "the team 'ml' was removed");
@@ -363,4 +364,32 @@ fn partial_update_by_an_administrator_adds_no_rights() {
     let version = client.cluster.jobs.current(&"a@ml".into());
     assert_eq!(version.number, 2);
     assert_eq!(version.principal.as_deref(), Some("bob"));
+}
+
+#[test]
+fn administrator_cannot_submit_to_a_deleted_team() {
+    let mut client = cluster();
+    client.by("admin").submit(200, "a@ml", json!({}));
+    client.change_policy(json!({ "remove_team": { "name": "ml" } }));
+    client.submit(400, "b@ml", json!({}));
+}
+
+#[test]
+fn default_role_of_a_job_stands_for_the_role_of_its_team() {
+    let mut client = cluster();
+    for (name, role) in [("a@ml", "ml"), ("a@bob", "users/bob")] {
+        client.by("bob").submit(200, name, json!({ "role": "*" }));
+        assert_eq!(client.job(name)["spec"]["role"], role);
+    }
+}
+
+#[test]
+fn gang_can_be_wide_or_have_a_large_description_but_not_both() {
+    let mut client = cluster();
+    let gang =
+        |nodes: u32, bytes| json!({ "type": "batch", "nodes": nodes, "env": { "A": "x".repeat(bytes) } });
+    client.by("eve").submit(200, "wide", gang(1000, 10));
+    client.submit(200, "large", gang(2, 100_000));
+    let error = client.submit(400, "both", gang(1000, 100_000));
+    assert!(text(&error["message"]).contains("1000 containers"), "{error}");
 }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use access::{AccessPolicy, Action, ActionKind, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, PRINCIPAL_PARTS, Subject, decide};
 use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
 use jobs::http::may_view;
-use jobs::limits::{MAX_REQUESTS, PRINCIPAL_PARTS};
+use jobs::limits::MAX_REQUESTS;
 use jobs::time::format_time;
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};

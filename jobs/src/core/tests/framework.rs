@@ -32,7 +32,7 @@ fn tasks_of_all_owners_share_one_framework_and_name_their_owner() {
     for (task, name) in cluster.launched.iter().zip(["ann", "bob"]) {
         assert_eq!(Owner::of(&task.labels, &cluster.framework).submitter.as_deref(), Some(name));
         assert_eq!(task.command.as_ref().unwrap().user.as_deref(), Some(name));
-        assert_eq!(retains_image_user(&task.labels), name == "bob");
+        assert_eq!(retains_image_user(task.command.as_ref().unwrap()), name == "bob");
     }
 }
 

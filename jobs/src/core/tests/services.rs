@@ -246,3 +246,15 @@ fn instances_get_different_ports_on_agents_with_the_same_range() {
     web(cluster, "v1", "instances=2", 1);
     assert_ne!(variable(&cluster.launched[0], "PORT"), variable(&cluster.launched[1], "PORT"));
 }
+
+#[test]
+fn another_agent_cannot_report_the_end_of_a_task() {
+    let cluster = &mut ModelCluster::new(1);
+    web(cluster, "v1", "instances=1", 5);
+    let task_id = cluster.launched[0].task_id.clone();
+    let mut status = protocol::TaskStatus::new(task_id, TaskState::Failed, protocol::Source::Executor);
+    status.agent_id = Some("stolen".into());
+    cluster.jobs.status_update(status, &mut Vec::new());
+    cluster.run(30);
+    assert_eq!(cluster.launched.len(), 1);
+}

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::{DropReason, ReceivedMessage, is_same_host};
 use crate::Identity;
 use crate::http::StatusCode;
+use crate::http::body_memory::ChargedBytes;
 use crate::http::head::{Framing, MessageHead, RequestError, chunk_size, end_of_head, libprocess_message};
 use crate::http::serve::{HttpServer, no_room, too_large};
 use crate::incident::Incident;
@@ -54,6 +55,8 @@ pub(in crate::http) struct Inbound<'a> {
     responses: Vec<u8>,
     /// The share of the current body in the node's memory for bodies.
     memory: Option<OwnedSemaphorePermit>,
+    /// The same bytes in the share of the client.
+    charged: ChargedBytes,
     /// The last address that the client has claimed with right.
     checked: Option<SocketAddr>,
 }
@@ -65,7 +68,16 @@ impl<'a> Inbound<'a> {
         stream: Stream,
         buffer: BytesMut,
     ) -> Self {
-        Self { server, client, stream, buffer, responses: Vec::new(), memory: None, checked: None }
+        Self {
+            server,
+            client,
+            stream,
+            buffer,
+            responses: Vec::new(),
+            memory: None,
+            charged: ChargedBytes::default(),
+            checked: None,
+        }
     }
 
     /// Delivers messages. Returns the connection with its unused bytes if another kind of request follows.
@@ -95,6 +107,10 @@ impl<'a> Inbound<'a> {
             Some(policy) if policy.accepts_libprocess(self.client) => self.client.identity(),
             Some(_) => return Err(forbidden("This process accepts no libprocess messages from this client")),
         };
+        let source = self.client.address.ip();
+        if let Some(share) = node.security().policy().and_then(|policy| policy.share_of(&identity, source)) {
+            self.charged = ChargedBytes::new(&node.connections().shares.empty_charge(share), limits);
+        }
         let slow = |_| RequestError::new(StatusCode::REQUEST_TIMEOUT, "The message did not arrive in time");
         loop {
             // Some clients send an empty line after a body.
@@ -116,6 +132,7 @@ impl<'a> Inbound<'a> {
             let response = self.deliver(&to, message).await;
             self.responses.extend_from_slice(response.as_bytes());
             self.memory = None;
+            self.charged.release();
             if !keeps_alive {
                 return Err(Closing::Closed);
             }
@@ -258,6 +275,7 @@ impl<'a> Inbound<'a> {
             if end > SMALL_FRAME_BYTES {
                 let mut more =
                     self.server.memory.clone().try_acquire_many_owned(count as u32).map_err(|_| no_room())?;
+                self.charged.add(count, &self.server.memory).map_err(RequestError::from)?;
                 self.memory.take().into_iter().for_each(|held| more.merge(held));
                 self.memory = Some(more);
             }

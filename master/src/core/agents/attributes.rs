@@ -27,7 +27,7 @@ impl Master {
             info.attributes = self.hosts.with_assigned(&host, info.attributes.0.iter());
             return true;
         }
-        if let Err(rejection) = self.hosts.review(&host, info) {
+        if let Err(rejection) = self.hosts.review(node, info) {
             let message = rejection.to_string();
             tracing::warn!(%from, hostname = info.hostname, attributes = %info.attributes, message, "agent rejected");
             self.counters.count("invalid_agent_calls");

@@ -7,7 +7,8 @@
 //! | is unreachable | it is back, and its framework receives its state |
 //! | has terminated, as its framework was told | it becomes an orphan and is killed: a terminal state is final |
 //! | has an ID that another task uses by now | the same |
-//! | is unknown | it is adopted, since this master is new. Its framework receives its state: it may believe the task lost |
+//! | is unknown, although the agent was registered here | with teams, the same: no master has authorized it |
+//! | is unknown otherwise | it is adopted, since this master is new. Its framework receives its state: it may believe the task lost |
 //!
 //! The answer asks the agent to reconcile the tasks that the master knows and the agent did not name.
 
@@ -163,7 +164,9 @@ impl Master {
             return;
         }
         let role = allocation_role(&task).unwrap_or_else(|| guess_role(&task.resources, &framework.info));
-        if agent.orphans.contains_key(&key) || framework.is_terminated(&key.1, agent_id) {
+        let is_invented =
+            !new_agent && self.policy.separates_teams() && !framework.unreachable.contains_key(&key.1);
+        if is_invented || agent.orphans.contains_key(&key) || framework.is_terminated(&key.1, agent_id) {
             if !task.state.is_terminal() {
                 if !task.command_executor {
                     kills.executors.insert((key.0.clone(), task.executor_id));

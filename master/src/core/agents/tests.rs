@@ -230,7 +230,12 @@ fn with_attributes(attributes: &str) -> AgentInfo {
 
 /// Registers a new agent from the host with this key. Returns its attributes, or the reason of its rejection.
 fn host_registers(master: &mut Master, key: u8, agent: AgentInfo) -> String {
-    let pid: Pid = format!("slave(1)@10.0.0.{key}:5051").parse().unwrap();
+    let agent = AgentInfo { hostname: format!("{}{key}", agent.hostname), ..agent };
+    registers_at(master, key, &format!("10.0.0.{key}:5051"), agent)
+}
+
+fn registers_at(master: &mut Master, key: u8, address: &str, agent: AgentInfo) -> String {
+    let pid: Pid = format!("slave(1)@{address}").parse().unwrap();
     node_calls(master, key, &pid, AgentCall::Unregister);
     let out = node_calls(master, key, &pid, AgentCall::Register { agent, version: "1".to_owned() });
     feed(master, Input::Hosts(master.registry.hosts.clone()));
@@ -286,4 +291,16 @@ fn assigned_attribute_is_taken_from_hosts_that_have_only_declared_it() {
     assert_eq!(host_registers(master, 3, with_attributes("zone:finance")), "zone:students");
     let message = host_registers(master, 4, with_attributes("zone:other"));
     assert!(message.contains("'meseta agents assign AGENT --attributes=zone:VALUE'"), "{message}");
+}
+
+#[test]
+fn new_host_cannot_take_the_name_of_a_host_at_another_address() {
+    let master = &mut master();
+    let agent = || with_attributes("rack:r1");
+    assert_eq!(registers_at(master, 1, "10.0.0.1:5051", agent()), "rack:r1");
+    let message = registers_at(master, 2, "10.0.0.2:5051", agent());
+    assert!(message.contains("'meseta agents unpin 0101010101010101'"), "{message}");
+    change_hosts(master, HostChange::Unpin { host: host_key(1) });
+    assert_eq!(registers_at(master, 2, "10.0.0.2:5051", agent()), "rack:r1");
+    assert_eq!(registers_at(master, 3, "10.0.0.2:5052", agent()), "rack:r1");
 }

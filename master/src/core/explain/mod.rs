@@ -116,7 +116,7 @@ impl Master {
         let mut explanations = Vec::new();
         for (number, &(framework, role)) in clients.iter().enumerate().take(most + 1) {
             let causes = if number < most {
-                self.causes(subject, &OfferQuery { now, framework, role, needed: &question.needed })
+                self.causes(&visibility, &OfferQuery { now, framework, role, needed: &question.needed })
             } else {
                 let more = clients.len() - most - 1;
                 vec![Cause::new(
@@ -141,13 +141,10 @@ impl Master {
         Ok(explanations)
     }
 
-    fn may_view(&self, subject: &Subject, framework: &Framework) -> bool {
-        Visibility::new(&self.policy, subject).framework(&framework.info)
-    }
-
-    fn causes(&self, subject: &Subject, query: &OfferQuery<'_>) -> Vec<Cause> {
-        let cause =
-            |obstacle: &Obstacle| Cause::new(obstacle.kind(), self.sentence(subject, query.role, obstacle));
+    fn causes(&self, visibility: &Visibility, query: &OfferQuery<'_>) -> Vec<Cause> {
+        let cause = |obstacle: &Obstacle| {
+            Cause::new(obstacle.kind(), self.sentence(visibility, query.role, obstacle))
+        };
         if let Some((obstacle, seconds)) = self.obstacle_in_framework(query) {
             return vec![Cause { seconds, ..cause(&obstacle) }];
         }

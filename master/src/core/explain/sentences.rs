@@ -1,6 +1,6 @@
 //! Names and sentences of the obstacles. `docs/resources.md` lists the names with their remedies.
 
-use access::{Action, ActionKind, Subject, decide};
+use access::{Action, ActionKind, Visibility, decide};
 use protocol::{FrameworkId, Role};
 
 use super::obstacle::Obstacle;
@@ -97,25 +97,26 @@ fn gang_texts(status: &GangStatus) -> (&'static str, &'static str) {
 
 impl Master {
     /// Returns the sentence for an obstacle in a role. It names only roles and frameworks that the subject may see.
-    pub(super) fn sentence(&self, subject: &Subject, role: &Role, obstacle: &Obstacle) -> String {
+    pub(super) fn sentence(&self, visibility: &Visibility, role: &Role, obstacle: &Obstacle) -> String {
         let role_name = |role: &Role| {
             let is_visible =
-                decide(&self.policy, subject, &Action::on(ActionKind::ViewRole, role.as_str())).allowed;
+                decide(&self.policy, visibility.subject(), &Action::on(ActionKind::ViewRole, role.as_str()))
+                    .allowed;
             if is_visible { role.to_string() } else { "(hidden)".to_owned() }
         };
         let framework_name = |id: Option<&FrameworkId>| match id
             .and_then(|id| self.frameworks.get(id))
-            .filter(|framework| self.may_view(subject, framework))
+            .filter(|framework| visibility.framework(&framework.info))
         {
             Some(framework) => format!("the framework {} ({})", framework.id, framework.info.name),
             None => "another framework".to_owned(),
         };
         let details = match obstacle {
             Obstacle::Gang(GangStatus::Denied(denial)) => {
-                return self.sentence(subject, role, &denial.clone().into());
+                return self.sentence(visibility, role, &denial.clone().into());
             }
             Obstacle::InUse(names, Some(user)) => {
-                let shortage = self.sentence(subject, role, &Obstacle::InUse(names.clone(), None));
+                let shortage = self.sentence(visibility, role, &Obstacle::InUse(names.clone(), None));
                 return format!("{shortage} The largest user is {}.", framework_name(Some(user)));
             }
             Obstacle::Recovering(agents) => agents.to_string(),

@@ -214,7 +214,10 @@ impl Framework {
     pub(in crate::core) fn is_terminated(&self, task_id: &TaskId, agent_id: &AgentId) -> bool {
         match self.tasks.get(task_id) {
             Some(record) => record.task.agent_id != *agent_id,
-            None => self.completed.get(task_id).is_some_and(|task| task.agent_id == *agent_id),
+            None => {
+                self.completed.get(task_id).is_some_and(|task| task.agent_id == *agent_id)
+                    || self.unreachable.get(task_id).is_some_and(|record| record.task.agent_id != *agent_id)
+            }
         }
     }
 

@@ -23,8 +23,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use access::shares::position_to_evict;
 use libactor::Pid;
-use protocol::{AgentId, FrameworkId, FrameworkInfo, MasterId};
+use protocol::{AgentId, FrameworkId, FrameworkInfo, MasterId, Owner};
 
 use super::Framework;
 use super::pending::PendingSubscription;
@@ -207,9 +208,20 @@ impl Frameworks {
         Some((framework, pid))
     }
 
-    /// Adds a removed framework to the completed ones. Returns the ID of a dropped one.
+    /// Adds a removed framework to the completed ones. Returns the ID of a dropped one, which is the oldest of the team
+    /// with the most.
     pub(super) fn complete(&mut self, framework: Framework) -> Option<FrameworkId> {
-        self.completed.insert(framework.id.clone(), framework)
+        let mut evicted = None;
+        if self.completed.is_full() {
+            let teams =
+                self.completed.by_age().chain([&framework]).map(|one| Owner::of_framework(&one.info).team);
+            let oldest = position_to_evict(teams).and_then(|position| self.completed.by_age().nth(position));
+            evicted = oldest.map(|oldest| oldest.id.clone());
+        }
+        if let Some(id) = &evicted {
+            self.completed.remove(id);
+        }
+        self.completed.insert(framework.id.clone(), framework).or(evicted)
     }
 
     /// Returns a removed framework. If an earlier master has removed it, it is restored, unless there is no room.

@@ -8,7 +8,6 @@ use access::ActionKind;
 use api::secrets::{LIST, REMOVE, SET, SecretDescription, SecretList, SecretName, SetSecret};
 use api::{ApiError, ErrorCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use protocol::TeamName;
 use registry::{AccessChange, SecretId};
 use router::{Failure, Json};
 
@@ -48,8 +47,8 @@ pub(crate) async fn set_secret(
     Json(request): Json<SetSecret>,
 ) -> Result<Json<SecretName>, Failure> {
     let id = authorize(&client, &request.name, request.team.as_deref())?;
-    if client.subject().is_admin() {
-        check_team_exists(&client, &id.team).await?;
+    if client.subject().is_admin() && !client.registry().await?.access.policy.directory.has_team(&id.team) {
+        return Err(ApiError::new(ErrorCode::NotFound, access::PolicyRejection::UnknownTeam).into());
     }
     let value = value_of(&request)?;
     if let Some(principals) = &request.principals {
@@ -86,18 +85,6 @@ fn authorize(client: &RegistryClient, name: &str, team: Option<&str>) -> Result<
     client.require(ActionKind::ManageSecrets, &team)?;
     check_name("name", name)?;
     Ok(SecretId::new(team, name).expect("a valid name must have no colon"))
-}
-
-/// Rejects a misspelled team, whose secret would belong to whoever gets that name later.
-async fn check_team_exists(client: &RegistryClient, team: &TeamName) -> Result<(), Failure> {
-    if team.is_default() {
-        return Ok(());
-    }
-    let directory = client.registry().await?.access.policy.directory.clone();
-    if directory.teams.contains_key(team) || directory.users.contains_key(team.as_str()) {
-        return Ok(());
-    }
-    Err(ApiError::new(ErrorCode::NotFound, access::PolicyRejection::UnknownTeam).into())
 }
 
 fn value_of(request: &SetSecret) -> Result<Vec<u8>, ApiError> {

@@ -15,6 +15,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use access::AccessPolicy;
+use access::shares::position_to_evict;
 use libactor::http::{self, HttpBody, StreamLimits};
 use libactor::{Clock, Gauge, Node};
 use protocol::wire::Format;
@@ -51,6 +52,14 @@ struct State {
     /// Subscribers that wait for the end of a turn.
     joining: Vec<Arc<Subscriber>>,
     closed: bool,
+}
+
+impl State {
+    /// Removes the oldest subscriber of the reader with the most. Those who see everything count as one reader.
+    fn evict(&mut self) -> Option<Arc<Subscriber>> {
+        let readers = self.subscribers.iter().map(|subscriber| subscriber.rights().map(ViewRights::subject));
+        self.subscribers.remove(position_to_evict(readers)?)
+    }
 }
 
 impl EventHub {
@@ -140,7 +149,7 @@ impl EventHub {
         let snapshot = snapshot();
         for subscriber in std::mem::take(&mut state.joining) {
             if state.subscribers.len() >= self.max_subscribers
-                && let Some(oldest) = state.subscribers.pop_front()
+                && let Some(oldest) = state.evict()
             {
                 tracing::info!("disconnecting the oldest event subscriber: the maximum is reached");
                 oldest.finish();
@@ -160,4 +169,22 @@ impl EventHub {
 #[cfg(test)]
 pub(crate) fn record_of(master: &Master, change: &Change, format: Format) -> bytes::Bytes {
     EventRecords::of(master, change).in_format(format)
+}
+
+#[cfg(test)]
+mod tests {
+    use access::Subject;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn streams_of_a_member_do_not_evict_that_of_an_administrator() {
+        let member = Subject::new("viewer", Some("mallory"));
+        let subscribers = [&Subject::ADMIN, &member, &member].map(|subject| {
+            let rights = ViewRights::of(&AccessPolicy::default(), subject);
+            Arc::new(Subscriber::new(http::stream(StreamLimits::default()).0, Format::Json, rights))
+        });
+        let mut state = State { subscribers: subscribers.clone().into(), ..State::default() };
+        assert!(Arc::ptr_eq(&state.evict().unwrap(), &subscribers[1]));
+    }
 }

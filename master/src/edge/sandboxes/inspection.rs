@@ -3,11 +3,13 @@
 //! The master reads them over its own connection to the agent, one part at a time. Both apply the policy to
 //! the client. A client that does reach an agent requests a ticket for it here.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ::access::launch::user_of;
-use ::access::{AccessPolicy, Action, ActionKind, Level, Requirement, Subject, decide};
+use ::access::{
+    AccessPolicy, Action, ActionKind, Level, RequestSlot, RequestSlots, Requirement, Subject, decide,
+};
 use api::sandboxes::{
     AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FileRange, OUTPUT, READ, SandboxQuery, USAGE,
 };
@@ -21,7 +23,7 @@ use protocol::messages::{Inspection, InspectionResult, InspectionTarget, Sandbox
 use protocol::output::OutputRequest;
 use protocol::{AgentId, Owner, Task};
 use router::{Failure, Json, Original, Query, Raw};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use super::found_tasks::{container_id, task_directory};
 use crate::edge::Api;
@@ -37,7 +39,7 @@ const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
 
 /// Limits the requests that wait for agents, and thus the memory for their responses.
-static PENDING: Semaphore = Semaphore::const_new(512);
+static PENDING: LazyLock<RequestSlots> = LazyLock::new(|| RequestSlots::new(512));
 
 #[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
 struct Inspect(Inspection);
@@ -65,7 +67,7 @@ pub(crate) async fn create_ticket(
         other => VerifiedIdentity { role: other.role().to_owned(), principal: None, node: None, login: None },
     };
     let agent = reader.agent(&request.agent_id)?;
-    let _permit = reserve_request()?;
+    let _permit = reserve_request(&agent.subject)?;
     let issued = agent.node.ask(&agent.inspector, IssueTicket(holder, request.scope), TIMEOUT).await;
     let open = || ApiError::invalid("The agent is local or insecure, and issues no tickets");
     Ok(Json(issued.map_err(no_answer)?.ok_or_else(open)?))
@@ -273,9 +275,9 @@ fn forbidden(reason: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::Forbidden, reason)
 }
 
-fn reserve_request() -> Result<SemaphorePermit<'static>, ApiError> {
-    let busy = |_| ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
-    PENDING.try_acquire().map_err(busy)
+fn reserve_request(subject: &Subject) -> Result<RequestSlot, ApiError> {
+    let busy = || ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
+    PENDING.try_acquire(subject.clone()).ok_or_else(busy)
 }
 
 fn no_answer(error: impl std::fmt::Display) -> ApiError {
@@ -303,7 +305,7 @@ struct AgentReader {
 
 impl AgentReader {
     async fn read(&self, target: InspectionTarget) -> Result<InspectionResult, ApiError> {
-        let _permit = reserve_request()?;
+        let _permit = reserve_request(&self.subject)?;
         let role = self.subject.level.map_or("", Level::name).to_owned();
         let inspection = Inspection { role, principal: self.subject.principal.clone(), target };
         let result = self.node.ask(&self.inspector, Inspect(inspection), TIMEOUT).await.map_err(no_answer)?;

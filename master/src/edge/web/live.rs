@@ -12,11 +12,11 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::RequestSlot;
 use bytes::Bytes;
 use libactor::http::{self, HttpRequest, HttpResponse, StatusCode, StreamSender};
 use libactor::sync::lock;
 use serde_json::Value;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::on_other_thread;
 use super::query::failure;
@@ -25,11 +25,14 @@ use super::source::ResultSource;
 use super::topics::{Topic, TopicKey, line};
 use crate::edge::Api;
 use crate::edge::responses::only_get;
+use crate::edge::subject::subject;
 
 /// Path of the endpoint.
 pub(crate) const PATH: &str = "/ui/api/watch";
 
 const MAX_TOPICS: usize = 2048;
+/// Number of topics that members of teams cannot occupy.
+const RESERVED_TOPICS: usize = 256;
 /// Maximum number of queries in a stream, and their size in bytes.
 const MAX_QUERIES: usize = 24;
 const MAX_QUERIES_BYTES: usize = 16 << 10;
@@ -52,7 +55,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
             "Expecting 'queries': a JSON array with at most {MAX_QUERIES} objects and {MAX_QUERIES_BYTES} bytes"
         ));
     };
-    let Ok(permit) = api.live.streams.clone().try_acquire_owned() else {
+    let Some(permit) = api.live.streams.try_acquire(subject(&request)) else {
         return HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, "Too many browsers are connected");
     };
     let (sender, body) = http::stream(api.node.http_limits().stream());
@@ -81,8 +84,11 @@ fn subscribe(
     reader: &Arc<StreamSender>,
 ) -> Result<(), Value> {
     let mut topics = lock(&api.live.topics);
-    let is_full = topics.len() >= MAX_TOPICS;
-    match topics.entry(TopicKey { query, audience: source.audience() }) {
+    let audience = source.audience();
+    let reserved =
+        if audience.as_ref().is_some_and(|reader| !reader.is_admin()) { RESERVED_TOPICS } else { 0 };
+    let is_full = topics.len() + reserved >= MAX_TOPICS;
+    match topics.entry(TopicKey { query, audience }) {
         Entry::Occupied(entry) => {
             let topic = entry.into_mut();
             if topic.current.clone().is_none_or(|current| reader.send(current).is_ok()) {
@@ -99,12 +105,7 @@ fn subscribe(
 }
 
 /// Sends heartbeats, and ends a stream with its term or session.
-async fn supervise(
-    api: Arc<Api>,
-    stream: Arc<StreamSender>,
-    session: Option<String>,
-    _permit: OwnedSemaphorePermit,
-) {
+async fn supervise(api: Arc<Api>, stream: Arc<StreamSender>, session: Option<String>, _permit: RequestSlot) {
     let is_logged_in = || match (&api.web.sessions, &session) {
         (Some(sessions), Some(session)) => sessions.log_in(session, api.node.clock().now()).is_some(),
         _ => true,

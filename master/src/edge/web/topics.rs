@@ -3,7 +3,7 @@
 use super::history::CapacityHistory;
 use super::patch;
 use super::timeline::Timeline;
-use access::Subject;
+use access::{RequestSlots, Subject};
 use bytes::Bytes;
 use libactor::Clock;
 use libactor::http::StreamSender;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 pub(super) const MAX_STREAMS: usize = 2048;
 
@@ -22,7 +22,7 @@ pub(crate) struct LivePages {
     pub(crate) timeline: Mutex<Timeline>,
     pub(super) history: Mutex<CapacityHistory>,
     pub(super) topics: Mutex<BTreeMap<TopicKey, Topic>>,
-    pub(super) streams: Arc<Semaphore>,
+    pub(super) streams: RequestSlots,
     /// Held during an update and the pause after it. Quick updates have their own queue, and do not wait for slow ones.
     pub(super) turns: [tokio::sync::Mutex<()>; 2],
     closed: watch::Sender<bool>,
@@ -48,7 +48,7 @@ impl LivePages {
             timeline: Mutex::default(),
             history: Mutex::default(),
             topics: Mutex::default(),
-            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            streams: RequestSlots::new(MAX_STREAMS),
             turns: Default::default(),
             closed: watch::Sender::new(false),
         }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{AccessToken, Level, PolicyChange, ProviderIdentity, ProviderLogin, TokenHash};
+use access::{
+    AccessToken, CHOSEN_NAME_SUFFIX, Level, PolicyChange, ProviderIdentity, ProviderLogin, TokenHash,
+};
 use api::login::{DeviceLogin, DevicePoll, DeviceProgress};
 use api::tokens::CreatedToken;
 use api::{ApiError, ErrorCode};
@@ -21,8 +23,6 @@ use super::{LoginResponse, LoginService, forbidden, unavailable};
 use crate::flags::parsers::{Names, SecretText, positive_duration};
 use crate::flags::{InvalidFlag, invalid};
 
-/// End of the names that people may have chosen themselves. It separates them from all other principals.
-const CHOSEN_NAME_SUFFIX: &str = "@oidc";
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 const NOBODY_UID: u32 = 65_534;
 

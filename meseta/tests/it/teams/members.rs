@@ -98,3 +98,24 @@ fn teams_survive_a_restart_and_rules_follow_the_flags() {
     assert!(super::command(&address, "", question).is_err());
     assert_refused(super::command(&address, "", "run --user=root true"), "--no-root_submissions");
 }
+
+#[test]
+fn event_stream_of_marathon_shows_one_team_and_ends_with_the_membership() {
+    let cluster = University::start();
+    let create = |team: &str, id: &str| {
+        let app = json!({ "id": id, "cmd": "true", "instances": 0 }).to_string();
+        let mut reply =
+            send(&cluster.address, &cluster.owner, "POST", &format!("/teams/{team}/v2/apps"), &app);
+        let text = reply.text();
+        assert_eq!(reply.status, 201, "{text}");
+    };
+    let mut events = send(&cluster.address, &cluster.teammate, "GET", "/teams/ml/v2/events", "");
+    create("alice", "private");
+    create("ml", "shared");
+    let first =
+        std::iter::repeat_with(|| events.line()).find(|line| line.is_empty() || line.contains("/v2/apps/"));
+    assert!(first.as_ref().unwrap().contains("/v2/apps/shared"), "{first:?}");
+    cluster.command(&cluster.owner, "team remove ml --members=bob").unwrap();
+    create("ml", "afterwards");
+    assert!(!events.text().contains("afterwards"));
+}

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
+use libactor::login::SecretHash;
 use libactor::security::join::Admitted;
 use libactor::security::{Exchange, open_private};
 use percent_encoding::percent_decode_str;
@@ -64,9 +65,9 @@ struct AuditRecord<'a> {
     role: &'a str,
     /// Absent if the client requests a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
-    method: Option<&'a str>,
+    method: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    path: Option<&'a str>,
+    path: Option<String>,
     call: Option<&'a str>,
     object: AuditedObjects,
     status: u16,
@@ -85,8 +86,8 @@ pub struct AuditLog {
     overflow: LineWriter,
     /// Bytes that were written in this period.
     spent: Mutex<PerPeriod<BTreeMap<BudgetOwner, usize>>>,
-    /// Principals and objects of the repeated requests that have their line for this period.
-    repeated: Mutex<PerPeriod<BTreeSet<String>>>,
+    /// Hashes of the principals and objects of the repeated requests that have their line for this period.
+    repeated: Mutex<PerPeriod<BTreeSet<[u8; 32]>>>,
 }
 
 /// The owner of a budget. Failed requests have their own, so that they cannot displace successful ones.
@@ -182,7 +183,7 @@ impl AuditLog {
             || matches!(path[..], ["login", "device", ..] | ["meseta", "v1", "jobs", "renew"]);
         let key =
             || format!("{} {} {:?} {object:?}", exchange.identity, shortened(exchange.path), exchange.call);
-        if repeats && exchange.status.is_success() && self.is_repeated(key(), now) {
+        if repeats && exchange.status.is_success() && self.is_repeated(&key(), now) {
             return;
         }
         let record = AuditRecord {
@@ -227,7 +228,8 @@ impl AuditLog {
         }
     }
 
-    fn is_repeated(&self, request: String, now: Time) -> bool {
+    fn is_repeated(&self, request: &str, now: Time) -> bool {
+        let request = *SecretHash::of(request).as_bytes();
         let mut repeated = libactor::sync::lock(&self.repeated);
         let recorded = repeated.at(now, REPEAT_PERIOD);
         if recorded.len() >= MAX_REPEATED { recorded.contains(&request) } else { !recorded.insert(request) }
@@ -254,8 +256,14 @@ impl AuditLog {
     }
 }
 
-fn shortened(text: &str) -> &str {
-    text.char_indices().nth(MAX_TEXT_CHARS).map_or(text, |(end, _)| &text[..end])
+/// Cuts a long text. A path first loses its empty parts, with which a client could push the rest out of the line.
+fn shortened(text: &str) -> String {
+    if text.len() <= MAX_TEXT_CHARS {
+        return text.to_owned();
+    }
+    let root = text.starts_with('/').then_some("/");
+    let parts = text.split_inclusive('/').filter(|part| !matches!(*part, "/" | "./"));
+    root.into_iter().chain(parts).flat_map(str::chars).take(MAX_TEXT_CHARS).collect()
 }
 
 fn seconds(time: Time) -> f64 {
@@ -314,7 +322,7 @@ mod tests {
         let log = AuditLog::open(&directory.path().join("audit.log")).unwrap();
         let start = libactor::Clock::real().now();
         let skipped = [("a", 0), ("a", 59), ("b", 59), ("a", 60)]
-            .map(|(name, seconds)| log.is_repeated(name.into(), start + Duration::from_secs(seconds)));
+            .map(|(name, seconds)| log.is_repeated(name, start + Duration::from_secs(seconds)));
         assert_eq!(skipped, [false, true, false, false]);
     }
 

@@ -16,8 +16,10 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 use super::shortened;
 use crate::messages::MASTER;
 
-/// Maximum number of objects of one kind in a line. `...` stands for the others.
+/// Maximum number of objects of one kind from one part of a request. `...` stands for the others.
 const MAX_NAMES: usize = 16;
+/// Size of these names after which no further one is added, in bytes.
+const MAX_KIND_BYTES: usize = 1024;
 
 /// The names of objects by their kinds, such as `job`.
 #[derive(Debug, Default, Serialize)]
@@ -29,12 +31,25 @@ impl AuditedObjects {
         let mut objects = Self::default();
         let (noun, name) = subject_of(path);
         objects.add(noun, &name.join("/"));
+        // Each part has limits of its own. Otherwise, decoys in a part that the handler ignores could hide the object.
         for (key, value) in exchange.query {
             objects.add_parameter(noun, key, value);
         }
-        if exchange.method.is_safe() {
-            return objects;
+        if !exchange.method.is_safe() {
+            objects.merge(Self::of_bodies(daemon, path, noun, exchange));
         }
+        objects
+    }
+
+    fn merge(&mut self, other: Self) {
+        for (kind, names) in other.0 {
+            self.0.entry(kind).or_default().extend(names);
+        }
+    }
+
+    /// Returns the objects in the bodies of a request and of its response.
+    fn of_bodies(daemon: &str, path: &[&str], noun: &str, exchange: &Exchange<'_>) -> Self {
+        let mut objects = Self::default();
         match path {
             ["api", "v1", "scheduler", ..] => {
                 objects.add_call(exchange, |call: &v1::scheduler::Call| call.r#type().as_str_name())
@@ -72,18 +87,24 @@ impl AuditedObjects {
         }
         // A client may send a whole token in place of its ID.
         let token = name.parse::<Token>().ok();
-        let name = token.as_ref().map_or(shortened(name), Token::id);
-        let names = self.0.entry(shortened(kind).to_owned()).or_default();
-        names.insert(if names.len() < MAX_NAMES || names.contains(name) { name } else { "..." }.to_owned());
+        let name = shortened(token.as_ref().map_or(name, Token::id));
+        let names = self.0.entry(shortened(kind)).or_default();
+        let has_room =
+            names.len() < MAX_NAMES && names.iter().map(String::len).sum::<usize>() < MAX_KIND_BYTES;
+        names.insert(if has_room || names.contains(&name) { name } else { "...".to_owned() });
     }
 
     fn add_parameter(&mut self, noun: &str, key: &str, value: &str) {
-        let reader = FieldReader { objects: self, content: FieldContent::Object(noun), call: "" };
+        let mut found = Self::default();
+        let reader = FieldReader { objects: &mut found, content: FieldContent::Object(noun), call: "" };
         match reader.field(key) {
-            Some(FieldContent::Names(kind)) => self.add(kind, value),
-            Some(FieldContent::Object(noun)) => self.add_json(noun, "", value.as_bytes()),
-            Some(FieldContent::Keys(_)) | None => {}
+            Some(FieldContent::Names(kind)) => found.add(kind, value),
+            Some(FieldContent::Object(noun)) if matches!(key, "resources" | "volumes") => {
+                found.add_json(noun, "", value.as_bytes());
+            }
+            Some(FieldContent::Object(_) | FieldContent::Keys(_)) | None => {}
         }
+        self.merge(found);
     }
 
     /// Adds the objects of a call of Mesos, as its handler has decoded them.
@@ -267,32 +288,46 @@ mod tests {
         agent api/v1 {"type":"LAUNCH_CONTAINER","launch_container":{"container_id":{"value":"c1"},"command":{"value":"hidden"}}} container=c1
         agent files/read?path=/a/stdout {} file=/a/stdout"#;
 
-    #[test]
-    fn objects_are_named_without_secrets_or_commands() {
+    /// Returns the objects of a request in the form of [`REQUESTS`].
+    fn objects_of(line: &str) -> Vec<String> {
         let address = ([10, 0, 0, 1], 1).into();
         let client =
             RemoteClient { address, certificate: None, is_encrypted: true, user: None, socket: None };
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let (path, query) = words[1].split_once('?').unwrap_or((words[1], ""));
+        let exchange = Exchange {
+            method: &Method::POST,
+            path,
+            query: &serde_urlencoded::from_str(query).unwrap(),
+            content_type: Some("application/json"),
+            body: words[2].as_bytes(),
+            response: b"",
+            call: None,
+            client: &client,
+            identity: &Identity::Trusted,
+            status: StatusCode::OK,
+        };
+        let objects = AuditedObjects::of(words[0], &path.split('/').collect::<Vec<_>>(), &exchange);
+        let named =
+            objects.0.iter().flat_map(|(kind, names)| names.iter().map(move |name| format!("{kind}={name}")));
+        named.collect()
+    }
+
+    #[test]
+    fn objects_are_named_without_secrets_or_commands() {
         for line in REQUESTS.trim().lines() {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let (path, query) = words[1].split_once('?').unwrap_or((words[1], ""));
-            let exchange = Exchange {
-                method: &Method::POST,
-                path,
-                query: &serde_urlencoded::from_str(query).unwrap(),
-                content_type: Some("application/json"),
-                body: words[2].as_bytes(),
-                response: b"",
-                call: None,
-                client: &client,
-                identity: &Identity::Trusted,
-                status: StatusCode::OK,
-            };
-            let objects = AuditedObjects::of(words[0], &path.split('/').collect::<Vec<_>>(), &exchange);
-            let named = objects
-                .0
-                .iter()
-                .flat_map(|(kind, names)| names.iter().map(move |name| format!("{kind}={name}")));
-            assert_eq!(named.collect::<Vec<_>>(), words[3..], "{line}");
+            assert_eq!(objects_of(line), line.split_whitespace().skip(3).collect::<Vec<_>>(), "{line}");
         }
+    }
+
+    #[test]
+    fn decoys_and_padding_neither_hide_an_object_nor_inflate_its_line() {
+        let decoys: Vec<String> = (0..MAX_NAMES).map(|number| format!("{number:0500}")).collect();
+        let query = serde_json::json!({ "job": { "ids": decoys } });
+        let objects = objects_of(&format!(r#"master v2/apps?volumes={query} {{"id":"web"}}"#));
+        assert!(objects.contains(&"job=web".to_owned()));
+        assert!(objects.concat().len() < 2 * MAX_KIND_BYTES);
+        let padding = "/./".repeat(500);
+        assert_eq!(objects_of(&format!("agent files/read?path={padding}a/key {{}}")), ["file=/a/key"]);
     }
 }

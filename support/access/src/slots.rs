@@ -3,24 +3,40 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use access::Subject;
 use libactor::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::PRINCIPAL_PARTS;
+use crate::Subject;
 
+/// A principal other than the administrators gets one of this many parts of an endpoint's limit.
+pub const PRINCIPAL_PARTS: usize = 8;
+
+/// The requests that an endpoint can have in progress.
 #[derive(Debug)]
-pub(super) struct RequestSlots {
+pub struct RequestSlots {
     part: usize,
     of_admins: Arc<Semaphore>,
     of_others: Arc<Semaphore>,
     by_principal: Mutex<BTreeMap<Option<String>, Arc<Semaphore>>>,
 }
 
+/// Counts a request until it is dropped.
+#[derive(Debug)]
+pub struct RequestSlot {
+    _of_principal: Option<OwnedSemaphorePermit>,
+    _of_all: OwnedSemaphorePermit,
+}
+
 impl RequestSlots {
-    pub(super) fn new(limit: usize) -> Self {
+    /// Divides a limit into [`PRINCIPAL_PARTS`].
+    pub fn new(limit: usize) -> Self {
+        Self::with_part(limit, limit / PRINCIPAL_PARTS)
+    }
+
+    /// Lets one principal occupy `part` slots.
+    pub fn with_part(limit: usize, part: usize) -> Self {
         Self {
-            part: limit / PRINCIPAL_PARTS,
+            part,
             of_admins: Arc::new(Semaphore::new(limit)),
             of_others: Arc::new(Semaphore::new(limit)),
             by_principal: Mutex::default(),
@@ -28,16 +44,16 @@ impl RequestSlots {
     }
 
     /// Occupies a slot until the result is dropped, unless the client has none left.
-    pub(super) fn try_acquire(&self, subject: Subject) -> Option<Vec<OwnedSemaphorePermit>> {
+    pub fn try_acquire(&self, subject: Subject) -> Option<RequestSlot> {
         let acquire = |slots: &Arc<Semaphore>| slots.clone().try_acquire_owned().ok();
         if subject.is_admin() {
-            return Some(vec![acquire(&self.of_admins)?]);
+            return Some(RequestSlot { _of_principal: None, _of_all: acquire(&self.of_admins)? });
         }
         let mut by_principal = lock(&self.by_principal);
         by_principal.retain(|_, own| own.available_permits() < self.part);
         let own =
             by_principal.entry(subject.principal).or_insert_with(|| Arc::new(Semaphore::new(self.part)));
-        Some(vec![acquire(own)?, acquire(&self.of_others)?])
+        Some(RequestSlot { _of_principal: Some(acquire(own)?), _of_all: acquire(&self.of_others)? })
     }
 }
 
