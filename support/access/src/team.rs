@@ -1,4 +1,6 @@
 //! Teams and users, as the registry stores them.
+//!
+//! Agents receive these types in an encoding without field names, so no field may be left out when it is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -68,10 +70,8 @@ pub struct Team {
     /// Limits of the team's objects.
     pub limits: TeamLimits,
     /// Limits of the team's jobs in the queue.
-    #[serde(skip_serializing_if = "QueueLimits::is_empty")]
     pub queue: QueueLimits,
     /// The classes that the team's jobs may have. Absent: all except `urgent`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub classes: Option<BTreeSet<JobClass>>,
 }
 
@@ -135,7 +135,6 @@ pub struct User {
     /// Settings of the personal team. Absent: those of `users`.
     pub personal_team: Option<Box<Team>>,
     /// Limits of the jobs that the user submits, in all teams together.
-    #[serde(skip_serializing_if = "QueueLimits::is_empty")]
     pub queue: QueueLimits,
     /// Whether the user has left. The record stays, so that no password or identity provider brings the user back.
     pub is_removed: bool,
