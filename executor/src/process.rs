@@ -185,8 +185,16 @@ pub(crate) fn kill_group(group: i32) {
 /// Sends the signal that a framework message such as `signal SIGUSR1` names to a process group. Not in Mesos.
 pub(crate) fn forward_signal(group: i32, message: &[u8]) {
     let name = str::from_utf8(message).ok().and_then(|text| text.strip_prefix("signal "));
-    if let Some(signal) = name.and_then(|name| name.parse().ok()) {
-        signal_group(group, signal);
+    if let Some(name) = name {
+        send_named_signal(group, name);
+    }
+}
+
+/// Sends a signal such as `SIGUSR1` to a process group.
+pub(crate) fn send_named_signal(group: i32, name: &str) {
+    match name.parse() {
+        Ok(signal) => signal_group(group, signal),
+        Err(_) => tracing::warn!(name, "ignoring an unknown signal"),
     }
 }
 

@@ -66,6 +66,7 @@ pub mod team;
 #[cfg(test)]
 mod testing;
 pub mod time;
+pub mod time_limit;
 pub mod user;
 pub mod validate;
 pub mod wire;

@@ -6,6 +6,7 @@ import { queryString } from './api.js';
 export const SECTIONS = [
   { name: 'overview', title: 'Overview', key: 'o' },
   { name: 'jobs', title: 'Jobs', key: 'j', group: 'Work' },
+  { name: 'queue', title: 'Queue', key: 'q' },
   { name: 'tasks', title: 'Tasks', key: 't' },
   { name: 'frameworks', title: 'Frameworks', key: 'f' },
   { name: 'agents', title: 'Agents', key: 'a', group: 'Resources' },

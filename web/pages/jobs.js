@@ -27,6 +27,7 @@ import { action, field } from '../parts/dialog.js';
 import { column, list, twoLines } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
 import { taskTabs } from '../parts/task-tabs.js';
+import { estimatedStart } from '../parts/why.js';
 
 const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopping', 'stopped'].includes(state);
 const owner = ({ team, submitter }) => `team ${team}, submitted by ${submitter ?? 'an administrator'}`;
@@ -46,7 +47,8 @@ function scaleAction(job) {
     text: 'Missing instances are started, and surplus ones are stopped.',
     fields: () => field('Instances', { name: 'instances', type: 'number', min: 0, required: true, value: job.desired }),
     done: `${job.name} is being scaled.`,
-    run: ({ instances }) => post(`${API}/jobs/change`, { name: exact(job.name), action: { scale: { instances: Number(instances) } } }),
+    run: ({ instances }) =>
+      post(`${API}/jobs/change`, { name: exact(job.name), action: { scale: { instances: Number(instances) } } }),
   });
 }
 
@@ -68,32 +70,35 @@ function actions(job) {
     job.kind === 'scheduled' && !hasEnded(job)
       ? change('Run', 'trigger', 'A run starts now, in addition to the scheduled ones.', 'has started')
       : change('Restart', 'restart', 'New tasks replace all tasks of the job.', 'is restarting'),
+    job.kind === 'batch' &&
+      !hasEnded(job) &&
+      (job.held
+        ? change('Release', 'release', 'The job returns to the queue.', 'is released')
+        : change('Hold', 'hold', 'The job starts no further tasks. Its running tasks continue.', 'is held')),
     job.versions.length > 1 &&
       change('Roll back', { rollback: {} }, 'The job returns to its previous version.', 'is rolling back'),
-    !hasEnded(job) &&
-      change('Stop', 'stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
+    !hasEnded(job) && change('Stop', 'stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
   ];
 }
 
 export async function index(page) {
-  const query = endpoint('/meseta/v1/jobs');
+  const query = endpoint('/meseta/v1/jobs', { limit: '50' });
   const title = heading('Jobs', { text: 'Services, batch jobs and scheduled jobs.' });
   if ((await first(query, page.signal)).status === 404)
     return [title, h('div.card', empty('This master runs with ', code('--no-jobs')))];
   const jobs = list(page, {
     label: 'Jobs',
     query,
-    rowsOf: ({ jobs }) => jobs,
-    sort: '-submitted_at',
+    pageOf: ({ jobs }) => jobs,
     states: ['running', 'pending', 'failed'],
     none: ['No jobs yet. Start one with ', code('meseta submit FILE')],
     columns: [
-      column('Job', 'name', ({ name, message }) => twoLines(link(['jobs', name], name), message)),
-      column('State', 'state', ({ state }) => badge(state)),
-      column('Kind', 'kind', ({ kind }) => words(kind), 'minor'),
-      column('Tasks', '-running', progress, 'minor'),
-      column('User', 'user', (job) => (job.team === 'default' ? job.user : twoLines(job.user, owner(job))), 'extra'),
-      column('Submitted', '-submitted_at', (job) => time(job.submitted_at), 'numeric minor'),
+      column('Job', null, ({ name, message }) => twoLines(link(['jobs', name], name), message)),
+      column('State', null, ({ state }) => badge(state)),
+      column('Kind', null, ({ kind }) => words(kind), 'minor'),
+      column('Tasks', null, progress, 'minor'),
+      column('User', null, (job) => (job.team === 'default' ? job.user : twoLines(job.user, owner(job))), 'extra'),
+      column('Submitted', null, (job) => time(job.submitted_at), 'numeric minor'),
       column('Actions', null, scaleAction, 'numeric extra'),
     ],
   });
@@ -105,6 +110,12 @@ function details(job) {
     Tasks: progress(job),
     Healthy: job.kind === 'service' && job.healthy,
     Pending: job.pending,
+    'Place in the queue':
+      job.queue &&
+      link(['queue'], number(job.queue.position), { offset: job.queue.position > 10 ? job.queue.position - 10 : null }),
+    'Estimated start': job.queue && estimatedStart(job.queue, job.waiting),
+    Class: job.spec.class && words(job.spec.class),
+    'Time limit': typeof job.spec.time_limit === 'number' ? `${job.spec.time_limit} s` : job.spec.time_limit,
     Failed: job.failed,
     User: job.user,
     Team: job.team !== 'default' && job.team,

@@ -10,7 +10,8 @@ import { icon } from '../parts/icons.js';
 import { explain } from '../parts/why.js';
 
 const SUMMARY = { view: 'summary' };
-const JOBS = endpoint('/meseta/v1/jobs');
+const JOBS = endpoint('/meseta/v1/jobs', { limit: '50' });
+const PENDING_JOBS = endpoint('/meseta/v1/jobs', { state: 'pending', limit: '5' });
 const WAITING = { view: 'frameworks', state: 'waiting', limit: 3 };
 const RUNNING = { view: 'tasks', state: 'running', sort: '-updated_at', limit: 5 };
 const STARTING = { view: 'tasks', state: 'starting', sort: 'started_at', limit: 3 };
@@ -27,12 +28,10 @@ function tile(section, title, usual, counts) {
   return h('section.card.figure.tile', h('h2', link([section], title), icon(section)), value, h('div.tags', unusual.map(other)));
 }
 
-function tiles({ tasks, agents, frameworks }, { jobs }) {
-  const jobCounts = {};
-  for (const { state } of jobs ?? []) jobCounts[state] = (jobCounts[state] ?? 0) + 1;
+function tiles({ tasks, agents, frameworks }, { counts }) {
   return h(
     'div.figures',
-    jobs && tile('jobs', 'Jobs', 'running', jobCounts),
+    counts && tile('jobs', 'Jobs', 'running', counts),
     tile('tasks', 'Tasks', 'running', tasks),
     tile('agents', 'Agents', 'active', agents),
     tile('frameworks', 'Frameworks', 'active', frameworks),
@@ -69,15 +68,16 @@ function waiting(page) {
   let shown;
   // Requested at once, so that the page needs a second stream only if frameworks wait.
   watch(STARTING, page.signal, () => {});
+  watch(PENDING_JOBS, page.signal, () => {});
   watch(WAITING, page.signal, ({ rows = [] }) => {
     const frameworks = rows.map(({ id, name, needs }) => ({ id, name, needs }));
     if (shown === JSON.stringify(frameworks)) return;
     shown = JSON.stringify(frameworks);
-    const queries = [STARTING, JOBS, ...frameworks.map(({ id, needs }) => explain(id, needs))];
+    const queries = [STARTING, PENDING_JOBS, JOBS, ...frameworks.map(({ id, needs }) => explain(id, needs))];
     replace(
       element,
-      live({ signal: nextSignal() }, queries, (tasks, { jobs = [] }, ...answers) =>
-        waitingRows(frameworks, tasks.rows, jobs, answers),
+      live({ signal: nextSignal() }, queries, (tasks, { jobs: pending = [] }, { jobs = [] }, ...answers) =>
+        waitingRows(frameworks, tasks.rows, [...pending, ...jobs.filter(({ state }) => state !== 'pending')], answers),
       ),
     );
     element.removeAttribute('aria-busy');
@@ -118,7 +118,7 @@ export function index(page) {
     live(page, [SUMMARY, JOBS], tiles),
     live(page, [SUMMARY, { view: 'history' }], ({ capacity }, history) => capacityFigures(capacity, history, pointOf)),
     columns(
-      card('What waits, and why', waiting(page)),
+      card('What waits, and why', waiting(page), link(['queue'], 'Whole queue')),
       card('Recent failures', failures, link(['tasks'], 'All failures', { state: 'failed' })),
     ),
     columns(

@@ -66,7 +66,7 @@ function select(all, { search = '', state, sort, offset, limit }) {
   return { counts, total: rows.length, offset: start, rows: rows.slice(start, start + limit) };
 }
 
-function pager({ total, offset, rows }, limit, change) {
+export function pager({ total, offset, rows }, limit, change) {
   const step = (text, to) =>
     h('button', { type: 'button', disabled: to < 0 || to >= total, onclick: () => change({ offset: to || null }) }, text);
   const buttons = total > limit && [step('Previous', offset ? Math.max(0, offset - limit) : -1), step('Next', offset + limit)];
@@ -77,11 +77,22 @@ function pager({ total, offset, rows }, limit, change) {
   );
 }
 
+/** Shows the ways to other pages of a list that the scheduler pages with cursors. */
+function cursorPager({ next }, after, change) {
+  const step = (text, isPossible, after) =>
+    h('button', { type: 'button', disabled: !isPossible, onclick: () => change({ after }) }, text);
+  return (
+    Boolean(next || after) &&
+    h('footer', quiet('The newest first'), h('div.actions', step('Newest', after, null), step('Older', next, next)))
+  );
+}
+
 /**
  * Returns a list whose settings are a part of the address. `states` are filters that are shown even if they match nothing.
  * `rowsOf` returns all rows of a result that the master has not paged. `body` replaces the table.
+ * `pageOf` returns the rows of an endpoint that filters them itself, and pages them with cursors.
  */
-export function list(page, { label, query, columns, sort, states = [], limit = 50, none, rowsOf, body }) {
+export function list(page, { label, query, columns, sort, states = [], limit = 50, none, rowsOf, pageOf, body }) {
   const nextSignal = successiveSignals(page.signal);
   const [filters, content] = [h('div.choices', { role: 'group', 'aria-label': 'Show only' }), h('div.live')];
   const prompt = `Filter ${label.toLowerCase()}`;
@@ -97,31 +108,38 @@ export function list(page, { label, query, columns, sort, states = [], limit = 5
   function draw(result, settings) {
     content.removeAttribute('aria-busy');
     if (result.error) return update(content, result.status === 404 ? empty(result.error) : problem(result.error));
-    const { counts, rows } = result;
+    const counts = result.counts ?? {};
+    const rows = pageOf?.(result) ?? result.rows;
     const names = [...new Set([...states, ...Object.keys(counts), settings.state])].filter(Boolean);
     const filter = (state, amount = 0) =>
-      toggle([words(state ?? 'all'), ' ', quiet(number(amount))], settings.state === state, () => change({ state }));
+      toggle([words(state ?? 'all'), ' ', result.counts && quiet(number(amount))], settings.state === state, () =>
+        change({ state }),
+      );
     update(
       filters,
       names.length > 0 && [filter(undefined, sum(Object.values(counts))), names.map((name) => filter(name, counts[name]))],
     );
+    const { after } = page.parameters;
+    const cursors = pageOf && cursorPager(result, after, change);
+    if (!rows.length && cursors) return update(content, empty('Nothing on this page matches.'), cursors);
     if (!rows.length) return update(content, empty(settings.search || settings.state ? 'Nothing matches these filters.' : none));
     update(
       content,
       body?.(rows) ?? table(label, columns, rows, settings.sort, (sort) => change({ sort })),
-      pager(result, limit, change),
+      pageOf ? cursors : pager(result, limit, change),
     );
   }
   function request() {
-    const { search, state, offset } = page.parameters;
+    const { search, state, offset, after } = page.parameters;
     const settings = { search, state, sort: page.parameters.sort ?? sort, offset: Math.max(0, offset | 0), limit };
     content.setAttribute('aria-busy', 'true');
-    watch(rowsOf ? query : { ...query, ...settings }, nextSignal(), (result) => {
+    const selection = pageOf ? { parameters: { search, state, after, limit: String(limit) } } : settings;
+    watch(rowsOf ? query : { ...query, ...selection }, nextSignal(), (result) => {
       draw(rowsOf && !result.error ? select(rowsOf(result), settings) : result, settings);
     });
   }
   function change(changes) {
-    page.set({ offset: null, ...changes });
+    page.set({ offset: null, after: null, ...changes });
     request();
   }
   request();

@@ -19,7 +19,7 @@ async function find(search, signal) {
   if (!search) return pages;
   const list = (view, sort) => ({ view, sort, search, limit: PER_KIND });
   const queries = [
-    endpoint('/meseta/v1/jobs'),
+    endpoint('/meseta/v1/jobs', { search, limit: String(PER_KIND) }),
     list('agents'),
     list('tasks', '-updated_at'),
     list('frameworks', '-tasks'),
@@ -36,7 +36,7 @@ async function find(search, signal) {
     }));
   const matching = (rows) => rows?.filter(({ name }) => named(name));
   const objects = {
-    jobs: matching(jobs.jobs),
+    jobs: jobs.jobs,
     agents: agents.rows,
     roles: matching(roles.roles),
     tasks: tasks.rows,

@@ -5,9 +5,15 @@ import { h, replace } from '../lib/dom.js';
 import { count } from '../lib/format.js';
 import { endpoint, successiveSignals } from '../lib/live.js';
 import { address } from '../lib/routes.js';
-import { card, empty, link, live, quiet } from './basics.js';
+import { card, empty, link, live, quiet, time } from './basics.js';
 
 export const explain = (about, resources) => endpoint(`/${API}/explain`, { about, resources });
+
+/** Shows the estimated start of a job with a place in the queue. */
+export function estimatedStart({ estimated_start, reserved }, waiting) {
+  const start = estimated_start ? time(estimated_start) : quiet(waiting === 'never_fits' ? 'Never' : 'Unknown');
+  return [start, reserved && quiet(' (agents reserved)')];
+}
 
 function explanation({ framework_id, framework_name, role, causes }) {
   const cause = ({ text, agents, examples }) =>

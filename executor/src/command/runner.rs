@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use libactor::{Clock, Time};
 use protocol::container::TaskRuntime;
+use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tokio::sync::{Notify, mpsc};
 
+use super::countdown::Countdown;
 use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
 use crate::ExecutorDriver;
 use crate::checks::{CheckReport, Checker, Prober, TaskChecks};
@@ -62,8 +64,7 @@ struct Termination {
 struct RunningTask {
     info: Arc<TaskInfo>,
     process: LaunchedProcess,
-    /// When the task reaches its `max_completion_time`.
-    completion_deadline: Option<Time>,
+    countdown: Countdown,
     termination: Option<Termination>,
     checker: Option<Checker>,
     /// The last result of the health check.
@@ -106,12 +107,12 @@ impl Runner {
             }
             Ok((process, checks)) => {
                 tracing::info!(task_id = %info.task_id, pid = process.pid, "task running");
-                let completion_deadline = info.max_completion_time.map(|max| self.clock.now() + max);
+                let countdown = Countdown::start(&info, self.clock.now());
                 let checker = Checker::start(checks, self.prober(&info));
                 let task = RunningTask {
                     info,
                     process,
-                    completion_deadline,
+                    countdown,
                     termination: None,
                     checker,
                     healthy: None,
@@ -172,7 +173,7 @@ impl Runner {
         let result = loop {
             let timer = match &task.termination {
                 Some(termination) => termination.kill_at,
-                None => task.completion_deadline,
+                None => task.countdown.deadline(),
             };
             let clock = self.clock.clone();
             let destroyed = task.is_destroyed();
@@ -238,7 +239,13 @@ impl Runner {
                 }
             }
             Callback::Launch(_) | Callback::LaunchGroup(_) => return self.reject(callback),
-            Callback::Message(message) => process::forward_signal(task.process.pid, &message),
+            Callback::Message(message) => match NewTimeLimit::from_message(&message) {
+                Some(change) => {
+                    task.countdown.change(change, self.clock.now());
+                    self.driver.send_framework_message(message);
+                }
+                None => process::forward_signal(task.process.pid, &message),
+            },
             Callback::Registered { .. } | Callback::Kill { .. } => {}
         }
         self.driver.callback_returned();
@@ -288,6 +295,9 @@ impl Runner {
                 process::kill_tree(task.process.pid, &self.scope).await;
             }
             None => {
+                if let Some(warning) = task.countdown.take_warning() {
+                    return process::send_named_signal(task.process.pid, &format!("SIG{}", warning.name));
+                }
                 let grace = task.info.kill_policy.unwrap_or_default().grace();
                 self.terminate(task, TerminationReason::MaxCompletionTime, grace);
             }

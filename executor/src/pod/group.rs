@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::time_limit::NewTimeLimit;
 use protocol::wire::v1;
 use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::{Carried, CheckStatus, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus};
@@ -36,6 +37,8 @@ pub(super) enum Input {
         task_id: TaskId,
         grace: Option<Duration>,
     },
+    /// The framework changes the time limit of the main tasks.
+    TimeLimit(NewTimeLimit),
     /// All tasks must have ended within this time.
     Shutdown {
         within: Duration,
@@ -81,6 +84,8 @@ pub(super) struct PodGroup {
     grace: Option<Duration>,
     /// Latest time of SIGKILL, if the executor shuts down.
     shutdown_deadline: Option<Time>,
+    /// The serial number of the last change of the time limit.
+    limit_serial: u64,
 }
 
 #[derive(Debug)]
@@ -89,6 +94,9 @@ struct PodMember {
     container_id: ContainerId,
     policy: MemberPolicy,
     phase: MemberPhase,
+    launched_at: Option<Time>,
+    /// Its `max_completion_time`, unless the framework has changed that.
+    time_limit: Option<Duration>,
     /// Whether its readiness check has passed once, or it has none.
     ready: bool,
     healthy: Option<bool>,
@@ -127,6 +135,8 @@ impl PodGroup {
             let policy = MemberPolicy::from_labels(&task.labels).unwrap_or_default();
             PodMember {
                 check: TaskChecks::from_task(&task).ok().and_then(|checks| checks.initial_status()),
+                launched_at: None,
+                time_limit: task.max_completion_time,
                 task: Arc::new(task),
                 container_id,
                 policy,
@@ -143,6 +153,7 @@ impl PodGroup {
             ending: None,
             grace: None,
             shutdown_deadline: None,
+            limit_serial: 0,
         }
     }
 
@@ -192,6 +203,19 @@ impl PodGroup {
         }
     }
 
+    fn change_time_limit(&mut self, change: NewTimeLimit) {
+        if change.serial <= self.limit_serial {
+            return;
+        }
+        self.limit_serial = change.serial;
+        for member in
+            self.live().filter(|member| member.policy.kind == MemberKind::Main && member.stopping.is_none())
+        {
+            member.time_limit = Some(change.limit);
+            member.deadline = member.launched_at.map(|start| start + change.limit);
+        }
+    }
+
     fn shut_down(&mut self, now: Time, within: Duration) {
         self.ending = Some(StopCause::Own(TerminationReason::Killed));
         self.shutdown_deadline.get_or_insert(now + within);
@@ -233,6 +257,7 @@ impl Machine for PodGroup {
             }
             Input::Container { container_id, event } => self.container_event(now, &container_id, event, out),
             Input::Kill { task_id, grace } => self.kill(now, task_id, grace, out),
+            Input::TimeLimit(change) => self.change_time_limit(change),
             Input::Shutdown { within } => self.shut_down(now, within),
         }
         self.advance(now, out);
@@ -291,8 +316,9 @@ impl PodMember {
 
     fn launched(&mut self, now: Time) {
         self.phase = MemberPhase::Launched;
+        self.launched_at = Some(now);
         if self.stopping.is_none() {
-            self.deadline = self.task.max_completion_time.map(|limit| now + limit);
+            self.deadline = self.time_limit.map(|limit| now + limit);
         }
     }
 

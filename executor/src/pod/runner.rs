@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use driver::seed;
 use libactor::Machine;
+use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, ContainerId, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::sync::{mpsc, watch};
 
@@ -112,7 +113,14 @@ impl PodRunner {
             Callback::Reregistered { .. } => {
                 out.extend(self.deferred.take().unwrap_or_default().into_values().map(Output::Update));
             }
-            Callback::Message(_) => {}
+            Callback::Message(message) => {
+                // A change that arrives before the tasks is not confirmed, so the framework repeats it.
+                if let Some(change) = NewTimeLimit::from_message(&message).filter(|_| !self.groups.is_empty())
+                {
+                    self.feed(&Input::TimeLimit(change), out);
+                    self.driver.send_framework_message(message);
+                }
+            }
         }
         self.driver.callback_returned();
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use libactor::{Machine, Time};
+use protocol::time_limit::NewTimeLimit;
 use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::{CheckStatus, CommandInfo, Label, Resources, TaskInfo};
 
@@ -31,6 +32,9 @@ fn input(words: &[&str]) -> Input {
     let event = match *words {
         ["start"] => return Input::Start,
         ["shutdown", within] => return Input::Shutdown { within: seconds(within) },
+        ["limit", serial, limit] => {
+            return Input::TimeLimit(NewTimeLimit { serial: serial.parse().unwrap(), limit: seconds(limit) });
+        }
         ["kill", name, ..] => {
             return Input::Kill { task_id: name.into(), grace: words.get(2).copied().map(seconds) };
         }
@@ -192,4 +196,19 @@ fn killed_sidecar_outlasts_the_tasks_that_are_stopping() {
         after 10: signal s 9
         exited s 9: s Killed";
     run("m, s kind=sidecar", script);
+}
+
+#[test]
+fn newest_time_limit_applies_to_the_main_tasks() {
+    let script = "start: m Starting, s Starting, launch m, launch s
+        launched m: m Running
+        launched s: s Running
+        limit 2 20:
+        limit 1 9:
+        after 20: signal m 15
+        limit 3 99:
+        after 3: signal m 9
+        exited m 9: m Failed, s Killing, signal s 15
+        exited s 15: s Killed";
+    run("m limit=7, s kind=sidecar", script);
 }

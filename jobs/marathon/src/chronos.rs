@@ -159,7 +159,7 @@ impl ApiCall<'_> {
     }
 
     fn all_scheduled(&self) -> impl Iterator<Item = &JobId> {
-        self.caller.jobs.tables().jobs.names_in(&self.team, "").filter(|name| self.is_scheduled(name))
+        self.caller.jobs.catalog().schedules_in(&self.team).filter(|name| self.is_scheduled(name))
     }
 
     fn read_chronos(&self, path: &[&str]) -> Result<Value, Refusal> {

@@ -95,7 +95,8 @@ impl Jobs {
                 self.explain_schedule(schedule, job.timetable.next),
             ));
         }
-        self.explain_dependencies(name)
+        self.explain_hold(name)
+            .or_else(|| self.explain_dependencies(name))
             .or_else(|| self.explain_pause(name))
             .or_else(|| self.explain_demand(name))
             .or_else(|| self.explain_digest(name))

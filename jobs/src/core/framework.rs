@@ -136,6 +136,7 @@ impl Jobs {
             Callback::Offers(offers) => subscription.offers.extend(offers),
             Callback::Rescinded(offer_id) => subscription.rescind(&offer_id),
             Callback::Update(status) => self.status_update(status, out),
+            Callback::Message { executor_id, data, .. } => self.confirm_limit(&executor_id, &data),
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
             Callback::Error(message) if message == REMOVED => self.handle_teardown(),
             Callback::Error(message) => {
@@ -149,7 +150,6 @@ impl Jobs {
             Callback::InverseOffers(_)
             | Callback::InverseOfferRescinded(_)
             | Callback::OperationUpdate(_)
-            | Callback::Message { .. }
             | Callback::AgentLost(_)
             | Callback::ExecutorLost { .. } => {}
         }

@@ -51,6 +51,7 @@ impl Jobs {
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
+        self.catalog.remove(name);
         self.claims.release(name);
         self.wake_dependents(name);
     }

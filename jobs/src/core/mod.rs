@@ -16,6 +16,8 @@
 //! |---|---|
 //! | `records`, `keys`, `table` | the durable state |
 //! | `submissions`, `changes`, `deployments` | requests of users |
+//! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
+//! | `catalog` | indexes for lists and lookups |
 //! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
 //! | `backoff` | delays after failures |
@@ -29,8 +31,11 @@
 //! | `clock` | clocks that were wrong, or are set |
 //! | `history` | removal of old records |
 
+mod adjustments;
+mod allowances;
 mod backoff;
 mod batch;
+mod catalog;
 mod changes;
 mod claims;
 mod clock;
@@ -75,6 +80,9 @@ use protocol::messages::Call;
 use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, Role, TaskId};
 use scheduler_driver::core::Callback;
 
+pub use adjustments::Mandate;
+pub use catalog::JobCatalog;
+pub(crate) use catalog::{merge, responsible_team};
 pub use changes::Refusal;
 pub use deployments::DeploymentStage;
 pub use digests::ImageDigests;
@@ -183,6 +191,9 @@ pub struct Jobs {
     policy: AccessPolicy,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
+    /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
+    grants_exception: bool,
+    catalog: JobCatalog,
     claims: claims::ClaimIndex,
     /// Teams that have got further records since the last tick.
     grown: BTreeSet<protocol::TeamName>,
@@ -243,6 +254,8 @@ impl Jobs {
             tables,
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
+            grants_exception: false,
+            catalog: JobCatalog::default(),
             claims: claims::ClaimIndex::default(),
             grown: BTreeSet::new(),
             deployment_ids: BTreeMap::new(),
@@ -270,6 +283,9 @@ impl Jobs {
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
             jobs.grant_lease(&name);
+        }
+        for name in jobs.stale.clone() {
+            jobs.update_catalog(&name);
         }
         jobs.schedule_sweep();
         jobs
@@ -421,6 +437,7 @@ impl Machine for Jobs {
                 "{name} must have a lease while it is attached"
             );
         }
+        self.check_catalog();
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;

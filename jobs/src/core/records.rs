@@ -9,6 +9,7 @@ use libactor::Time;
 use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
+use super::adjustments::{LimitDelivery, Mandate};
 use super::table::Table;
 use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
 
@@ -215,10 +216,19 @@ pub struct JobRecord {
     pub launched: u64,
     /// The time at which the job was created, or started again.
     pub submitted_at: Time,
+    /// The time from which the job ages in the queue, if it was held or has waited for other jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queued_at: Option<Time>,
     /// The client's token of the last change, by which a repeated request is recognized.
     pub token: Option<String>,
     /// Whether the dependencies were met.
     pub released: bool,
+    /// Batch jobs: present while the job is held, with the right that its release needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Mandate>,
+    /// Batch jobs: present until all running tasks have confirmed a new time limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) limit_delivery: Option<Box<LimitDelivery>>,
     /// Set as soon as it is decided. The remaining tasks are killed.
     #[serde(rename = "result")]
     pub outcome: Option<Outcome>,
@@ -429,6 +439,9 @@ pub struct Instance {
     /// Whether the state was reported since the last subscription.
     #[serde(skip)]
     pub confirmed: bool,
+    /// The number of the last version whose time limit the executor has confirmed to this scheduler.
+    #[serde(skip)]
+    pub(super) confirmed_limit: u64,
     /// The reason of the last status update.
     #[serde(default)]
     pub reason: Option<Reason>,
@@ -506,6 +519,7 @@ impl Instance {
             launch_failed: false,
             message: String::new(),
             confirmed: true,
+            confirmed_limit: 0,
             reason: None,
             agent_address: None,
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),

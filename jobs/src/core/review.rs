@@ -80,22 +80,34 @@ impl Instance {
 }
 
 impl Jobs {
-    /// Returns the jobs that wait for resources, in their order.
-    pub fn queue(&self) -> Vec<QueueEntry> {
+    /// Returns the number of jobs that wait for resources.
+    pub fn queue_len(&self) -> usize {
+        self.demands.len()
+    }
+
+    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
+    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
         let mut demands: Vec<&Demand> = self.demands.values().collect();
         demands.sort_by_key(|demand| &demand.rank);
-        let entries = demands.into_iter().zip(1..).map(|(demand, position)| QueueEntry {
-            place: api::jobs::QueuePlace { position, estimated_start: None, reserved: false },
-            class: demand.wanted.version.spec.class(),
-            user: None,
-            time_limit_secs: demand.wanted.version.spec.time_limit.as_ref().map(|limit| limit.0.as_secs()),
-            waiting: api::jobs::WaitReason::Resources,
-            team: demand.rank.job.team(),
-            name: Some(demand.rank.job.clone()),
-            tasks: demand.wanted.count,
-            resources: demand.size.to_string(),
-            submitted_at: crate::time::seconds(demand.rank.submitted_at),
-        });
+        let entries =
+            demands.into_iter().zip(1..).skip(skip).take(count).map(|(demand, position)| QueueEntry {
+                place: api::jobs::QueuePlace { position, estimated_start: None, reserved: false },
+                class: demand.wanted.version.spec.class(),
+                user: None,
+                time_limit_secs: demand
+                    .wanted
+                    .version
+                    .spec
+                    .time_limit
+                    .as_ref()
+                    .map(|limit| limit.0.as_secs()),
+                waiting: api::jobs::WaitReason::Resources,
+                team: demand.rank.job.team(),
+                name: Some(demand.rank.job.clone()),
+                tasks: demand.wanted.count,
+                resources: demand.size.to_string(),
+                submitted_at: crate::time::seconds(demand.rank.submitted_at),
+            });
         entries.collect()
     }
 
@@ -107,6 +119,8 @@ impl Jobs {
             let wanted = self.review(&name).map(|wanted| self.limit_until_resolved(wanted));
             self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
             self.send_kills(&name);
+            self.deliver_limit(&name);
+            self.update_catalog(&name);
             self.set_alarm(&name);
             self.touch_job(&name);
             let job = &self.tables.jobs[&name];
@@ -126,7 +140,9 @@ impl Jobs {
         let is_released = self.release(name);
         match self.current(name).spec.kind() {
             JobKind::Service => self.review_service(name),
-            JobKind::Batch if is_released => self.review_batch(name),
+            JobKind::Batch if is_released => {
+                self.review_batch(name).filter(|_| self.tables.jobs[name].hold.is_none())
+            }
             JobKind::Batch => None,
             JobKind::Scheduled => {
                 self.review_schedule(name);
@@ -145,7 +161,8 @@ impl Jobs {
             [task.kill_at, self.lost_at(name, task), settles_at]
         });
         let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
-        let of_job = [job.timetable.next, job.lease_ends_at, update_deadline];
+        let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);
+        let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline];
         let launching = [self.current(name)].into_iter().chain(self.fallback(name));
         let of_digests = launching.map(|version| self.digest_deadline(version));
         let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
@@ -224,6 +241,7 @@ impl Jobs {
         let job = self.tables.jobs.edit(name);
         job.outcome = Some(Outcome { result, reason });
         job.rollout = None;
+        job.hold = None;
         job.timetable.next = None;
         job.timetable.queued = None;
         job.lease_ends_at = None;

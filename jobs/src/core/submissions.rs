@@ -106,6 +106,7 @@ impl Jobs {
                 return Err(Refusal::Forbidden(format!("this version of the job '{name}' {problem}")));
             }
         }
+        self.check_allowances(&team, versions)?;
         self.check_room(&team, versions, [])?;
         self.settle_claims(&team, versions)
     }
@@ -120,8 +121,8 @@ impl Jobs {
         let problem = if old.kind() != spec.kind() {
             "has another type; remove it first, or choose another name"
         } else if is_running_batch && (job.is_stopping() || old.task_fields() != spec.task_fields()) {
-            "has not ended; stop it and wait, or choose another name. Only its priority, retries and the limit of \
-             its array can change"
+            "has not ended; stop it and wait, or choose another name. Only its priority, class, preferences, \
+             time limit, retries and the limit of its array can change"
         } else if !has_same_data && self.tables.volumes.has_any(name) {
             "has persistent volumes, so that they and its role cannot change; remove the job with its data first"
         } else {
@@ -189,7 +190,8 @@ impl Jobs {
         Time::from_nanos(self.now.as_nanos() / 1_000_000 * 1_000_000)
     }
 
-    pub(super) fn next_version(&self, submission: Submission) -> JobVersion {
+    pub(super) fn next_version(&self, mut submission: Submission) -> JobVersion {
+        self.apply_defaults(&mut submission);
         let name = &submission.spec.name;
         let previous = self.find_current(name);
         let number = previous.map_or(1, |previous| previous.number + 1);
@@ -287,12 +289,14 @@ impl Jobs {
         self.update_claims(name);
         self.release_equal_versions(&version);
         self.grown.insert(team);
-        if running.is_none() {
-            self.grant_lease(name);
+        match &running {
+            Some(old) => self.start_limit_delivery(&version, old),
+            None => self.grant_lease(name),
         }
         self.reset_timetable(&version, running.as_deref());
         self.record_event(name, format!("version {}: {}", version.number, version.note));
         self.trim_versions(name);
+        self.update_catalog(name);
         self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Submitted(version)));
     }

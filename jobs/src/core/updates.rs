@@ -132,8 +132,11 @@ impl Jobs {
             return;
         }
         let version = self.version(&key.job, old.version).clone();
+        // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
+        let is_batch = version.spec.kind() == JobKind::Batch;
+        let applied = if is_batch { self.current(&key.job).clone() } else { version.clone() };
         let task = self.tables.tasks.edit_in_memory(key);
-        task.update(&version.spec, status, self.now);
+        task.update(&applied.spec, status, self.now);
         let has_changed = *task != old;
         task.confirmed = true;
         if has_ended(status.state) && !task.awaits_sidecars() {

@@ -8,7 +8,7 @@ use api::job_file::{JobId, JobSpec};
 use protocol::container::{IMAGE_USER_VARIABLE, has_group};
 use protocol::{FrameworkInfo, Operation, Owner, TeamName};
 
-use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission};
+use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission, responsible_team};
 use crate::launch;
 
 /// Number of jobs that the error about an ambiguous name lists.
@@ -45,13 +45,6 @@ pub fn may_view(policy: &AccessPolicy, subject: &Subject, version: &JobVersion) 
     [ActionKind::ViewFramework, ActionKind::ViewTask]
         .into_iter()
         .all(|kind| decide(policy, subject, &Action::on(kind, user).in_team(&team)).allowed)
-}
-
-/// Returns the team whose members may see and stop a job. The job of a principal is in the team `default` if it is
-/// older than the teams of the cluster.
-fn responsible_team(name: &JobId, principal: Option<&str>) -> TeamName {
-    let team = name.team();
-    principal.filter(|_| team.is_default()).map_or(team, TeamName::personal)
 }
 
 impl<'a> Caller<'a> {
@@ -99,16 +92,6 @@ impl<'a> Caller<'a> {
             "several teams have a job '{name}'; choose one, such as {}",
             names.join(", ")
         )))
-    }
-
-    /// Returns the jobs and runs that the client may see, in the order of their names.
-    pub fn visible_jobs(&self) -> Vec<&JobId> {
-        let jobs = &self.jobs.tables().jobs;
-        let teams = jobs.teams().filter(|team| team.is_default() || self.may_view_team(team).is_ok());
-        let mut names: Vec<&JobId> = teams.flat_map(|team| jobs.names_in(team, "")).collect();
-        names.retain(|name| self.is_visible(name));
-        names.sort();
-        names
     }
 
     /// Reports whether a job exists, and the client may see it.

@@ -8,13 +8,14 @@
 //! | `routes` | the paths of Meseta's own API, and their OpenAPI document |
 //! | `errand` | the way of a request to the machine's thread and back |
 //! | `caller` | the permissions of a client |
-//! | `native`, `views` | the effects and the responses of Meseta's own API |
+//! | `native`, `pages`, `views` | the effects and the responses of Meseta's own API |
 //! | `adapter` | other APIs on the same jobs |
 
 mod adapter;
 mod caller;
 mod errand;
 mod native;
+mod pages;
 mod routes;
 #[cfg(test)]
 mod tests;

@@ -1,21 +1,20 @@
 //! The operations of Meseta's own API. They run on the machine's thread.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use access::Level;
 use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
-    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobList, JobPlan, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobUpdate, QueueEntry, ServiceEndpoints, SubmitRequest, WatchQuery,
+    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobPlan, JobReceipt, JobSummary, JobTasks,
+    JobTasksQuery, JobUpdate, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use protocol::TeamName;
 
 use super::views::{self, Depth};
 use super::{Caller, DefaultUser};
-use crate::core::{JobOrigin, Refusal, Submission};
-
-/// Number of jobs in a list whose wait for resources is explained.
-const MAX_EXPLANATIONS: usize = 50;
+use crate::core::{JobOrigin, Mandate, Refusal, Submission};
 
 impl Caller<'_> {
     fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
@@ -23,26 +22,6 @@ impl Caller<'_> {
             let name = name.canonical();
             Refusal::Unknown(format!("there is no job '{name:.200}'; 'meseta status' lists the jobs"))
         })
-    }
-
-    pub(super) fn queue(&self) -> Vec<QueueEntry> {
-        let visible = self.visible_jobs();
-        let mut entries = self.jobs.queue();
-        for entry in &mut entries {
-            entry.name.take_if(|name| visible.binary_search(&&*name).is_err());
-        }
-        entries
-    }
-
-    pub(super) fn list(&self) -> JobList {
-        let mut jobs = Vec::new();
-        let mut waiting = 0;
-        for name in self.visible_jobs().into_iter().filter(|name| !name.is_run()) {
-            waiting += usize::from(self.jobs.waits_for_resources(name));
-            let depth = if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
-            jobs.push(views::summary(self.jobs, name, depth));
-        }
-        JobList { jobs }
     }
 
     pub(super) fn details(&self, name: &JobId) -> Result<JobDetails, Refusal> {
@@ -74,20 +53,17 @@ impl Caller<'_> {
             wanted = wanted.or_team(team);
         }
         let mut found = JobTasks { named: self.find(&wanted)?, ..JobTasks::default() };
-        for name in self.visible_jobs() {
-            let is_named =
-                found.named.as_ref().is_some_and(|named| name == named || name.parent() == found.named);
-            let may_have_task =
-                text.strip_prefix(&name.task_id_prefix()).is_some_and(|rest| rest.starts_with('.'));
-            if is_named || may_have_task {
-                let mut tasks = views::tasks(self.jobs, name);
-                tasks.retain(|task| {
-                    let mut ids =
-                        [&task.id].into_iter().chain(task.sidecars.iter().map(|sidecar| &sidecar.id));
-                    is_named || ids.any(|id| id.as_str().starts_with(text))
-                });
-                found.jobs.insert(name.clone(), tasks);
-            }
+        let mut named: BTreeSet<JobId> = found.named.iter().flat_map(|name| self.jobs.runs(name)).collect();
+        named.extend(found.named.clone());
+        for name in
+            named.iter().chain(self.jobs.catalog().with_task(text)).filter(|name| self.is_visible(name))
+        {
+            let mut tasks = views::tasks(self.jobs, name);
+            tasks.retain(|task| {
+                let mut ids = [&task.id].into_iter().chain(task.sidecars.iter().map(|sidecar| &sidecar.id));
+                named.contains(name) || ids.any(|id| id.as_str().starts_with(text))
+            });
+            found.jobs.insert(name.clone(), tasks);
         }
         Ok(found)
     }
@@ -97,16 +73,17 @@ impl Caller<'_> {
         if query.all_teams && self.may_view_team(&TeamName::default()).is_err() {
             return Err(Refusal::Forbidden(crate::discovery::PARTIAL_VIEW.to_owned()));
         }
-        let only = query.name.as_ref().map(|name| self.find(name)).transpose()?;
-        let mut names = match &only {
-            Some(found) => found.iter().collect(),
-            None => self.visible_jobs(),
-        };
-        names.retain(|name| {
-            self.jobs.tables().jobs[*name].ended_at.is_none()
+        let describe = |name: &JobId| {
+            let is_listed = self.jobs.tables().jobs[name].ended_at.is_none()
                 && self.jobs.current(name).spec.kind() == JobKind::Service
-        });
-        Ok(names.into_iter().map(|name| views::endpoints(self.jobs, name)).collect())
+                && self.is_visible(name);
+            is_listed.then(|| views::endpoints(self.jobs, name))
+        };
+        if let Some(name) = &query.name {
+            return Ok(self.find(name)?.iter().filter_map(describe).collect());
+        }
+        let services = self.jobs.catalog().services_after(query.after.as_ref());
+        Ok(services.filter_map(describe).take(query.limit.unwrap_or(usize::MAX)).collect())
     }
 
     fn read_submission(&self, request: SubmitRequest) -> Result<Submission, Refusal> {
@@ -132,7 +109,8 @@ impl Caller<'_> {
         let ChangeRequest { name: given, action, token } = request;
         let name = self.resolve(&given)?;
         let is_removal = matches!(action, JobAction::Remove { .. });
-        if is_removal || action == JobAction::Stop {
+        let steers_queue = matches!(action, JobAction::Set(_) | JobAction::Hold | JobAction::Release);
+        if is_removal || steers_queue || action == JobAction::Stop {
             self.may_stop(&name)?;
         } else {
             self.may_change(&name)?;
@@ -182,8 +160,13 @@ impl Caller<'_> {
     }
 
     fn act(&mut self, name: &JobId, action: JobAction) -> Result<(), Refusal> {
+        let mandate =
+            if self.subject.level >= Some(Level::Operator) { Mandate::Operator } else { Mandate::Member };
         match action {
             JobAction::Scale { instances } => self.jobs.scale(name, instances)?,
+            JobAction::Set(adjustment) => self.jobs.adjust(name, adjustment, mandate)?,
+            JobAction::Hold => self.jobs.hold_job(name, mandate)?,
+            JobAction::Release => self.jobs.release_hold(name, mandate)?,
             JobAction::Stop => self.jobs.stop(name),
             JobAction::Restart => self.jobs.restart(name)?,
             JobAction::Rollback { version } => self.jobs.roll_back(name, version)?,

@@ -7,9 +7,9 @@ use std::time::Duration;
 use api::ApiError;
 use api::job_file::SCHEMA;
 use api::jobs::{
-    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobPlan, JobQuery, JobReceipt, JobSummary,
-    JobTasks, JobTasksQuery, JobUpdate, QueueEntry, RenewRequest, ServiceEndpoints, SubmitRequest,
-    WatchQuery,
+    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobListQuery, JobPlan, JobQuery, JobReceipt,
+    JobSummary, JobTasks, JobTasksQuery, JobUpdate, QueuePage, QueueQuery, RenewRequest, ServiceEndpoints,
+    SubmitRequest, WatchQuery,
 };
 use axum::Router;
 use axum::routing::{get, post};
@@ -52,18 +52,18 @@ fn with_agents(max_age: Duration) -> Timing {
     Timing { agents_age: Some(max_age), ..Timing::default() }
 }
 
-/// Lists the jobs.
-#[utoipa::path(get, path = jobs::LIST, tag = "jobs", operation_id = "list_jobs",
+/// Lists a page of the jobs.
+#[utoipa::path(get, path = jobs::LIST, tag = "jobs", operation_id = "list_jobs", params(JobListQuery),
     responses((status = OK, body = JobList), (status = "default", body = ApiError)))]
-async fn list(session: ClientSession) -> JsonResult<JobList> {
-    session.ask(with_agents(AGENTS_AGE), |caller| Ok(caller.list())).await
+async fn list(session: ClientSession, Query(query): Query<JobListQuery>) -> JsonResult<JobList> {
+    session.ask(with_agents(AGENTS_AGE), move |caller| caller.list(&query)).await
 }
 
-/// Lists the jobs of all teams that wait for resources.
-#[utoipa::path(get, path = jobs::QUEUE, tag = "jobs", operation_id = "list_job_queue",
-    responses((status = OK, body = Vec<QueueEntry>), (status = "default", body = ApiError)))]
-async fn queue(session: ClientSession) -> JsonResult<Vec<QueueEntry>> {
-    session.ask(Timing::default(), |caller| Ok(caller.queue())).await
+/// Lists a page of the waiting jobs of all teams.
+#[utoipa::path(get, path = jobs::QUEUE, tag = "jobs", operation_id = "list_job_queue", params(QueueQuery),
+    responses((status = OK, body = QueuePage), (status = "default", body = ApiError)))]
+async fn queue(session: ClientSession, Query(query): Query<QueueQuery>) -> JsonResult<QueuePage> {
+    session.ask(Timing::default(), move |caller| Ok(caller.queue(query))).await
 }
 
 /// Describes a job with its tasks and its history.

@@ -3,7 +3,10 @@
 
 use access::AccessPolicy;
 use api::job_file::JobSpec;
-use api::jobs::{self, JobDetails, JobSummary, JobUpdate, Revision, SubmitRequest, WaitReason};
+use api::jobs::{
+    self, JobDetails, JobList, JobSummary, JobTasks, JobUpdate, QueuePage, Revision, ServiceEndpoints,
+    SubmitRequest, WaitReason,
+};
 use api::{ApiError, ErrorCode};
 use libactor::Identity;
 use libactor::http::HttpRequest;
@@ -123,16 +126,53 @@ fn watch_lists_the_tasks_that_have_changed() {
     assert_eq!(cluster.changes_since(&second.revision).tasks.len(), 2);
 }
 
+fn submit_all(cluster: &mut ModelCluster, names: &str, lines: &str) {
+    for name in names.split(' ') {
+        let mut request = job(lines);
+        request.job.name = name.into();
+        cluster.post(jobs::SUBMIT, &request).unwrap();
+        cluster.run(3);
+    }
+}
+
 #[test]
-fn waiting_job_names_the_question_for_the_master() {
+fn queue_ends_with_held_and_dependent_jobs() {
     let cluster = &mut ModelCluster::new(1);
-    cluster.post(jobs::SUBMIT, &job("type='batch';command='x';resources.cpus=9")).unwrap();
-    cluster.run(1);
-    let summary: JobSummary = cluster.get(jobs::SUMMARY, "name=a");
-    assert_eq!(summary.waiting, Some(WaitReason::NeverFits));
-    let wanted = summary.wanted_offer.unwrap();
-    assert!(cluster.jobs.tables().frameworks.contains_key(&wanted.framework_id));
-    assert_eq!(protocol::Resources::parse(&wanted.resources), protocol::Resources::parse("cpus:9;mem:128"));
+    submit_all(cluster, "running a b c", "type='batch';command='x';resources.cpus=4;time_limit='1h'");
+    submit_all(cluster, "d", "type='batch';command='x';after=['c']");
+    cluster.post(jobs::CHANGE, &json!({ "name": "a", "action": "hold" })).unwrap();
+    cluster.run(2);
+    let first: QueuePage = cluster.get(jobs::QUEUE, "limit=3");
+    let second: QueuePage = cluster.get(jobs::QUEUE, "limit=3&offset=3");
+    let entries = [first.entries, second.entries].concat();
+    assert_eq!((first.total, entries.len()), (4, 4));
+    assert_eq!(entries[2].waiting, WaitReason::Held);
+    for (entry, name) in entries.iter().zip(["b", "c", "a", "d"]) {
+        let summary: JobSummary = cluster.get(jobs::SUMMARY, &format!("name={name}"));
+        assert_eq!(entry.name, Some(summary.name));
+    }
+    assert_eq!(cluster.get::<QueuePage>(jobs::QUEUE, &format!("offset={}", usize::MAX)).entries, []);
+}
+
+#[test]
+fn pages_list_each_job_once_through_changes_and_a_failover() {
+    let cluster = &mut ModelCluster::new(1);
+    submit_all(cluster, "a b.1", "type='batch';command='exit 0'");
+    submit_all(cluster, "c d e", "type='service';command='x'");
+    let names = |page: &JobList| page.jobs.iter().map(|job| job.name.to_string()).collect::<Vec<_>>();
+    let first: JobList = cluster.get(jobs::LIST, "limit=2");
+    assert_eq!(names(&first), ["e", "d"]);
+    assert_eq!(json!(first.counts), json!({ "running": 3, "succeeded": 2 }));
+    cluster.post(jobs::CHANGE, &json!({ "name": "d", "action": { "remove": {} } })).unwrap();
+    submit_all(cluster, "f", "type='service';command='x'");
+    cluster.fail_over();
+    let second: JobList = cluster.get(jobs::LIST, &format!("limit=3&after={}", first.next.unwrap()));
+    assert_eq!(names(&second), ["c", "b.1", "a"]);
+    assert_eq!(second.next, None);
+    assert_eq!(names(&cluster.get(jobs::LIST, "state=succeeded&search=B")), ["b.1"]);
+    assert_eq!(cluster.get::<JobTasks>(jobs::TASKS, "name=b.1.0").jobs["b.1"].len(), 1);
+    let [service]: [ServiceEndpoints; 1] = cluster.get(jobs::ENDPOINTS, "after=c&limit=1");
+    assert_eq!(service.name, "e");
 }
 
 #[test]

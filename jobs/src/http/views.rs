@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 
 use api::job_file::{Array, JobId, JobKind};
 use api::jobs::{
-    EventReport, JobDetails, JobState, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
+    EventReport, JobDetails, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
 };
 use protocol::TaskState;
 
-use crate::core::{Instance, JobResult, Jobs, Wait};
+use crate::core::{Instance, Jobs, Wait};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 
@@ -20,31 +20,6 @@ pub(crate) enum Depth {
     InspectAgents,
     /// Report only that the job waits.
     RecordsOnly,
-}
-
-fn state(jobs: &Jobs, name: &JobId) -> JobState {
-    let job = &jobs.tables().jobs[name];
-    let spec = &jobs.current(name).spec;
-    match job.result() {
-        Some(_) if job.is_stopping() => return JobState::Stopping,
-        Some(JobResult::Succeeded) => return JobState::Succeeded,
-        Some(JobResult::Failed) => return JobState::Failed,
-        Some(JobResult::Stopped) => return JobState::Stopped,
-        None => {}
-    }
-    if let Some(schedule) = &spec.schedule {
-        return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
-    }
-    let lacks_tasks = spec.size() > 0 && jobs.tasks(name).next().is_none();
-    if jobs.is_paused(name) {
-        JobState::Paused
-    } else if job.rollout.is_some() && job.stable.is_some() {
-        JobState::Updating
-    } else if job.rollout.is_some() || lacks_tasks {
-        JobState::Pending
-    } else {
-        JobState::Running
-    }
 }
 
 pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
@@ -64,7 +39,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
-        state: state(jobs, name),
+        state: jobs.state(name),
         user: spec.user.clone(),
         version: job.version,
         desired,
@@ -83,6 +58,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         waiting: wait.as_ref().map(|wait| wait.reason),
         queue: None,
         wanted_offer: jobs.wanted_offer(name),
+        held: job.hold.is_some(),
         message: wait.map_or_else(|| job.result_reason().to_owned(), |wait| wait.message),
     }
 }

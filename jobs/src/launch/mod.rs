@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use api::job_file::{JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
+use protocol::time_limit::WARNING_LABEL;
 use protocol::validate::{self, Invalid};
 use protocol::wire::{convert, v1};
 use protocol::{ExecutorInfo, KillPolicy, Operation, Resources, TaskId, TaskInfo};
@@ -217,7 +218,7 @@ impl TaskContext<'_> {
         task.labels.extend(self.version.owner().labels());
         TaskInfo {
             resources,
-            kill_policy: spec.kill_grace.as_ref().map(|grace| KillPolicy { grace_period: Some(grace.0) }),
+            kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
             ..task
         }
@@ -231,6 +232,9 @@ impl TaskContext<'_> {
         }
         if !fields.main {
             labels.insert(KIND_LABEL.to_owned(), if fields.init { "init" } else { "sidecar" }.to_owned());
+        }
+        if let Some(signal) = &self.version.spec.signal {
+            labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
         if fields.may_fail {
             labels.insert(ON_FAILURE_LABEL.to_owned(), "continue".to_owned());

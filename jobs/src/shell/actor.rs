@@ -1,8 +1,9 @@
 //! The actor of one term, and the driver of its framework.
 
+use bytes::Bytes;
 use libactor::{Edge, Me, Node, Pid, ShellHandle, SpawnError, Time, shell};
 use protocol::messages::MasterInfo;
-use protocol::{FrameworkId, FrameworkInfo, Offer, OfferId, TaskStatus};
+use protocol::{AgentId, ExecutorId, FrameworkId, FrameworkInfo, Offer, OfferId, TaskStatus};
 use scheduler_driver::core::Callback;
 use scheduler_driver::{Scheduler, SchedulerDriver};
 use tokio::runtime::Handle;
@@ -147,6 +148,19 @@ impl Scheduler for Forwarder {
 
     fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
         self.forward(driver, Callback::Update(status.clone()));
+    }
+
+    fn framework_message(
+        &mut self,
+        driver: &SchedulerDriver,
+        executor_id: &ExecutorId,
+        agent_id: &AgentId,
+        data: Bytes,
+    ) {
+        self.forward(
+            driver,
+            Callback::Message { executor_id: executor_id.clone(), agent_id: agent_id.clone(), data },
+        );
     }
 
     fn error(&mut self, driver: &SchedulerDriver, message: &str) {

@@ -54,6 +54,16 @@ describe('the web interface', () => {
     assert.deepEqual(requests, []);
   });
 
+  it('shows the queue, and holds and releases a job', async (test) => {
+    const page = await open(test, '#/queue');
+    await shows(page, 'tbody tr', 'huge');
+    await click(page, 'link', 'huge');
+    await act(page, 'Hold');
+    await shows(page, '.notice', 'is held');
+    await act(page, 'Release');
+    await shows(page, '.notice', 'can never fit');
+  });
+
   it('shows the files of a running task after one click', async (test) => {
     const page = await open(test);
     await page.locator('.rows li', { hasText: 'server' }).getByRole('link', { name: 'Files' }).click();
@@ -341,6 +351,7 @@ describe('the web interface', () => {
     const lists = [
       '',
       'jobs',
+      'queue',
       'tasks',
       'frameworks',
       'agents',

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::JobClass;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -40,6 +41,30 @@ pub struct TeamDescription {
     pub settings: TeamSettings,
     /// The limits, all of which are present.
     pub limits: ObjectLimits,
+    /// The classes that the team's jobs may have.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub classes: BTreeSet<JobClass>,
+    /// The limits in the queue that are set.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub queue: BTreeMap<QueueLimitName, u64>,
+}
+
+/// The limits of a team or a user in the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueueLimitName {
+    /// GPUs that the jobs use at once.
+    Gpus,
+    /// Batch jobs that have tasks at once.
+    RunningJobs,
+    /// Batch jobs that wait for their first task.
+    WaitingJobs,
+    /// The time limit of batch jobs that have none, in seconds.
+    DefaultTimeSecs,
+    /// The longest time limit of batch jobs, in seconds.
+    MaxTimeSecs,
 }
 
 /// The members of a team, and what they may use.
@@ -99,6 +124,15 @@ pub struct ChangeTeam {
     /// The new limits.
     #[serde(default)]
     pub limits: ObjectLimits,
+    /// All classes that the team's jobs may have from now on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub classes: Option<BTreeSet<JobClass>>,
+    /// New values of `gpus`, `running_jobs`, `waiting_jobs`, `default_time_secs` or `max_time_secs`. The value `null`
+    /// removes a limit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, Option<u64>>)]
+    pub queue: BTreeMap<QueueLimitName, Option<u64>>,
 }
 
 /// Names a team or a user.
@@ -127,6 +161,10 @@ pub struct UserDescription {
     pub teams: BTreeMap<String, String>,
     /// Whether the user has left, and cannot log in.
     pub is_removed: bool,
+    /// The limits that are set for the user's jobs in all teams together.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub queue: BTreeMap<QueueLimitName, u64>,
 }
 
 /// Creates a user, changes one, or brings a removed one back.
@@ -140,6 +178,11 @@ pub struct AddUser {
     /// Shared teams that the user joins, with the right in each.
     #[serde(default)]
     pub teams: BTreeMap<String, String>,
+    /// New values of `gpus`, `running_jobs`, `waiting_jobs`, `default_time_secs` or `max_time_secs`. The value `null`
+    /// removes a limit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, Option<u64>>)]
+    pub queue: BTreeMap<QueueLimitName, Option<u64>>,
 }
 
 /// The result of the removal of a user.

@@ -7,9 +7,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use api::jobs::{
-    self, ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery,
-    JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_WATCH, QueueEntry, RenewRequest,
-    ServiceEndpoints, SubmitRequest, WatchQuery,
+    self, ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobId, JobList, JobListQuery, JobPlan,
+    JobQuery, JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_PAGE, MAX_WATCH, QueueEntry,
+    QueuePage, QueueQuery, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use api::{ApiError, ErrorCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -60,22 +60,39 @@ impl Client {
         }
     }
 
-    /// Returns the jobs that this client may see.
+    /// Returns the jobs that this client may see, from all pages, in the order of their names.
     ///
     /// # Errors
     /// See [`Client::send`].
-    pub fn list_jobs(&self) -> Result<JobList, ClientError> {
-        let mut list: JobList = self.ask_scheduler(&Request::get(jobs::LIST))?;
-        list.jobs.retain(|job| self.selected_team().is_none_or(|team| job.team == *team));
-        Ok(list)
+    pub fn list_jobs(&self) -> Result<Vec<JobSummary>, ClientError> {
+        let mut query = JobListQuery { team: self.selected_team().cloned(), ..JobListQuery::default() };
+        let mut all = Vec::new();
+        loop {
+            let page: JobList = self.ask_scheduler(&Request::get(jobs::LIST).with_query(&query))?;
+            all.extend(page.jobs);
+            query.after = page.next;
+            if query.after.is_none() {
+                all.sort_by(|one, other| one.name.cmp(&other.name));
+                return Ok(all);
+            }
+        }
     }
 
-    /// Returns the jobs of all teams that wait for resources.
+    /// Returns the waiting jobs of all teams. A job can be missing or repeated if the queue moves between two pages.
     ///
     /// # Errors
     /// See [`Client::send`].
     pub fn job_queue(&self) -> Result<Vec<QueueEntry>, ClientError> {
-        self.ask_scheduler(&Request::get(jobs::QUEUE))
+        let mut all = Vec::new();
+        let mut query = QueueQuery::default();
+        loop {
+            let page: QueuePage = self.ask_scheduler(&Request::get(jobs::QUEUE).with_query(&query))?;
+            all.extend(page.entries);
+            query.offset += MAX_PAGE;
+            if query.offset >= page.total {
+                return Ok(all);
+            }
+        }
     }
 
     /// Returns a job with its tasks and its history.
@@ -123,8 +140,18 @@ impl Client {
     /// # Errors
     /// The code is `forbidden` unless this client may see the services of all teams.
     pub fn service_endpoints(&self) -> Result<Vec<ServiceEndpoints>, ClientError> {
-        let query = EndpointsQuery { name: None, all_teams: true };
-        self.ask_scheduler(&Request::get(jobs::ENDPOINTS).with_query(&query))
+        let mut query =
+            EndpointsQuery { all_teams: true, limit: Some(MAX_PAGE), ..EndpointsQuery::default() };
+        let mut all = Vec::new();
+        loop {
+            let page: Vec<ServiceEndpoints> =
+                self.ask_scheduler(&Request::get(jobs::ENDPOINTS).with_query(&query))?;
+            query.after = page.get(MAX_PAGE - 1).map(|last| last.name.clone());
+            all.extend(page);
+            if query.after.is_none() {
+                return Ok(all);
+            }
+        }
     }
 
     /// Waits until a job or one of its tasks changes, or the timeout of the query has passed.

@@ -452,6 +452,7 @@ fn validate_task(
         }
     }
     duration("kill grace period of the task", task.kill_policy.and_then(|policy| policy.grace_period))?;
+    crate::time_limit::WarningSignal::from_labels(&task.labels)?;
     duration("max completion time of the task", task.max_completion_time)
 }
 

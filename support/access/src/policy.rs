@@ -35,6 +35,10 @@ pub struct Rules {
     pub allows_plain_tokens: bool,
     /// Node names of the agents that may vouch for the users of their hosts (`--login_hosts`).
     pub login_hosts: BTreeSet<String>,
+    /// The time limit of batch jobs that have none, in seconds (`--jobs_default_time`).
+    pub default_time_secs: Option<u64>,
+    /// The longest time limit of batch jobs, in seconds (`--jobs_max_time`).
+    pub max_time_secs: Option<u64>,
 }
 
 /// The policy of a cluster at one moment. The default has only personal teams. Copies are cheap.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::directory::{Directory, covers_host_name, is_ordinary_account};
 use crate::policy::{AccessPolicy, Rules};
 use crate::provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
-use crate::team::{Right, Team, User};
+use crate::team::{QueueLimits, Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
 pub const MAX_TEAMS: usize = 2000;
@@ -39,6 +39,8 @@ pub enum PolicyChange {
         account: Option<String>,
         /// Shared teams that the user joins.
         teams: BTreeMap<TeamName, Right>,
+        /// The new limits in the queue. Absent: as before.
+        queue: Option<QueueLimits>,
     },
     /// Removes a user from all teams. The registry also revokes the user's tokens.
     RemoveUser { name: String },
@@ -107,8 +109,11 @@ impl AccessPolicy {
                 directory.teams.remove(name).ok_or(PolicyRejection::UnknownTeam)?;
                 directory.removed_teams.insert(name.clone());
             }
-            PolicyChange::AddUser { name, account, teams } => {
+            PolicyChange::AddUser { name, account, teams, queue } => {
                 directory.add_user(name, account.as_deref(), teams)?;
+                if let Some(queue) = queue {
+                    directory.ensure_user(name)?.queue = *queue;
+                }
             }
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
             PolicyChange::LogIn(login) => directory.log_in(login)?,

@@ -186,7 +186,7 @@ mod tests {
     }
 
     fn add_user(name: &str) -> PolicyChange {
-        PolicyChange::AddUser { name: name.into(), account: None, teams: [].into() }
+        PolicyChange::AddUser { name: name.into(), account: None, teams: [].into(), queue: None }
     }
 
     #[test]

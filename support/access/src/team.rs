@@ -75,6 +75,15 @@ pub struct Team {
     pub classes: Option<BTreeSet<JobClass>>,
 }
 
+impl Team {
+    /// Returns the classes that the team's jobs may have.
+    pub fn allowed_classes(&self) -> BTreeSet<JobClass> {
+        self.classes
+            .clone()
+            .unwrap_or_else(|| [JobClass::Scavenger, JobClass::Normal, JobClass::Service].into())
+    }
+}
+
 /// Limits of the jobs of a team, or of one user in all teams. An absent value means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -246,7 +246,7 @@ fn jobs_need_the_permissions_of_a_framework() {
         json!({ "name": "c", "command": "x", "schedule": "R//P1D", "runAsUser": "root" }),
     );
     client.identity = Identity::verified("framework", Some("bob".into()));
-    assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [] }));
+    assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [], "next": null, "counts": null }));
     client.expect(404, "GET /meseta/v1/jobs/status?name=a", Value::Null);
     client.policy = AccessPolicy::mesos(Acls::default());
     client.expect(403, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));

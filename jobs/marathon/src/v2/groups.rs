@@ -122,7 +122,12 @@ impl ApiCall<'_> {
     /// Returns the services that a group had at a time, as far as they are in the history.
     fn content_at(&self, group: &str, time: Time) -> Vec<&JobVersion> {
         let jobs = &self.caller.jobs.tables().jobs;
-        let within = jobs.names_in(&self.team, group).filter(|name| is_within(name.base(), group));
+        let within = self
+            .caller
+            .jobs
+            .catalog()
+            .services_in(&self.team, group)
+            .filter(|name| is_within(name.base(), group));
         let existing = within.filter(|name| jobs[*name].ended_at.is_none_or(|end| end > time));
         existing.filter_map(|name| self.versions(name).find(|version| version.at <= time)).collect()
     }

@@ -246,7 +246,7 @@ impl ApiCall<'_> {
 
     /// Returns the apps and pods in a group and its subgroups.
     fn services(&self, group: &str) -> Vec<JobId> {
-        let names = self.caller.jobs.tables().jobs.names_in(&self.team, group);
+        let names = self.caller.jobs.catalog().services_in(&self.team, group);
         let within = names.filter(|name| is_within(name.base(), group));
         within.filter(|name| self.is_app(name) || self.is_pod(name)).cloned().collect()
     }

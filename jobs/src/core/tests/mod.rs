@@ -1,5 +1,6 @@
 //! Tests of the machine on a [`ModelCluster`].
 
+mod adjustments;
 mod attached;
 mod backoff;
 mod batch;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use access::{Directory, Right, Team};
-use api::teams::{ChangeTeam, ObjectLimits, TeamDescription, TeamSettings};
+use access::{Directory, QueueLimits, Right, Team};
+use api::job_file::limits::MAX_DURATION;
+use api::teams::{ChangeTeam, ObjectLimits, QueueLimitName, TeamDescription, TeamSettings};
 use protocol::validate::Invalid;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::{Ranges, Role, TeamName};
@@ -33,7 +34,53 @@ pub(super) fn describe(directory: &Directory, name: &TeamName) -> TeamDescriptio
         reservations: Some(team.limits.reservations),
         secrets: Some(team.limits.secrets),
     };
-    TeamDescription { name: name.to_string(), is_personal, settings, limits }
+    TeamDescription {
+        name: name.to_string(),
+        is_personal,
+        settings,
+        limits,
+        classes: team.allowed_classes(),
+        queue: describe_queue(team.queue),
+    }
+}
+
+/// Lists the limits in the queue that are set.
+pub(super) fn describe_queue(limits: QueueLimits) -> BTreeMap<QueueLimitName, u64> {
+    let all = [
+        (QueueLimitName::Gpus, limits.gpus),
+        (QueueLimitName::RunningJobs, limits.running_jobs),
+        (QueueLimitName::WaitingJobs, limits.waiting_jobs),
+        (QueueLimitName::DefaultTimeSecs, limits.default_time_secs),
+        (QueueLimitName::MaxTimeSecs, limits.max_time_secs),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// Returns the limits in the queue after a change.
+///
+/// # Errors
+/// A time is zero or too long, or the default time exceeds the maximum.
+pub(super) fn changed_queue(
+    mut limits: QueueLimits,
+    changes: &BTreeMap<QueueLimitName, Option<u64>>,
+) -> Result<QueueLimits, Invalid> {
+    for (name, value) in changes {
+        match name {
+            QueueLimitName::Gpus => limits.gpus = *value,
+            QueueLimitName::RunningJobs => limits.running_jobs = *value,
+            QueueLimitName::WaitingJobs => limits.waiting_jobs = *value,
+            QueueLimitName::DefaultTimeSecs => limits.default_time_secs = *value,
+            QueueLimitName::MaxTimeSecs => limits.max_time_secs = *value,
+        }
+    }
+    let mut times = limits.default_time_secs.iter().chain(&limits.max_time_secs);
+    if !times.all(|seconds| (1..=MAX_DURATION.as_secs()).contains(seconds)) {
+        return Err(Invalid("a time must be between 1 second and 10 years; 'none' removes it".to_owned()));
+    }
+    if limits.max_time_secs.is_some() && limits.default_time_secs > limits.max_time_secs {
+        return Err(Invalid("--default_time must not exceed --max_time; change both together".to_owned()));
+    }
+    Ok(limits)
 }
 
 fn as_text(values: impl IntoIterator<Item = impl Display>) -> Vec<String> {
@@ -85,6 +132,13 @@ pub(super) fn changed(mut team: Team, change: &ChangeTeam) -> Result<Team, Inval
     team.limits.frameworks = limits.frameworks.unwrap_or(team.limits.frameworks);
     team.limits.reservations = limits.reservations.unwrap_or(team.limits.reservations);
     team.limits.secrets = limits.secrets.unwrap_or(team.limits.secrets);
+    team.queue = changed_queue(team.queue, &change.queue)?;
+    if let Some(classes) = &change.classes {
+        if classes.is_empty() {
+            return Err(Invalid("a team needs at least one class of jobs".to_owned()));
+        }
+        team.classes = Some(classes.clone());
+    }
     Ok(team)
 }
 

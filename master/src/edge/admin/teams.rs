@@ -14,7 +14,7 @@ use registry::AccessChange;
 use router::{Failure, Json};
 
 use super::administrator::{Administrator, RegistryClient};
-use super::team_settings::{changed, describe, rights_as_text};
+use super::team_settings::{changed, changed_queue, describe, describe_queue, rights_as_text};
 use crate::edge::responses::unavailable;
 use crate::edge::sandboxes::found_tasks::job;
 use crate::edge::snapshot::Snapshot;
@@ -161,6 +161,7 @@ fn describe_user(directory: &Directory, name: &str) -> UserDescription {
         account: directory.account(name).map(str::to_owned),
         teams: rights_as_text(&teams),
         is_removed: directory.is_removed(name),
+        queue: directory.users.get(name).map(|user| describe_queue(user.queue)).unwrap_or_default(),
     }
 }
 
@@ -176,7 +177,13 @@ pub(crate) async fn add_user(
     for (team, right) in &request.teams {
         teams.insert(team.parse().map_err(ApiError::invalid)?, right.parse().map_err(ApiError::invalid)?);
     }
-    let change = PolicyChange::AddUser { name: request.name.clone(), account: request.account, teams };
+    let mut queue = None;
+    if !request.queue.is_empty() {
+        let registry = admin.registry().await?;
+        let old = registry.access.policy.directory.users.get(&request.name).map(|user| user.queue);
+        queue = Some(changed_queue(old.unwrap_or_default(), &request.queue).map_err(ApiError::invalid)?);
+    }
+    let change = PolicyChange::AddUser { name: request.name.clone(), account: request.account, teams, queue };
     let policy = commit(&admin, change).await?;
     Ok(Json(describe_user(&policy.directory, &request.name)))
 }

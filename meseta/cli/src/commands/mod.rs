@@ -11,6 +11,7 @@ mod maintenance;
 mod masters;
 mod node;
 mod offer;
+mod queue_limits;
 mod quota;
 mod resolve;
 mod role;

@@ -7,11 +7,13 @@ use anyhow::Context as _;
 use api::teams::{ChangeTeam, ObjectLimits, TeamDescription, TeamSettings};
 use clap::{Args, Subcommand};
 use client::Client;
+use protocol::JobClass;
 use protocol::notation::ByteSize;
 use protocol::wire::v1::quota::QuotaConfig;
 use protocol::wire::v1::value::Scalar;
 
 use super::common::{ViewArgs, resources};
+use super::queue_limits::{self, QueueLimitArgs};
 use super::quota::{QuotaAmounts, parse_amounts};
 use super::role::parse_weight;
 use crate::connection::ConnectionArgs;
@@ -46,7 +48,7 @@ pub enum TeamVerb {
     Add(EditTeamArgs),
     /// Remove members or grants from a team
     Remove(EditTeamArgs),
-    /// Set the weight and the limits of a team
+    /// Set the weight, the classes and the limits of a team
     Set {
         /// A shared team, a user, or 'users' for the personal teams
         team: String,
@@ -121,6 +123,11 @@ pub struct TeamLimitArgs {
     /// Resources that its tasks cannot exceed together, such as 'cpus:64;gpus:8'
     #[arg(long, value_name = "NAME:AMOUNT;...", value_parser = parse_amounts)]
     limit: Option<QuotaAmounts>,
+    /// All classes that its jobs may have, of service, urgent, normal and scavenger [default: all but urgent]
+    #[arg(long, value_name = "CLASS,...", value_delimiter = ',')]
+    classes: Vec<JobClass>,
+    #[command(flatten)]
+    queue: QueueLimitArgs,
     /// Maximum number of jobs that have not ended
     #[arg(long, value_name = "N")]
     max_jobs: Option<u64>,
@@ -150,12 +157,7 @@ impl TeamVerb {
             }
             Self::Create { name, entries, limits, connection } => {
                 let client = connection.connect()?;
-                let request = ChangeTeam {
-                    name,
-                    add: entries.into(),
-                    limits: limits.objects(),
-                    ..ChangeTeam::default()
-                };
+                let request = ChangeTeam { name, add: entries.into(), ..limits.change() };
                 let team = client.create_team(&request).context("cannot create the team")?;
                 print(&format!("team {} is created\n", team.name));
                 limits.apply_to_role(&client, &team)?;
@@ -237,15 +239,25 @@ impl TeamLimitArgs {
         }
     }
 
+    /// Returns the part of the flags that the team itself stores, without a name.
+    fn change(&self) -> ChangeTeam {
+        ChangeTeam {
+            limits: self.objects(),
+            classes: (!self.classes.is_empty()).then(|| self.classes.iter().copied().collect()),
+            queue: self.queue.changes(),
+            ..ChangeTeam::default()
+        }
+    }
+
     fn set(&self, connection: &ConnectionArgs, name: &str) -> anyhow::Result<()> {
-        let limits = self.objects();
-        let changes_objects = limits != ObjectLimits::default();
-        if !changes_objects && self.weight.is_none() && self.limit.is_none() {
+        let change = self.change();
+        let changes_team = change != ChangeTeam::default();
+        if !changes_team && self.weight.is_none() && self.limit.is_none() {
             return Err(usage("'meseta team set' needs --weight, --limit, or a flag such as --max_jobs"));
         }
         let client = connection.connect()?;
-        let team = if changes_objects {
-            let request = ChangeTeam { name: name.to_owned(), limits, ..ChangeTeam::default() };
+        let team = if changes_team {
+            let request = ChangeTeam { name: name.to_owned(), ..change };
             client.update_team(&request).context("cannot change the team")?
         } else {
             let teams = client.teams().context("cannot list the teams")?.teams;
@@ -302,14 +314,16 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
         "MAX FRAMEWORKS",
         "MAX RESERVATIONS",
         "MAX SECRETS",
+        "CLASSES",
     ];
+    let wide = [wide.as_slice(), &queue_limits::COLUMNS].concat();
     let mut list = client.teams().context("cannot list the teams")?;
     list.teams.sort_by_key(|team| team.is_personal);
     let roles = client.roles().context("cannot list the roles")?;
     let mut listing =
         Listing::new(&["TEAM", "MEMBERS", "WEIGHT", "USED", "LIMIT"], &wide).within(&list, "teams");
     for team in &list.teams {
-        let TeamDescription { name, is_personal, settings, limits } = team;
+        let TeamDescription { name, is_personal, settings, limits, classes, queue } = team;
         let role = roles.iter().find(|role| Some(&role.name) == settings.roles.first());
         let members = match name.as_str() {
             "users" => "(all personal teams)".to_owned(),
@@ -336,8 +350,9 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
             optional(limits.frameworks),
             optional(limits.reservations),
             optional(limits.secrets),
+            classes.iter().rev().map(JobClass::to_string).collect::<Vec<_>>().join(","),
         ];
-        listing.push(cells, team);
+        listing.push([cells.as_slice(), &queue_limits::cells(queue)].concat(), team);
     }
     Ok(listing)
 }

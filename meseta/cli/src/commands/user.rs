@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use client::Client;
 
 use super::common::ViewArgs;
+use super::queue_limits::{self, QueueLimitArgs};
 use super::team::{format_rights, parse_rights};
 use crate::connection::ConnectionArgs;
 use crate::output::units::date;
@@ -44,6 +45,8 @@ pub struct UserArgs {
     /// Shared teams to join, each with the right view, deploy (the default) or manage
     #[arg(long, value_name = "TEAM[:RIGHT],...", value_delimiter = ',')]
     teams: Vec<String>,
+    #[command(flatten)]
+    queue: QueueLimitArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -82,15 +85,19 @@ impl UserArgs {
     /// Stores the user, and returns a sentence about the result.
     fn store(&self, client: &Client) -> anyhow::Result<String> {
         let name = &self.name;
-        let request =
-            AddUser { name: name.clone(), account: self.account.clone(), teams: parse_rights(&self.teams) };
+        let request = AddUser {
+            name: name.clone(),
+            account: self.account.clone(),
+            teams: parse_rights(&self.teams),
+            queue: self.queue.changes(),
+        };
         let user = client.add_user(&request).with_context(|| format!("cannot add user {name}"))?;
         let account =
             user.account.map_or("no Unix account".to_owned(), |name| format!("the Unix account {name}"));
-        if user.teams.is_empty() {
-            return Ok(format!("{name} has {account}, and is in no shared team"));
-        }
-        Ok(format!("{name} has {account}, and is in {}", format_rights(&user.teams)))
+        let teams =
+            if user.teams.is_empty() { "no shared team".to_owned() } else { format_rights(&user.teams) };
+        let limits = if request.queue.is_empty() { "" } else { "; the limits are changed" };
+        Ok(format!("{name} has {account}, and is in {teams}{limits}"))
     }
 }
 
@@ -108,11 +115,16 @@ fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
 
 fn listing(client: &Client) -> anyhow::Result<Listing> {
     let list = client.users().context("cannot list the users")?;
-    let mut listing = Listing::new(&["USER", "STATE", "ACCOUNT", "TEAMS"], &[]).within(&list, "users");
+    let columns = [["USER", "STATE", "ACCOUNT", "TEAMS"].as_slice(), &queue_limits::COLUMNS].concat();
+    let has_limits = list.users.iter().any(|user| !user.queue.is_empty());
+    let hidden = if has_limits { 0 } else { queue_limits::COLUMNS.len() };
+    let (shown, wide) = columns.split_at(columns.len() - hidden);
+    let mut listing = Listing::new(shown, wide).within(&list, "users");
     for user in &list.users {
         let state = if user.is_removed { "removed" } else { "active" };
         let account = user.account.clone().unwrap_or_default();
-        listing.push([user.name.clone(), state.to_owned(), account, format_rights(&user.teams)], user);
+        let cells = [user.name.clone(), state.to_owned(), account, format_rights(&user.teams)];
+        listing.push([cells.as_slice(), &queue_limits::cells(&user.queue)].concat(), user);
     }
     Ok(listing)
 }

@@ -49,6 +49,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Run services and jobs", entries: &[
         entry("submit", ["submit web.toml --wait", "submit --array=0-499%50 -- ./sim.sh"]),
         entry("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
+        entry("queue", ["queue", "queue --team=ml --watch"]),
         entry("job", ["status web", "scale web 5 --wait"]),
         entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
         entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),

@@ -24,6 +24,13 @@ pub fn duration(seconds: f64) -> String {
     format!("{}{unit}", seconds / length)
 }
 
+/// Formats seconds without rounding, such as `90m` or `2h`.
+pub fn exact_duration(seconds: u64) -> String {
+    let divides = |length: u64| seconds >= length && seconds.is_multiple_of(length);
+    let (unit, length) = TIMES.into_iter().find(|(_, length)| divides(*length)).unwrap_or(("s", 1));
+    format!("{}{unit}", seconds / length)
+}
+
 /// Formats the time that has passed since a moment in seconds since 1970.
 pub fn age(since: Option<f64>) -> String {
     since.filter(|since| *since > 0.0).map(|since| duration(now() - since)).unwrap_or_default()

@@ -43,7 +43,9 @@ pub enum TaskCommand {
     Submit(Box<submit::SubmitArgs>),
     /// Show what a submission would change; fail unless it fits now
     Plan(Box<submit::PlanArgs>),
-    /// Status, wait, scale, restart, rollback, history or stop of jobs
+    /// List the waiting jobs with their places and estimated starts
+    Queue(job::JobViewArgs),
+    /// Status, wait, scale, set, hold, restart, rollback or stop of jobs
     #[command(subcommand)]
     Job(JobVerb),
     /// List tasks, the newest first
@@ -89,6 +91,7 @@ impl TaskCommand {
             Self::Submit(arguments) | Self::Job(JobVerb::Submit(arguments)) => arguments.run(),
             Self::Plan(arguments) | Self::Job(JobVerb::Plan(arguments)) => arguments.run(),
             Self::Job(JobVerb::Own(command)) => command.run(),
+            Self::Queue(view) => view.show_queue(),
             Self::Ps(arguments) => arguments.run(),
             Self::Task(verb) => verb.run(),
             Self::Logs(arguments) | Self::Job(JobVerb::Logs(arguments)) => arguments.run(),

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use access::{Acls, PermissionModel, Rules};
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::Args;
 
-use crate::flags::parsers::Names;
+use crate::flags::parsers::{Names, positive_duration};
 
 /// Flags of a master that hold for the whole cluster while it leads.
 #[derive(Debug, Args)]
@@ -25,6 +25,12 @@ pub struct ModelFlags {
     /// Agents on whose hosts users need no token, by their node names. Root there can act as every user.
     #[arg(long, value_name = "NODE,...")]
     login_hosts: Option<Names>,
+    /// Time limit of batch jobs that set none, unless their team or user has a default. Default: the longest allowed limit.
+    #[arg(long, value_name = "DURATION", value_parser = limit_secs)]
+    jobs_default_time: Option<u64>,
+    /// Longest time limit of batch jobs, unless their team or user has a maximum.
+    #[arg(long, value_name = "DURATION", value_parser = limit_secs)]
+    jobs_max_time: Option<u64>,
 }
 
 impl ModelFlags {
@@ -36,8 +42,16 @@ impl ModelFlags {
             forbids_root: !self.root_submissions,
             allows_plain_tokens: self.allow_plain_http_tokens,
             login_hosts: Names::of(&self.login_hosts).iter().cloned().collect(),
+            default_time_secs: self.jobs_default_time,
+            max_time_secs: self.jobs_max_time,
         })
     }
+}
+
+fn limit_secs(text: &str) -> anyhow::Result<u64> {
+    let time = positive_duration(text)?;
+    ensure!(time.subsec_nanos() == 0, "expected whole seconds");
+    Ok(time.as_secs())
 }
 
 fn permission_model(text: &str) -> anyhow::Result<PermissionModel> {

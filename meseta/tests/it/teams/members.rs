@@ -26,6 +26,26 @@ fn ordinary_token_runs_tasks_only_as_its_own_account_or_that_of_a_team() {
 }
 
 #[test]
+fn only_administrators_set_the_classes_and_the_limits_in_the_queue() {
+    let cluster = University::start();
+    let grant = "team set ml --classes=urgent,normal --max_gpus=4 --default_time=90m --max_time=2d";
+    assert_refused(cluster.command(&cluster.owner, grant), "only administrators");
+    assert!(cluster.command(&cluster.owner, "user set alice --max_time=9d").is_err());
+    cluster.command("", grant).unwrap();
+    assert_refused(cluster.command("", "team set ml --max_time=1h"), "--default_time must not exceed");
+    let shown = cluster.command(&cluster.viewer, "team show ml").unwrap();
+    assert!(shown.contains("urgent,normal") && shown.contains("90m"), "{shown}");
+
+    let submit = "submit --team=ml --class=urgent --time_limit=1d -- true";
+    cluster.command("", "user set alice --max_time=5h").unwrap();
+    cluster.command("", "user set alice --max_gpus=1").unwrap();
+    assert!(cluster.command(&cluster.owner, "user list").unwrap().contains("5h"));
+    assert_refused(cluster.command(&cluster.owner, submit), "at most 5hrs");
+    cluster.command("", "user set alice --max_time=none").unwrap();
+    cluster.command(&cluster.owner, submit).unwrap();
+}
+
+#[test]
 fn task_gets_the_secret_of_its_own_team() {
     let cluster = University::start();
     for (token, team) in [(&cluster.teammate, "ml"), (&cluster.stranger, "web")] {

@@ -13,6 +13,9 @@ pub enum ValueError {
     /// The value is no duration, or too long.
     #[error("'{0}' is not a duration of up to 10 years, such as 30s, 5m or 1h30m")]
     Duration(String),
+    /// The value is no signal with a time.
+    #[error("{0}")]
+    Signal(protocol::validate::Invalid),
     /// The value is no size of memory or disk space.
     #[error("'{0}' is not a size such as 512MB or 2GB")]
     Size(String),

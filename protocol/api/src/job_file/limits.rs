@@ -19,5 +19,7 @@ pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
 pub const MAX_NODES: u32 = 1000;
 /// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
+/// Maximum number of preferences of a job. Each one can cause a further search for an agent.
+pub const MAX_PREFERENCES: usize = 8;
 /// Maximum of any duration in a job file, so that sums of times cannot overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(3650 * 86_400);

@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::notation::{ByteSize, Span};
+use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resource, Resources, Role, Scalar, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -179,8 +180,12 @@ pub struct JobSpec {
     pub retries: u32,
     /// Batch: retry only after these exit statuses. Default: after every failure.
     pub retry_on: Vec<i32>,
-    /// Batch: kill a task after this time.
+    /// Batch: kill a task after this time. Default: the time that an administrator has set, or else no limit.
     pub time_limit: Option<Written<Span>>,
+    /// Batch: a signal that each task gets some time before its time limit, such as "USR1@2m".
+    #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub signal: Option<Written<WarningSignal>>,
     /// Scheduled jobs: the times of the runs.
     pub schedule: Option<Schedule>,
 }
@@ -403,6 +408,11 @@ impl JobSpec {
         })
     }
 
+    /// Returns the time after which a task is killed.
+    pub fn time_limit(&self) -> Option<Duration> {
+        self.time_limit.as_ref().map(|limit| limit.0)
+    }
+
     /// Returns the time between SIGTERM and SIGKILL.
     pub fn kill_grace(&self) -> Duration {
         let default = if self.kind() == JobKind::Service { SERVICE_KILL_GRACE } else { BATCH_KILL_GRACE };
@@ -454,6 +464,9 @@ impl JobSpec {
         let mut spec = Self {
             instances: None,
             priority: 0,
+            class: None,
+            prefer: Vec::new(),
+            time_limit: None,
             update: UpdatePolicy::default(),
             restart: RestartPolicy::default(),
             after: Vec::new(),

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use protocol::Scalar;
+use protocol::{JobClass, Scalar};
 
 use super::limits::{
-    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
+    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_PREFERENCES, MAX_SCRIPT_BYTES,
+    MAX_SPEC_BYTES,
 };
 use super::{
-    CheckSpec, CommandLine, JobKind, JobSpec, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec,
+    CheckSpec, CommandLine, JobKind, JobSpec, Rule, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec,
 };
 
 /// The effect that the result of a check has.
@@ -85,6 +86,7 @@ impl JobSpec {
             "must not start with 'meseta.'",
         )?;
         self.validate_kind()?;
+        self.validate_queueing()?;
         self.validate_policies()?;
         self.validate_containers()?;
         self.validate_pod()?;
@@ -122,6 +124,7 @@ impl JobSpec {
             ("nodes", self.nodes.is_some()),
             ("retries", self.retries > 0),
             ("time_limit", self.time_limit.is_some()),
+            ("signal", self.signal.is_some()),
             ("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
         ] {
             require(!is_service || !is_set, field, "is not for services: remove it, or change the type")?;
@@ -141,6 +144,31 @@ impl JobSpec {
             "cannot allow two runs of a single job",
         )?;
         require(self.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
+    }
+
+    fn validate_queueing(&self) -> Validity {
+        require(
+            self.kind() == JobKind::Service || self.class() != JobClass::Service,
+            "class",
+            "can be \"service\" only for a service: choose urgent, normal or scavenger",
+        )?;
+        require(
+            self.prefer.len() <= MAX_PREFERENCES,
+            "prefer",
+            &format!("can have at most {MAX_PREFERENCES} entries"),
+        )?;
+        for preference in &self.prefer {
+            require(
+                matches!(preference.rule, Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_)),
+                "prefer",
+                &format!("allows only ==, !=, LIKE and UNLIKE: make '{preference}' a constraint"),
+            )?;
+        }
+        require(
+            self.signal.is_none() || (self.sidecars.is_empty() && self.docker.is_none()),
+            "signal",
+            "does not work with sidecars or 'docker': handle SIGTERM, and set a longer 'kill_grace'",
+        )
     }
 
     fn validate_policies(&self) -> Validity {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use protocol::Scalar;
 use protocol::notation::{ByteSize, Span};
+use protocol::time_limit::WarningSignal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::ValueError;
@@ -31,6 +32,12 @@ impl Notation for String {
 impl Notation for Scalar {
     fn read(text: &str) -> Result<Self, ValueError> {
         text.parse().map_err(|_| ValueError::Number(text.to_owned()))
+    }
+}
+
+impl Notation for WarningSignal {
+    fn read(text: &str) -> Result<Self, ValueError> {
+        text.parse().map_err(ValueError::Signal)
     }
 }
 

@@ -19,9 +19,9 @@ use crate::job_file::{JobKind, JobSpec};
 pub mod exit_status;
 mod reason_name;
 
-/// `GET` returns a [`JobList`].
+/// `GET` with a [`JobListQuery`] returns a [`JobList`].
 pub const LIST: &str = "/meseta/v1/jobs";
-/// `GET` returns a list of [`QueueEntry`].
+/// `GET` with a [`QueueQuery`] returns a [`QueuePage`].
 pub const QUEUE: &str = "/meseta/v1/jobs/queue";
 /// `GET` with a [`JobQuery`] returns [`JobDetails`].
 pub const STATUS: &str = "/meseta/v1/jobs/status";
@@ -50,6 +50,44 @@ pub const MIN_LEASE: Duration = Duration::from_secs(1);
 pub const MAX_LEASE: Duration = Duration::from_secs(7 * 86_400);
 /// Longest time for which a [`WatchQuery`] waits. A longer timeout is reduced to it.
 pub const MAX_WATCH: Duration = Duration::from_secs(30);
+/// Maximum number of entries in a page of jobs or of the queue. A higher limit is reduced to it.
+pub const MAX_PAGE: usize = 1000;
+
+/// Selects a page of the jobs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct JobListQuery {
+    /// The value of `next` in the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// Maximum number of jobs. Default and maximum: 1,000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<usize>,
+    /// List only the jobs of this team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[param(value_type = Option<String>)]
+    pub team: Option<TeamName>,
+    /// List only the jobs in this state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<JobState>,
+    /// List only the jobs whose name or user contains this text, in any case.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub search: Option<String>,
+}
+
+/// Selects a page of the queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct QueueQuery {
+    /// Number of entries to skip.
+    #[serde(default)]
+    pub offset: usize,
+    /// Maximum number of entries. Default and maximum: 1,000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<usize>,
+}
 
 /// Selects one job by its name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
@@ -84,6 +122,12 @@ pub struct EndpointsQuery {
     /// Fail unless the client may see the services of all teams.
     #[serde(default)]
     pub all_teams: bool,
+    /// Maximum number of services. Only the last page has fewer. Default: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<usize>,
+    /// The name of the last service in the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<JobId>,
 }
 
 /// Asks for the state of a job as soon as the job or one of its tasks has changed.
@@ -202,6 +246,25 @@ pub enum JobAction {
     Trigger,
     /// Sends a signal to the running tasks of a job without sidecars.
     Signal(TaskSignal),
+    /// Changes settings of an active job, whose tasks continue.
+    Set(JobAdjustment),
+    /// Lets a batch job start no further tasks. Its running tasks continue.
+    Hold,
+    /// Returns a held job to the queue.
+    Release,
+}
+
+/// New settings of an active job. An absent setting stays as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct JobAdjustment {
+    /// The priority among the jobs of the same user.
+    pub priority: Option<i32>,
+    /// The time limit of each task, in milliseconds. Only an operator can raise it while tasks run.
+    pub time_limit_ms: Option<u64>,
+    /// The class in the queue.
+    #[schema(value_type = Option<String>)]
+    pub class: Option<JobClass>,
 }
 
 impl JobAction {
@@ -216,6 +279,9 @@ impl JobAction {
             Self::Remove { .. } => "remove",
             Self::Trigger => "trigger",
             Self::Signal(_) => "signal",
+            Self::Set(_) => "set",
+            Self::Hold => "hold",
+            Self::Release => "release",
         }
     }
 }
@@ -267,7 +333,7 @@ pub struct JobReceipt {
 }
 
 /// The states of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     /// No task runs yet, or a new service is not completely ready.
@@ -347,6 +413,12 @@ pub enum WaitReason {
     Starting,
 }
 
+impl std::fmt::Display for WaitReason {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
 /// The offer that a job waits for. Its fields are the question for the master's explanation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WantedOffer {
@@ -360,17 +432,31 @@ pub struct WantedOffer {
     pub resources: String,
 }
 
-/// All jobs that the client may see, without the runs of scheduled jobs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+/// A page of the jobs that the client may see, without the runs of scheduled jobs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobList {
-    /// The jobs in the order of their names.
+    /// The jobs, the newest first. A page can be short or empty although further pages follow.
     pub jobs: Vec<JobSummary>,
+    /// The value of `after` for the next page; absent on the last page.
+    pub next: Option<String>,
+    /// Number of jobs in each state, regardless of `state` and `search`. Absent if ACLs hide single jobs.
+    #[schema(value_type = Option<BTreeMap<String, usize>>)]
+    pub counts: Option<BTreeMap<JobState, usize>>,
+}
+
+/// A page of the waiting jobs of all teams.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct QueuePage {
+    /// The jobs in the order of their places, and then the batch jobs that are held or wait for other jobs.
+    pub entries: Vec<QueueEntry>,
+    /// Number of entries in all pages.
+    pub total: usize,
 }
 
 /// The place of a waiting job in the queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct QueuePlace {
-    /// The position among the jobs of all teams, from 1.
+    /// The position among the jobs of all teams, from 1. It is 0 for a job that is held or waits for other jobs.
     pub position: usize,
     /// The time at which the next task starts if all tasks before it use their whole time limits. Absent if one of
     /// those has no limit, or if the job cannot run on this cluster.
@@ -459,6 +545,9 @@ pub struct JobSummary {
     pub queue: Option<QueuePlace>,
     /// Present while tasks of the job wait for resources.
     pub wanted_offer: Option<WantedOffer>,
+    /// Whether the job starts no tasks until it is released.
+    #[serde(default)]
+    pub held: bool,
     /// Why the job waits or has failed, for people. Empty if there is nothing to explain.
     pub message: String,
 }

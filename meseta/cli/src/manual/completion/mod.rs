@@ -170,7 +170,7 @@ mod tests {
         for (line, expected) in [
             ("tas", "task"),
             ("dra", "drain"),
-            ("help qu", "quota"),
+            ("help quo", "quota"),
             ("agent dr", "drain"),
             ("--context=a role w", "weight"),
             ("roles --sort-", "--sort-by="),

@@ -19,7 +19,8 @@ use api::job_file::{
 use clap::{Args, ValueHint};
 use protocol::container::BRIDGE_NETWORK;
 use protocol::notation::{ByteSize, Span};
-use protocol::{Resources, Scalar};
+use protocol::time_limit::WarningSignal;
+use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobFile;
 pub(super) use self::values::Assignments;
@@ -66,8 +67,8 @@ pub(super) struct TaskFlags {
     /// User that runs the tasks; in an image also UID:GID (default: that of the image, or your own account)
     #[arg(long, help_heading = TASK)]
     user: Option<String>,
-    /// Time between SIGTERM and SIGKILL when a task is killed (default: 3s)
-    #[arg(long, value_name = "DURATION", help_heading = TASK)]
+    /// Time between SIGTERM and SIGKILL when a task is killed (default: 30s; for services 3s)
+    #[arg(long, alias = "kill_grace", value_name = "DURATION", help_heading = TASK)]
     kill_grace_period: Option<Written<Span>>,
 
     /// CPUs of each task (default: 1 for batch jobs without a file, else 0.1)
@@ -76,6 +77,9 @@ pub(super) struct TaskFlags {
     /// Memory of each task, such as 0.5GB (default: 128MB)
     #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
     mem: Option<Written<ByteSize>>,
+    /// Memory at which a task is killed; it may exceed --mem while its agent has memory to spare
+    #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
+    mem_limit: Option<Written<ByteSize>>,
     /// GPUs of each task
     #[arg(long, value_name = "N", help_heading = RESOURCES)]
     gpus: Option<u32>,
@@ -88,6 +92,12 @@ pub(super) struct TaskFlags {
     /// Constraint on agents, such as 'rack == r1' or 'hostname UNIQUE'; may be repeated
     #[arg(long, value_name = "TEXT", help_heading = RESOURCES)]
     constraint: Vec<Written<Constraint>>,
+    /// Agents to use if one of them has room, such as 'gpu_model == h100'; may be repeated
+    #[arg(long, value_name = "TEXT", help_heading = RESOURCES)]
+    prefer: Vec<Written<Constraint>>,
+    /// Class in the queue: service, urgent, normal or scavenger (default: normal, or service)
+    #[arg(long, help_heading = RESOURCES)]
+    class: Option<JobClass>,
     /// Jobs to wait for
     #[arg(long, alias = "dependency", value_name = "[ok:|failed:|any:]JOB,...", value_delimiter = ',')]
     #[arg(help_heading = RESOURCES)]
@@ -130,6 +140,9 @@ pub(super) struct TaskFlags {
     /// Kill a task when it has run for this long, such as 1h30m
     #[arg(long, value_name = "DURATION", help_heading = BATCH)]
     time_limit: Option<Written<Span>>,
+    /// Send each task a signal some time before its time limit, such as USR1@2m
+    #[arg(long, value_name = "NAME[@DURATION]", help_heading = BATCH)]
+    signal: Option<Written<WarningSignal>>,
     /// Rejected, because users expect two different things of it
     #[arg(long, hide = true)]
     timeout: Option<String>,
@@ -295,6 +308,7 @@ impl TaskFlags {
         set_optional(&mut spec.nodes, &self.nodes);
         set(&mut spec.retries, &self.retries);
         set_optional(&mut spec.time_limit, &self.time_limit);
+        set_optional(&mut spec.signal, &self.signal);
         self.apply_resources(spec)?;
         self.apply_container(spec)?;
         self.apply_inputs(spec)?;
@@ -320,6 +334,9 @@ impl TaskFlags {
         set(&mut spec.resources.gpus, &self.gpus);
         set_optional(&mut spec.role, &self.role);
         set(&mut spec.priority, &self.priority);
+        set_optional(&mut spec.class, &self.class);
+        set_optional(&mut spec.limits.mem, &self.mem_limit);
+        spec.prefer.extend_from_slice(&self.prefer);
         spec.constraints.extend_from_slice(&self.constraint);
         spec.after.extend_from_slice(&self.after);
         Ok(())

@@ -37,6 +37,9 @@ fn flags_set_the_fields_of_the_file() {
         (&["--mem=0.5GB", "--cpus=2"][..], "resources = { cpus = 2, mem = 512 }"),
         (&["--resources=cpus:2;mem:9", "--mem=64"], "resources = { cpus = 2, mem = '64MB' }"),
         (&["--cpus=0.1", "--time_limit=1h30m"], "time_limit = 5400"),
+        (&["--cpus=0.1", "--signal=SIGUSR1@2m"], "signal = 'USR1@120'"),
+        (&["--cpus=0.1", "--mem_limit=1GB"], "limits.mem = 1024"),
+        (&["--cpus=0.1", "--class=urgent", "--prefer=a == b"], "class = 'urgent'\nprefer = ['a == b']"),
         (&["--cpus=0.1", "-e", "A=0,1", "-e", "B=c=d,e=f"], "env = { A = '0,1', B = 'c=d,e=f' }"),
         (
             &["--cpus=0.1", "--constraint=hostname LIKE n[0-9]{1,2}"],
@@ -61,6 +64,8 @@ fn mistakes_are_rejected_with_advice() {
         ("--timeout=5secs", "--time_limit=5secs"),
         ("--resources=cpu:1", "unknown resource 'cpu'"),
         ("--resources=cpus(db):1", "use --role"),
+        ("--class=service", "only for a service"),
+        ("--prefer=rack GROUP_BY", "make 'rack GROUP_BY' a constraint"),
         ("--pull_secret=login", "needs an image"),
         ("--network=host,a", "excludes other networks"),
         ("--task_group=name = 'a'\n", "--job_file"),

@@ -1,20 +1,24 @@
 //! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
 
+mod queue;
 mod show;
 mod wait;
 
 use std::process::ExitCode;
 
-use api::job_file::SCHEMA;
-use api::jobs::{JobAction, JobId};
+use api::job_file::{SCHEMA, Written};
+use api::jobs::{JobAction, JobAdjustment, JobId};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
+use protocol::JobClass;
+use protocol::notation::Span;
 
 pub use self::show::job_listing;
 pub(super) use self::show::{headline, plan_text};
 pub(super) use self::wait::wait_for_all;
 use self::wait::wait_until_stopped;
 use super::scheduler::SchedulerArgs;
+use crate::exit::usage;
 use crate::output::{Format, ListArgs, Listing, print};
 
 /// The verbs of `meseta job` that are no commands of their own.
@@ -22,11 +26,6 @@ use crate::output::{Format, ListArgs, Listing, print};
 pub enum JobCommand {
     /// List the jobs; this is the default
     List {
-        #[command(flatten)]
-        view: JobViewArgs,
-    },
-    /// List the waiting jobs of all teams
-    Queue {
         #[command(flatten)]
         view: JobViewArgs,
     },
@@ -61,6 +60,39 @@ pub enum JobCommand {
         name: JobId,
         /// The new number of tasks
         count: u32,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Change the priority, the time limit or the class; tasks continue
+    Set {
+        /// The jobs to change
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        /// Your jobs with a higher priority start first
+        #[arg(long, value_name = "N", allow_negative_numbers = true)]
+        priority: Option<i32>,
+        /// Time of each task from its start; only operators can raise it while tasks run
+        #[arg(long, value_name = "DURATION")]
+        time_limit: Option<Written<Span>>,
+        /// Class in the queue: service, urgent, normal or scavenger
+        #[arg(long)]
+        class: Option<JobClass>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Start no further tasks of a batch job; running tasks continue
+    Hold {
+        /// The jobs to hold
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Return a held job to the queue
+    Release {
+        /// The jobs to release
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
         #[command(flatten)]
         change: JobChangeArgs,
     },
@@ -170,13 +202,22 @@ impl JobCommand {
             Self::Status { name: Some(name), view } => {
                 view.show(|client| show::status(client, &name, &view.list))
             }
-            Self::Queue { view } => view.show(show::queue),
             Self::History { name: None, view } => view.show(show::ended_jobs),
             Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
             Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
             Self::Scale { name, count, change } => {
                 change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
             }
+            Self::Set { names, priority, time_limit, class, change } => {
+                let time_limit_ms = time_limit.map(|limit| limit.0.as_millis() as u64);
+                let adjustment = JobAdjustment { priority, time_limit_ms, class };
+                if adjustment == JobAdjustment::default() {
+                    return Err(usage("'meseta job set' needs --priority, --time_limit or --class"));
+                }
+                change.apply(&names, JobAction::Set(adjustment), "is changed")
+            }
+            Self::Hold { names, change } => change.apply(&names, JobAction::Hold, "is held"),
+            Self::Release { names, change } => change.apply(&names, JobAction::Release, "is released"),
             Self::Restart { names, change } => change.apply(&names, JobAction::Restart, "is being restarted"),
             Self::Promote { name, change } => {
                 change.apply(&[name], JobAction::Promote, "continues its update")
@@ -198,6 +239,10 @@ impl JobCommand {
 }
 
 impl JobViewArgs {
+    pub(super) fn show_queue(&self) -> anyhow::Result<ExitCode> {
+        self.show(queue::listing)
+    }
+
     fn show(&self, fetch: impl Fn(&Client) -> anyhow::Result<Listing>) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
         self.list.show(|| fetch(&client))

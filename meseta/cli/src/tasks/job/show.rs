@@ -102,27 +102,9 @@ fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
     listing
 }
 
-pub(super) fn queue(client: &Client) -> anyhow::Result<Listing> {
-    let mut listing = Listing::new(&["POSITION", "TEAM", "JOB", "TASKS", "AGE", "RESOURCES"], &[]);
-    let mut entries = client.job_queue()?;
-    entries.retain(|entry| client.selected_team().is_none_or(|team| entry.team == *team));
-    for entry in &entries {
-        let cells = [
-            entry.place.position.to_string(),
-            entry.team.to_string(),
-            optional(entry.name.as_ref()),
-            entry.tasks.to_string(),
-            age(Some(entry.submitted_at)),
-            entry.resources.clone(),
-        ];
-        listing.push(cells, entry);
-    }
-    Ok(listing)
-}
-
 /// Returns the jobs that have ended in that order, and then the active ones.
 fn sorted_jobs(client: &Client) -> anyhow::Result<Vec<JobSummary>> {
-    let mut jobs = client.list_jobs()?.jobs;
+    let mut jobs = client.list_jobs()?;
     let end = |job: &JobSummary| job.ended_at.unwrap_or(f64::INFINITY);
     jobs.sort_by(|one, other| end(one).total_cmp(&end(other)));
     Ok(jobs)
@@ -190,6 +172,8 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.push(String::new());
     notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
+    notes.extend(job.spec.class.map(|class| format!("class: {class}")));
+    notes.extend(job.spec.time_limit.as_ref().map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
 }
@@ -226,9 +210,11 @@ pub(in crate::tasks) fn plan_text(plan: &JobPlan) -> String {
     );
     if plan.fits {
         lines.push("the job fits now".to_owned());
+    } else if plan.placements.is_empty() {
+        lines.push(format!("no task would start now: the job {}", plan.message));
     } else {
         let placed: usize = plan.placements.values().sum();
-        lines.push(format!("{placed} fit now; the next one {}", plan.message));
+        lines.push(format!("only {placed} would start now; the next one {}", plan.message));
     }
     lines.iter().map(|line| single_line(line) + "\n").collect()
 }

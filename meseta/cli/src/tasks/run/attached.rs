@@ -11,6 +11,7 @@ use client::{Client, ClientError};
 use libactor::{Clock, Time};
 use nix::sys::signal::Signal;
 use protocol::TaskState;
+use protocol::notation::Span;
 use protocol::output::Stream;
 
 use super::session::{JobSession, SessionEvent};
@@ -22,8 +23,10 @@ use crate::tasks::follower::{CopyOptions, OutputFollower, Reader};
 
 /// Exit status if the tasks have succeeded, but some of their output could not be delivered.
 const OUTPUT_INCOMPLETE: i32 = 74;
-/// Time for the tasks of an interrupted job to end. It is longer than their default grace period.
+/// Time for the tasks of an interrupted job to end, besides their grace period.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after an interrupt at which the user learns why the command still waits.
+const GRACE_NOTE_DELAY: Duration = Duration::from_secs(2);
 /// Time for the request to stop the job, if the command does not wait for the tasks.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time to copy the rest of the output after an interrupt.
@@ -62,6 +65,8 @@ pub(super) async fn run_attached(
         clock: client.clock().clone(),
         all_states,
         has_downloads: !request.job.fetch.is_empty(),
+        kill_grace: request.job.kill_grace(),
+        note_grace_at: None,
         session: JobSession::start(client, request, lease)?,
         states: ContainerStates::default(),
         stage: JobStage::Submitting,
@@ -96,6 +101,9 @@ struct AttachedJob {
     clock: Clock,
     all_states: bool,
     has_downloads: bool,
+    kill_grace: Duration,
+    /// The time at which the grace period is explained to a user who has interrupted the job.
+    note_grace_at: Option<Time>,
     states: ContainerStates,
     stage: JobStage,
     /// The time that the first update has reported. A later time is that of another job with the same name.
@@ -129,6 +137,11 @@ impl AttachedJob {
                 () = self.clock.sleep(REFRESH_INTERVAL), if shows_downloads => {
                     progress.update("the agent is fetching the files of the task", 0, 0);
                 }
+                () = self.clock.sleep_until(self.note_grace_at.unwrap_or_default()), if self.note_grace_at.is_some() => {
+                    self.note_grace_at = None;
+                    let grace = Span(self.kill_grace);
+                    print_progress("", &format!("the tasks have {grace} to end; press Ctrl-C again to stop waiting"));
+                }
                 () = self.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
             }
         }
@@ -151,7 +164,9 @@ impl AttachedJob {
     fn stop(&mut self, exit_status: i32) {
         let is_requested = self.abort.is_none() && self.session.request(JobAction::Stop);
         let waits_for_tasks = is_requested && self.stage == JobStage::Submitted;
-        let deadline = self.clock.now() + if waits_for_tasks { KILL_TIMEOUT } else { STOP_TIMEOUT };
+        let deadline =
+            self.clock.now() + if waits_for_tasks { self.kill_grace + KILL_TIMEOUT } else { STOP_TIMEOUT };
+        self.note_grace_at = waits_for_tasks.then(|| self.clock.now() + GRACE_NOTE_DELAY);
         self.abort = Some(Abort { exit_status, waits_for_tasks, deadline });
     }
 

@@ -1,5 +1,7 @@
 //! Teams in all three APIs. Alice and bob deploy in the team `ml`, carol views it, and eve is no member.
 
+mod allowances;
+
 use std::sync::Arc;
 
 use access::{AccessPolicy, PolicyChange, Team};
@@ -90,8 +92,10 @@ fn rights_in_the_team_decide_who_sees_and_changes_a_job() {
     for (name, status) in [("eve", 404), ("carol", 403), ("operator", 403), ("bob", 200)] {
         client.by(name).act(status, "web@ml", "restart");
     }
-    assert_eq!(client.get("/meseta/v1/jobs/queue")[0]["name"], "web@ml");
-    let queue = client.by("eve").get("/meseta/v1/jobs/queue");
+    assert_eq!(client.get("/meseta/v1/jobs/queue")["entries"][0]["name"], "web@ml");
+    let queue = client.by("eve").get("/meseta/v1/jobs/queue")["entries"].clone();
+    assert_eq!(queue[0]["user"], Value::Null);
+    assert_eq!(client.get("/meseta/v1/jobs")["counts"], json!({}));
     assert_eq!([&queue[0]["team"], &queue[0]["name"]], [&json!("ml"), &Value::Null]);
     assert_eq!(client.get("/meseta/v1/jobs")["jobs"], json!([]));
     assert_eq!(client.submit(403, "web@ml", json!({})), client.submit(403, "absent@ml", json!({})));

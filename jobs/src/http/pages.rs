@@ -1,0 +1,95 @@
+//! The pages of the list of jobs and of the queue.
+
+use std::collections::BTreeMap;
+
+use access::ActionKind;
+use api::job_file::JobId;
+use api::jobs::{JobList, JobListQuery, MAX_PAGE, QueueEntry, QueuePage, QueuePlace, QueueQuery, WaitReason};
+use protocol::Resources;
+
+use super::Caller;
+use super::views::{self, Depth};
+use crate::core::{Refusal, merge};
+use crate::launch;
+use crate::time::seconds;
+
+/// Number of jobs in a page whose wait for resources is explained.
+const MAX_EXPLANATIONS: usize = 50;
+/// Number of jobs after which a search ends its page, however few have matched.
+const MAX_SEARCHED: usize = 10_000;
+
+fn page_size(limit: Option<usize>) -> usize {
+    limit.unwrap_or(MAX_PAGE).clamp(1, MAX_PAGE)
+}
+
+impl Caller<'_> {
+    pub(super) fn list(&self, query: &JobListQuery) -> Result<JobList, Refusal> {
+        let mut counts = BTreeMap::new();
+        let mut shelves = Vec::new();
+        for (key, shelf) in self.jobs.catalog().shelves() {
+            let is_selected = query.team.as_ref().is_none_or(|team| key.team == *team);
+            if is_selected && (!self.policy.separates_teams() || self.may_view_team(&key.audience).is_ok()) {
+                *counts.entry(key.state).or_default() += shelf.len();
+                if query.state.is_none_or(|state| key.state == state) {
+                    shelves.push(shelf);
+                }
+            }
+        }
+        let has_acls = self.policy.has_acls_for(ActionKind::ViewFramework)
+            || self.policy.has_acls_for(ActionKind::ViewTask);
+        let mut page = JobList { counts: (!has_acls).then_some(counts), ..JobList::default() };
+        let search = query.search.as_deref().unwrap_or_default().to_lowercase();
+        let mut last = query.after.as_deref().map(str::parse).transpose()?;
+        let mut waiting = 0;
+        for (searched, (cursor, name)) in merge(&shelves, last).enumerate() {
+            if searched == MAX_SEARCHED || page.jobs.len() == page_size(query.limit) {
+                page.next = last.map(|cursor| cursor.to_string());
+                break;
+            }
+            last = Some(cursor);
+            let texts = [name.as_str(), &self.jobs.current(name).spec.user];
+            if texts.iter().any(|text| text.to_lowercase().contains(&search)) && self.is_visible(name) {
+                waiting += usize::from(self.jobs.waits_for_resources(name));
+                let depth =
+                    if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
+                page.jobs.push(views::summary(self.jobs, name, depth));
+            }
+        }
+        Ok(page)
+    }
+
+    pub(super) fn queue(&self, query: QueueQuery) -> QueuePage {
+        let size = page_size(query.limit);
+        let placed = self.jobs.queue_len();
+        let parked = self.jobs.catalog().parked();
+        let mut entries = self.jobs.queue(query.offset, size);
+        let end = query.offset.saturating_add(size).saturating_sub(placed);
+        let further = parked.iter().take(end).skip(query.offset.saturating_sub(placed));
+        entries.extend(further.map(|name| self.parked_entry(name)));
+        for entry in &mut entries {
+            if entry.name.take_if(|name| !self.is_visible(name)).is_some() {
+                entry.user = None;
+            }
+        }
+        QueuePage { entries, total: placed + parked.len() }
+    }
+
+    fn parked_entry(&self, name: &JobId) -> QueueEntry {
+        let job = &self.jobs.tables().jobs[name];
+        let version = self.jobs.current(name);
+        let spec = &version.spec;
+        let started = job.tally.done.count() as usize + self.jobs.tasks(name).count();
+        QueueEntry {
+            place: QueuePlace::default(),
+            class: spec.class(),
+            user: Some(version.principal.as_ref().unwrap_or(&spec.user).clone()),
+            time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
+            waiting: if job.hold.is_some() { WaitReason::Held } else { WaitReason::Dependency },
+            team: name.team(),
+            name: Some(name.clone()),
+            tasks: (spec.size() as usize).saturating_sub(started),
+            resources: launch::sizes(spec).into_iter().sum::<Resources>().to_string(),
+            submitted_at: seconds(job.submitted_at),
+        }
+    }
+}

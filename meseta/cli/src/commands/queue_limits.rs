@@ -1,0 +1,82 @@
+//! The limits in the queue, which `meseta team` and `meseta user` have in common.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, ensure};
+use api::teams::QueueLimitName;
+use clap::Args;
+use protocol::notation::Span;
+
+use crate::output::units::{exact_duration, optional};
+
+/// The value that removes a limit.
+const NO_LIMIT: &str = "none";
+/// The titles of the columns that [`cells`] fills.
+pub(super) const COLUMNS: [&str; 5] = ["MAX GPUS", "MAX RUNNING", "MAX WAITING", "DEFAULT TIME", "MAX TIME"];
+
+/// The value of a flag, which is absent for no limit.
+#[derive(Clone, Copy, Debug)]
+struct LimitValue(Option<u64>);
+
+/// The limits of a team or a user in the queue.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+pub(super) struct QueueLimitArgs {
+    /// GPUs that the jobs may use at once
+    #[arg(long, value_name = "N|none", value_parser = parse_count)]
+    max_gpus: Option<LimitValue>,
+    /// Batch jobs that may run at once; further ones wait
+    #[arg(long, value_name = "N|none", value_parser = parse_count)]
+    max_running_jobs: Option<LimitValue>,
+    /// Batch jobs that may wait at once; further ones are refused
+    #[arg(long, value_name = "N|none", value_parser = parse_count)]
+    max_waiting_jobs: Option<LimitValue>,
+    /// Time limit of the batch jobs that set none
+    #[arg(long, value_name = "DURATION|none", value_parser = parse_time)]
+    default_time: Option<LimitValue>,
+    /// Longest time limit of a batch job
+    #[arg(long, value_name = "DURATION|none", value_parser = parse_time)]
+    max_time: Option<LimitValue>,
+}
+
+fn parse_count(text: &str) -> anyhow::Result<LimitValue> {
+    if text == NO_LIMIT {
+        return Ok(LimitValue(None));
+    }
+    Ok(LimitValue(Some(text.parse().context("expected a whole number, or 'none'")?)))
+}
+
+fn parse_time(text: &str) -> anyhow::Result<LimitValue> {
+    if text == NO_LIMIT {
+        return Ok(LimitValue(None));
+    }
+    let Span(time) = text.parse()?;
+    ensure!(time.subsec_nanos() == 0, "expected whole seconds");
+    Ok(LimitValue(Some(time.as_secs())))
+}
+
+impl QueueLimitArgs {
+    /// Returns the limits that the flags set or remove.
+    pub(super) fn changes(&self) -> BTreeMap<QueueLimitName, Option<u64>> {
+        let flags = [
+            (QueueLimitName::Gpus, self.max_gpus),
+            (QueueLimitName::RunningJobs, self.max_running_jobs),
+            (QueueLimitName::WaitingJobs, self.max_waiting_jobs),
+            (QueueLimitName::DefaultTimeSecs, self.default_time),
+            (QueueLimitName::MaxTimeSecs, self.max_time),
+        ];
+        flags.into_iter().filter_map(|(name, flag)| Some((name, flag?.0))).collect()
+    }
+}
+
+/// Formats limits in the order of [`COLUMNS`].
+pub(super) fn cells(limits: &BTreeMap<QueueLimitName, u64>) -> [String; 5] {
+    let time = |name| optional(limits.get(&name).copied().map(exact_duration));
+    [
+        optional(limits.get(&QueueLimitName::Gpus)),
+        optional(limits.get(&QueueLimitName::RunningJobs)),
+        optional(limits.get(&QueueLimitName::WaitingJobs)),
+        time(QueueLimitName::DefaultTimeSecs),
+        time(QueueLimitName::MaxTimeSecs),
+    ]
+}

@@ -1,0 +1,81 @@
+//! Extensions of `max_completion_time` that the built-in executors understand. Not in Mesos.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::Label;
+use crate::notation::Span;
+use crate::validate::Invalid;
+
+/// The label of a command task with a [`WarningSignal`].
+pub const WARNING_LABEL: &str = "meseta.warning_signal";
+/// The signals that can serve as a warning, without `SIG`.
+const SIGNALS: [&str; 8] = ["USR1", "USR2", "TERM", "INT", "HUP", "QUIT", "URG", "XCPU"];
+/// Default time between a warning and the time limit. Source: Slurm.
+const DEFAULT_NOTICE: Duration = Duration::from_secs(60);
+
+/// A signal that a task gets some time before its time limit, such as `USR1@120`. Source: Slurm's `--signal`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WarningSignal {
+    /// The name of the signal, without `SIG`.
+    pub name: &'static str,
+    /// The time between the signal and the limit.
+    pub notice: Duration,
+}
+
+impl WarningSignal {
+    /// Returns the warning that the labels of a task request.
+    ///
+    /// # Errors
+    /// The label has an invalid value.
+    pub fn from_labels(labels: &[Label]) -> Result<Option<Self>, Invalid> {
+        let label = labels.iter().find(|label| label.key == WARNING_LABEL);
+        label.map(|label| label.value.as_deref().unwrap_or_default().parse()).transpose()
+    }
+}
+
+impl FromStr for WarningSignal {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let invalid = || {
+            let names = SIGNALS.join(", ");
+            Invalid(format!("'{text}' is not a signal with a time, such as USR1@2m; the signals are {names}"))
+        };
+        let (name, notice) = match text.split_once('@') {
+            Some((name, time)) => (name, Span::parse_or_seconds(time).map_err(|_| invalid())?.0),
+            None => (text, DEFAULT_NOTICE),
+        };
+        let name = name.strip_prefix("SIG").unwrap_or(name);
+        let known = SIGNALS.into_iter().find(|known| *known == name && !notice.is_zero());
+        Ok(Self { name: known.ok_or_else(invalid)?, notice })
+    }
+}
+
+/// A framework message that replaces the `max_completion_time` of an executor's tasks, except that of sidecars.
+///
+/// Messages can be lost, so the executor sends the same message back, and the framework repeats it until then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewTimeLimit {
+    /// Grows with each change, from 1. The executor ignores a change that a later one has overtaken.
+    pub serial: u64,
+    /// The time from the start of each task.
+    pub limit: Duration,
+}
+
+impl NewTimeLimit {
+    /// Reads a message of the form `time_limit SERIAL NANOSECONDS`. Returns `None` for other messages.
+    pub fn from_message(message: &[u8]) -> Option<Self> {
+        let (serial, nanos) = str::from_utf8(message).ok()?.strip_prefix("time_limit ")?.split_once(' ')?;
+        // As in Mesos, a duration has at most 63 bits, so that it can be added to a time.
+        let nanos = u64::try_from(nanos.parse::<i64>().ok()?).ok()?;
+        Some(Self { serial: serial.parse().ok()?, limit: Duration::from_nanos(nanos) })
+    }
+}
+
+impl fmt::Display for NewTimeLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "time_limit {} {}", self.serial, self.limit.as_nanos())
+    }
+}
