@@ -45,7 +45,6 @@ impl Hierarchical {
             sorter: Sorter::new(sorter),
             gpus: Bits::default(),
             claimants: Bits::default(),
-            only_claims: Bits::default(),
             kinds: Default::default(),
             constrained: Default::default(),
             minimums: Default::default(),
@@ -95,15 +94,7 @@ impl Hierarchical {
             let subscribed = active && demand.is_some_and(|demand| demand.roles.contains(name));
             let wanted = subscribed && demand.is_some_and(|demand| !demand.suppressed.contains(name));
             let state = &mut self.roles[role];
-            let is_claimant = subscribed && state.claimants.contains(client);
-            let wants_more = wanted && demand.is_some_and(|demand| demand.offers_beside_gangs);
-            if is_claimant && !wants_more {
-                state.only_claims.insert(client);
-            } else if state.only_claims.contains(client) {
-                state.only_claims.remove(client);
-                self.wake_parked = true;
-            }
-            let wanted = wanted || is_claimant;
+            let wanted = wanted || (subscribed && state.claimants.contains(client));
             state.sorter.set_priority(client, demand.map_or(0, |demand| demand.priority));
             let more_gpus = gpus && !state.gpus.contains(client);
             if gpus {

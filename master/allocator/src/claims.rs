@@ -55,6 +55,7 @@ impl Hierarchical {
         }
         if is_claimant != was_claimant {
             let framework = holder.framework;
+            self.wake_parked |= was_claimant;
             self.set_demand(framework, self.frameworks[framework].demand.clone());
         }
     }
@@ -124,9 +125,9 @@ impl RoleState {
     /// Whether all active frameworks of the role wait for gangs that need nothing of this agent.
     #[inline]
     pub(super) fn claims_only_others(&self, role: u32, agent: &Agent) -> bool {
-        self.only_claims.words() > 0
+        self.claimants.words() > 0
             && agent.claims.iter().all(|claim| claim.role != role || claim.missing.is_empty())
-            && self.sorter.are_all_active_in(&self.only_claims)
+            && self.sorter.are_all_active_in(&self.claimants)
     }
 
     /// Returns the first client that claims a part of an offer, with that part, unless `rival` comes before it.
@@ -162,10 +163,8 @@ impl Agent {
     pub(super) fn reduce_claim(&mut self, role: u32, client: u32, granted: &Resources) {
         if let Some(claim) = self.claims.iter_mut().find(|claim| (claim.role, claim.client) == (role, client))
         {
-            if claim.declines > 0 && !claim.missing.intersection(granted).is_empty() {
-                claim.declines = 0;
-            }
             claim.missing -= granted;
+            claim.declines = 0;
         }
     }
 }

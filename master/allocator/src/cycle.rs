@@ -51,7 +51,7 @@ impl Hierarchical {
         let mut cycle = Cycle { minimums, grants, ..Cycle::default() };
         cycle.only_gangs = self.claimants > 0
             && !candidates.is_empty()
-            && self.roles.iter().all(|(_, role)| role.sorter.are_all_active_in(&role.only_claims));
+            && self.roles.iter().all(|(_, role)| role.sorter.are_all_active_in(&role.claimants));
         if self.quotas.any_needs() {
             self.run_pass(&candidates, Pass::Guarantees, &mut cycle);
             candidates.retain(|agent| !self.agents[*agent].free.is_empty());
@@ -280,7 +280,7 @@ impl RoleState {
         let mut blocked = agent.filters.blocked(role, offer);
         blocked.extend(agent.exclusions.of(role));
         blocked.extend(except);
-        blocked.extend((self.only_claims.words() > 0).then_some(&self.only_claims));
+        blocked.extend((self.claimants.words() > 0).then_some(&self.claimants));
         if self.minimums.is_empty() {
             return is_enough.then(|| self.sorter.pick(among, &blocked)).flatten();
         }

@@ -87,8 +87,6 @@ pub(super) struct RoleState {
     pub(super) gpus: Bits,
     /// Clients that wait for a gang.
     pub(super) claimants: Bits,
-    /// Those of `claimants` that want nothing but their claims.
-    pub(super) only_claims: Bits,
     pub(super) kinds: ClientsByKinds,
     /// Clients with offer constraints, and their frameworks.
     pub(super) constrained: BTreeMap<u32, u32>,
@@ -358,6 +356,10 @@ impl Allocator for Hierarchical {
         claims: Option<BTreeMap<AgentId, Resources>>,
     ) {
         self.claim(framework_id, role, claims);
+    }
+
+    fn assign(&mut self, grant: &Grant) {
+        self.record_grant(grant);
     }
 
     fn admits(&self, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> bool {

@@ -68,8 +68,6 @@ pub struct FrameworkDemand {
     pub active: bool,
     /// Priority among the frameworks of a role. The highest is first, whatever its share.
     pub priority: i32,
-    /// Whether the framework also gets ordinary offers in a role in which it waits for a gang.
-    pub offers_beside_gangs: bool,
     /// The agents from which the framework wants offers.
     pub constraints: Arc<CompiledConstraints>,
     /// Whether the framework has the REGION_AWARE capability.
@@ -198,14 +196,15 @@ pub trait Allocator: Send + std::fmt::Debug {
         agent_ids: &[&AgentId],
     ) -> Vec<Withheld>;
     /// Restricts the grants of a framework in a role to these resources, for a gang. They are granted once, in parts if
-    /// need be, even if it suppresses or filters offers. `None` ends the restriction. With
-    /// [`FrameworkDemand::offers_beside_gangs`], it gets other resources too.
+    /// need be, even if it suppresses or filters offers. `None` ends the restriction.
     fn set_claims(
         &mut self,
         framework_id: &FrameworkId,
         role: &Role,
         claims: Option<BTreeMap<AgentId, Resources>>,
     );
+    /// Allocates free resources that the master has chosen for a planning framework. They are recovered like any grant.
+    fn assign(&mut self, grant: &Grant);
     /// Whether constraints, region and capabilities of a framework allow offers of an agent.
     fn admits(&self, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> bool;
     /// Returns why quotas deny a role `more` resources, even after other roles have `released` some.

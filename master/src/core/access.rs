@@ -10,7 +10,7 @@ use access::{Action, ActionKind, Level, Reason, Requirement, Subject, decide};
 use protocol::validate::Invalid;
 use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
 
-use super::frameworks::Framework;
+use super::frameworks::{Framework, SchedulingLabels};
 use super::{Master, OperatorRequest, RejectionKind, Response};
 
 /// Reason for an agent that may not register.
@@ -47,6 +47,15 @@ impl Master {
     /// gets the offers of their roles.
     pub(super) fn authorize_roles(&self, subject: &Subject, info: &FrameworkInfo) -> Result<(), Invalid> {
         let team = Owner::of_framework(info).team;
+        if SchedulingLabels::parse(info).is_ok_and(|labels| labels.planning) {
+            let decision =
+                decide(&self.policy, subject, &Action::all(ActionKind::ActForOthers).in_team(&team));
+            if !decision.allowed {
+                return Err(Invalid(
+                    decision.explained("Not authorized to use the label meseta.planning".to_owned()),
+                ));
+            }
+        }
         let mut decisions = info.roles.iter().map(|role| {
             decide(
                 &self.policy,

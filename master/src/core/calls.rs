@@ -33,7 +33,7 @@ impl Master {
             self.counters.count("dropped_messages");
             return;
         }
-        if let Some(call) = self.defer_behind_update(&id, call) {
+        if let Some(call) = self.defer_behind_update(&turn.subject, &id, call) {
             self.call_without_response(turn, &id, call);
         }
     }

@@ -50,6 +50,8 @@ pub enum Input {
     Explain { request_id: RequestId, subject: Subject, question: Question },
     /// A request for the status of the maintenance. Answered with one [`Output::Respond`](super::Output::Respond).
     MaintenanceStatus { request_id: RequestId },
+    /// A request for the changes of the cluster. Answered with one [`Output::Respond`](super::Output::Respond).
+    ReadFeed { request_id: RequestId, subject: Subject, query: api::cluster::ClusterQuery },
     /// The whitelist has changed: only the agents of these hosts are offered.
     Whitelist { hosts: BTreeSet<String> },
     /// The registry has pinned a host, or committed a change of assigned attributes.

@@ -73,7 +73,7 @@ pub const MIN_UNCOUNTED_TASK_BYTES: u64 = 4 << 20;
 pub const LARGE_TASK_BYTES: usize = 8 << 10;
 /// Subscriptions and updates of one framework that wait for the registry. Not in Mesos.
 pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
-/// Roles and members of gangs in the calls that wait for an update of their framework. Not in Mesos.
+/// Roles, requests and tasks in the calls that wait for an update of their framework. Not in Mesos.
 pub const MAX_DEFERRED_ITEMS: usize = 100_000;
 /// Owners whose ended or unreachable tasks have a limit of their own, per framework. Further ones share one. Not in Mesos.
 pub const MAX_OWNERS_PER_FRAMEWORK: usize = 512;
@@ -111,5 +111,9 @@ pub const MAX_GANGS_PER_TEAM: usize = 64;
 pub const MAX_GANG_SHAPES: usize = 8;
 /// Visits of agents and tasks after which no further gang is planned in an allocation. Not in Mesos.
 pub const MAX_PLANNING_STEPS: usize = 500_000;
-/// Time between SIGTERM and SIGKILL for a preempted task, whatever its kill policy is. Not in Mesos.
+/// Time for the answer to an offer, after which any planning framework can take its resources. Not in Mesos.
+pub const OFFER_PROTECTION: Duration = Duration::from_secs(3);
+/// Changes of agents by which a planning framework can be behind, before it receives all agents again. Not in Mesos.
+pub const MAX_FEED_ENTRIES: usize = 16_384;
+/// Minimum time between SIGTERM and SIGKILL for a task that is preempted after a notice. Not in Mesos.
 pub const PREEMPTION_KILL_GRACE: Duration = Duration::from_secs(10);

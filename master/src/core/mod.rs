@@ -14,7 +14,8 @@
 //! | `frameworks`: [`Frameworks`] | frameworks with their tasks; subscriptions that wait for the registry |
 //! | `offers`: [`Offers`] | outstanding offers |
 //! | `inverse_offers`: [`InverseOffers`] | agents with scheduled maintenance, and the answers of their frameworks |
-//! | `gangs`: [`Gangs`] | gangs that wait for resources, and the tasks that are preempted for them |
+//! | `gangs`: [`Gangs`] | gangs that wait for resources, holds of planning frameworks, and the tasks that are preempted for them |
+//! | `feed`: [`ClusterFeed`] | recent changes of agents and roles, for planning frameworks |
 //! | `requests`: [`PendingRequests`] | requests that wait for the registry |
 //! | [`Allocator`] | allocated resources by framework and role, filters, shares |
 //!
@@ -58,6 +59,7 @@ mod committed;
 pub mod config;
 pub mod counters;
 pub mod explain;
+mod feed;
 pub mod frameworks;
 mod gangs;
 mod input;
@@ -88,6 +90,7 @@ use agents::table::Agents;
 use allocator::Allocator;
 use counters::Counters;
 use explain::Sampler;
+use feed::ClusterFeed;
 use frameworks::table::Frameworks;
 use gangs::Gangs;
 use offers::{InverseOffers, Offers};
@@ -119,6 +122,7 @@ pub struct Master {
     offers: Offers,
     inverse_offers: InverseOffers,
     gangs: Gangs,
+    feed: ClusterFeed,
     /// Recent resources of agents and tasks.
     interner: Interner,
     sampler: Sampler,
@@ -196,6 +200,7 @@ impl Master {
             offers: Offers::default(),
             inverse_offers: InverseOffers::default(),
             gangs: Gangs::default(),
+            feed: ClusterFeed::default(),
             interner: Interner::default(),
             reservation_counts: ReservationCounts::default(),
             task_memory: TaskMemory::default(),
@@ -242,6 +247,7 @@ impl Machine for Master {
     type Output = Output;
 
     fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
+        let earlier = out.len();
         let turn = &mut Turn { now, out, next_ticket: self.next_ticket, subject: Subject::ADMIN };
         match input {
             Input::Scheduler { from, subject, call } => {
@@ -279,6 +285,9 @@ impl Machine for Master {
             Input::MaintenanceStatus { request_id } => {
                 turn.respond(request_id, Response::Maintenance(self.maintenance_status()))
             }
+            Input::ReadFeed { request_id, subject, query } => {
+                turn.respond(request_id, self.read_feed(subject, &query))
+            }
             Input::Hosts(hosts) => self.update_hosts(turn, hosts),
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
             Input::Directory(directory) => self.update_directory(turn, directory),
@@ -287,6 +296,7 @@ impl Machine for Master {
         self.finish_drains(turn);
         self.limit_task_memory(turn);
         self.next_ticket = turn.next_ticket;
+        self.record_changes(&out[earlier..]);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -297,6 +307,7 @@ impl Machine for Master {
         while let Some(due) = self.timers.next()
             && let Some(timer) = self.timers.pop(now)
         {
+            let earlier = out.len();
             let turn = &mut Turn { now, out, next_ticket: self.next_ticket, subject: Subject::ADMIN };
             match timer {
                 Timer::Batch => self.batch_due(turn, due),
@@ -316,6 +327,7 @@ impl Machine for Master {
             self.finish_drains(turn);
             self.limit_task_memory(turn);
             self.next_ticket = turn.next_ticket;
+            self.record_changes(&out[earlier..]);
         }
     }
 

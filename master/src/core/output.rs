@@ -42,6 +42,8 @@ pub enum Response {
     Done,
     /// The answer to a [`Question`](super::explain::Question).
     Explained(Vec<Explanation>),
+    /// The changes of the cluster.
+    Cluster(Box<api::cluster::ClusterChanges>),
     /// The status of the maintenance.
     Maintenance(MaintenanceStatus),
     /// The request was rejected, for a reason that the client can act on.

@@ -8,6 +8,7 @@ use libactor::Time;
 use protocol::validate::{Invalid, resources_size};
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Owner, ResourceChange, Resources, Role, TeamName};
 
+use super::agents::Agent;
 use super::limits::{
     MAX_ROLE_COMPONENTS, MAX_TEAM_OPERATIONS_PER_AGENT, MAX_TEAM_RESERVATION_BYTES,
     RESERVATION_COUNT_INTERVAL,
@@ -116,10 +117,32 @@ impl Master {
         role: &Role,
         change: &ResourceChange,
     ) -> Result<(), Invalid> {
-        let directory = self.policy.directory.clone();
+        let Some(agent) = self.agents.get(agent_id) else { return Ok(()) };
+        let added = self.added_reservations(turn, agent, role, change)?;
+        self.check_reservation_room(turn.now, role, added)?;
+        if added > 0 {
+            *self.reservation_counts.by_team.entry(self.policy.directory.team_of_role(role)).or_default() +=
+                added;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of reservations and volumes that a change adds for the team of a role, if that has limits.
+    ///
+    /// # Errors
+    /// The team has reached a limit on this agent.
+    pub(super) fn added_reservations(
+        &self,
+        turn: &Turn<'_>,
+        agent: &Agent,
+        role: &Role,
+        change: &ResourceChange,
+    ) -> Result<u64, Invalid> {
+        let directory = &self.policy.directory;
         let team = directory.team_of_role(role);
-        let is_limited = self.policy.separates_teams() && !team.is_default();
-        let Some(agent) = self.agents.get(agent_id).filter(|_| is_limited) else { return Ok(()) };
+        if !self.policy.separates_teams() || team.is_default() {
+            return Ok(0);
+        }
         let senders =
             agent.operations.iter().filter_map(|one| self.frameworks.get(one.framework_id.as_ref()?));
         let pending = senders.filter(|sender| Owner::of_framework(&sender.info).team == team).count();
@@ -129,7 +152,7 @@ impl Master {
             )));
         }
         if !matches!(change, ResourceChange::Reserve { .. } | ResourceChange::Create { .. }) {
-            return Ok(());
+            return Ok(0);
         }
         let own_part = |all: &Resources| all.filtered(|one| directory.has_reserved(&team, one));
         let before = own_part(&agent.info.resources);
@@ -140,17 +163,28 @@ impl Master {
                  or shorter labels"
             )));
         }
-        let added = after.iter().count().saturating_sub(before.iter().count()) as u64;
-        let limit = directory.team(&team).limits.reservations;
-        self.count_reservations(turn.now);
-        let count = self.reservation_counts.by_team.entry(team.clone()).or_default();
-        if added > 0 && *count + added > limit {
+        Ok(after.iter().count().saturating_sub(before.iter().count()) as u64)
+    }
+
+    /// Checks that the team of a role may have more reservations and volumes.
+    pub(super) fn check_reservation_room(
+        &mut self,
+        now: Time,
+        role: &Role,
+        added: u64,
+    ) -> Result<(), Invalid> {
+        if added == 0 {
+            return Ok(());
+        }
+        let team = self.policy.directory.team_of_role(role);
+        let limit = self.policy.directory.team(&team).limits.reservations;
+        self.count_reservations(now);
+        if self.reservation_counts.by_team.get(&team).unwrap_or(&0) + added > limit {
             return Err(Invalid(format!(
                 "The team '{team}' has reached its limit of {limit} reservations and volumes; release some, or \
                  ask an administrator to raise --max_reservations"
             )));
         }
-        *count += added;
         Ok(())
     }
 

@@ -106,6 +106,7 @@ impl Allocator for GuardedAllocator {
         revive(id: &FrameworkId, roles: &BTreeSet<Role>);
         set_weights(weights: &BTreeMap<Role, u64>);
         set_quotas(quotas: &BTreeMap<Role, Quota>);
+        assign(grant: &Grant);
         set_claims(id: &FrameworkId, role: &Role, claims: Option<BTreeMap<AgentId, Resources>>);
     }
 

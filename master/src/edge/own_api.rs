@@ -16,7 +16,7 @@ use super::Api;
 use super::admin::{can_i, hosts, secrets, teams, tokens};
 use super::operator::over_get;
 use super::sandboxes::{container_relay, inspection, tasks};
-use super::scheduler::explain;
+use super::scheduler::{cluster, explain};
 
 /// The masters that can handle a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,12 +94,14 @@ impl ApiEndpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [ApiEndpoint; 30] = [
+pub(super) static ENDPOINTS: [ApiEndpoint; 31] = [
     ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
         .formerly("/tasks/find"),
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
     ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
         .formerly("/explain"),
+    ApiEndpoint::new(api::cluster::CHANGES, "changes of agents and roles", || get(cluster::cluster_changes))
+        .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i))
         .formerly("/can-i"),
     ApiEndpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
@@ -183,6 +185,7 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 30] = [
     tasks::find_tasks,
     tasks::kill_task,
     explain::explain,
+    cluster::cluster_changes,
     can_i::can_i,
     over_get::read_operator_api,
     inspection::read_output,

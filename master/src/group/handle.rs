@@ -5,11 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::login::SealingKey;
-use access::{AccessState, PolicyChange, SharedPolicy};
+use access::{AccessState, PolicyChange, SharedPolicy, Subject};
+use api::cluster::{ClusterChanges, ClusterQuery};
 use libactor::login::Fingerprint;
 use libactor::{Node, Pid};
 use tokio::sync::watch;
 
+use crate::core;
 use crate::edge::Api;
 use crate::edge::NAME;
 use crate::edge::admin::masters::ReplicaRequests;
@@ -95,6 +97,14 @@ impl GroupHandle {
     pub async fn snapshot(&self) -> Option<Snapshot> {
         let leading = self.leading.borrow().clone();
         leading?.view.snapshot().await
+    }
+
+    /// Returns the changes of the cluster since a cursor; `None` if this master does not lead, or is overloaded.
+    pub async fn cluster_changes(&self, query: ClusterQuery) -> Option<ClusterChanges> {
+        let leading = self.leading.borrow().clone()?;
+        let input = |request_id| core::Input::ReadFeed { request_id, subject: Subject::ADMIN, query };
+        let core::Response::Cluster(changes) = leading.request(input).await else { return None };
+        Some(*changes)
     }
 
     /// Returns the tokens and revoked nodes of the registry, as this master has applied it. Masters that do not lead have them

@@ -104,6 +104,10 @@ impl Script {
         let mut latest_state = state;
         for word in rest {
             match word.split_once('=') {
+                Some(("forge", "conflict")) => {
+                    status.source = Source::Master;
+                    status.labels.push(protocol::planning::LaunchConflict::Agent.to_label());
+                }
                 Some(("latest", name)) => latest_state = commands::state(name)?,
                 Some(("agent", id)) => status.agent_id = Some(self.full(id).into()),
                 Some(("u", _)) | None => status.uuid = Some(uuid(word)?),

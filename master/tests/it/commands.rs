@@ -180,7 +180,7 @@ impl Script {
     }
 
     /// Parses tasks. They are launched separately until `group+e1{cpus:0.1}` starts a task group on an executor, which
-    /// `launch` ends. `role=r`, `owner=team` and `problem=reason` apply to the following tasks. `create_disk=id` is an
+    /// `launch` ends. `role=r`, `owner=team`, `grace=5s` and `problem=reason` apply to the following tasks. `create_disk=id` is an
     /// operation that the master does not support, and `reserve/id{cpus(r,DYNAMIC):1}` one that it does.
     fn operations(&self, words: &[&str]) -> Result<(Vec<Operation>, Filters), String> {
         let mut filters = Filters::default();
@@ -188,6 +188,7 @@ impl Script {
         let mut allocated_to = None;
         let mut problem = None;
         let mut labels = Vec::new();
+        let mut kill_policy = None;
         for word in words {
             match word.split_once('=') {
                 Some(("refuse", time)) => filters.refuse = duration(time)?,
@@ -195,6 +196,9 @@ impl Script {
                 Some(("owner", team)) => {
                     labels =
                         protocol::Owner { team: protocol::TeamName::personal(team), submitter: None }.labels()
+                }
+                Some(("grace", time)) => {
+                    kill_policy = Some(protocol::KillPolicy { grace_period: Some(duration(time)?) })
                 }
                 Some(("label", key)) => labels.push(Label { key: key.to_owned(), value: None }),
                 Some(("problem", why)) => problem = Some(why.replace('_', " ")),
@@ -217,6 +221,7 @@ impl Script {
                             allocated_to,
                             problem,
                             labels: labels.clone(),
+                            kill_policy,
                             ..self.task_info(word)?
                         });
                     }

@@ -7,6 +7,7 @@ mod client;
 mod commands;
 mod constraints;
 mod explanations;
+mod feed;
 mod golden;
 mod group;
 mod http_offers;

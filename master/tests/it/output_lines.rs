@@ -78,6 +78,9 @@ fn status_text(status: &TaskStatus) -> String {
     if let Some(reason) = status.reason {
         text += &format!(" {}", reason.name());
     }
+    if let Some(conflict) = protocol::planning::LaunchConflict::of(status) {
+        text += &format!(" conflict={conflict:?}");
+    }
     if let Some(message) = &status.message {
         text += &format!(" '{message}'");
     }
@@ -127,7 +130,10 @@ pub(crate) fn agent_event_line(to: &Pid, event: AgentEvent) -> String {
             let new = if launch_executor { " new" } else { "" };
             format!("run group {id}:{} on{new} {}", tasks.concat(), executor.executor_id)
         }
-        AgentEvent::KillTask { framework_id, task_id, .. } => format!("kill {framework_id}/{task_id}"),
+        AgentEvent::KillTask { framework_id, task_id, kill_policy } => {
+            let grace = kill_policy.map(|policy| format!(" grace={:?}", policy.grace()));
+            format!("kill {framework_id}/{task_id}{}", grace.unwrap_or_default())
+        }
         AgentEvent::Acknowledge { framework_id, task_id, uuid } => {
             format!("ack {framework_id}/{task_id} u{}", uuid.0[15])
         }

@@ -18,6 +18,7 @@
 //! | `failover` | replaces the master: held operations are lost, and the next master starts with the registry. IDs of the n-th master are then written as `m1-0000` |
 //! | `failover ahead 9s` | the same, and the clock of the next master is ahead |
 //! | `why 0000 cpus:4 prod` | asks why a framework gets no such offers for a role; resources and role are optional |
+//! | `follow 0000` | shows the changes of the cluster for a planning framework since the last such line |
 //! | `watch` | shows the changes for event subscribers from now on |
 //! | `heartbeats` | shows heartbeats from now on |
 //! | `silent a1` | stops the agent from answering pings; answered pings are not shown |
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use access::{Acls, Subject};
 use allocator::Hierarchical;
+use api::cluster::ClusterQuery;
 use libactor::{Machine, Pid, Time};
 use master::core::explain::Question;
 use master::core::observer::Observer;
@@ -37,6 +39,7 @@ use protocol::{Resources, Role, Task};
 use registry::{Operation, State, codec};
 
 use crate::commands::duration;
+use crate::feed::{Follower, update_lines};
 use crate::output_lines::{
     agent_event_line, change_line, event_lines, explanation_lines, operation_line, short,
 };
@@ -62,6 +65,9 @@ pub(crate) struct Script {
     heartbeats: bool,
     /// State that is known from changes alone.
     observer: Observer,
+    follower: Follower,
+    /// The cursor of the last line `follow`.
+    cursor: Option<String>,
 }
 
 pub(crate) const START: Duration = Duration::from_secs(1_000_000);
@@ -94,6 +100,8 @@ impl Script {
         let prefix = format!("{}-", master.info().id);
         Self {
             observer: Observer::of(&master),
+            follower: Follower::default(),
+            cursor: None,
             master,
             now,
             config: MasterConfig::default(),
@@ -123,6 +131,7 @@ impl Script {
     fn restart(&mut self, config: MasterConfig) {
         self.master = new_master(config.clone(), self.now);
         self.config = config;
+        self.follower = Follower::default();
         self.observer = Observer::of(&self.master);
     }
 
@@ -179,6 +188,7 @@ impl Script {
             ["exit", name] => self.input(Input::Exited { pid: pid(name) }),
             ["silence", name] => self.input(Input::Unresponsive { pid: pid(name) }),
             ["policy", json @ ..] => self.change_policy(&json.join(" "))?,
+            ["follow", id] => self.follow(id),
             ["show"] => self.show(),
             ["counters", names @ ..] => names
                 .iter()
@@ -242,6 +252,12 @@ impl Script {
         let question = Question { about, role: rest.get(1).map(|role| Role::from(*role)), needed };
         let ask = self.ask();
         Ok(self.input(Input::Explain { request_id: ask, subject: self.subject.clone(), question }))
+    }
+
+    fn follow(&mut self, id: &str) -> Vec<String> {
+        let query = ClusterQuery { framework_id: Some(self.full(id).into()), after: self.cursor.clone() };
+        let request_id = self.ask();
+        self.input(Input::ReadFeed { request_id, subject: self.subject.clone(), query })
     }
 
     fn apply_all(&mut self) -> Vec<String> {
@@ -320,6 +336,7 @@ impl Script {
 
     fn check(&mut self, out: &[Output]) {
         self.master.check();
+        self.follower.check(&mut self.master);
         self.observer.follow(&self.master, out);
         assert_eq!(
             self.observer,
@@ -357,6 +374,10 @@ impl Script {
                 Output::ToAgent { to, event } => lines.push(agent_event_line(&to, event)),
                 Output::Respond { response: Response::Explained(explanations), .. } => {
                     lines.extend(explanations.iter().flat_map(explanation_lines));
+                }
+                Output::Respond { response: Response::Cluster(changes), .. } => {
+                    lines.extend(update_lines(&changes.update));
+                    self.cursor = Some(changes.cursor);
                 }
                 Output::Respond { request_id, response } => {
                     lines.push(format!("answer {} {response:?}", request_id.0));
@@ -431,14 +452,16 @@ impl Script {
         if let Some(literal) = word.strip_prefix('=') {
             return literal.to_owned();
         }
+        if let Some((agent, role)) = word.strip_prefix("direct:").and_then(|rest| rest.split_once('/')) {
+            return format!("direct:{}/{role}", self.full(agent));
+        }
         for (index, prefix) in self.former_prefixes.iter().enumerate() {
             if let Some(rest) = word.strip_prefix(&format!("m{}-", index + 1)) {
                 return format!("{prefix}{rest}");
             }
         }
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let short = (word.len() == 4 && digits(word))
-            || word.trim_end_matches("-gang").strip_prefix(['S', 'O']).is_some_and(digits);
+        let short = (word.len() == 4 && digits(word)) || word.strip_prefix(['S', 'O']).is_some_and(digits);
         if short { format!("{}{word}", self.prefix) } else { word.to_owned() }
     }
 }

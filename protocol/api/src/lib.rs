@@ -9,6 +9,7 @@
 //! | [`usage`] | the records of ended tasks, and their sums |
 //! | [`tasks`] | finding and killing the tasks of all frameworks |
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
+//! | [`cluster`] | changes of agents and roles, for planning frameworks |
 //! | [`explain`] | why a framework gets no offers |
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
 //! | [`tickets`], [`hosts`] | logins at agents, and the attributes that agents may have |
@@ -27,6 +28,7 @@
 
 #![warn(missing_docs)]
 
+pub mod cluster;
 mod error;
 pub mod explain;
 pub mod hosts;

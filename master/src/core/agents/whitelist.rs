@@ -14,6 +14,8 @@ impl Master {
             tracing::warn!("the whitelist is empty: no agent is offered");
         }
         self.whitelist = Some(hosts);
+        self.feed.invalidate();
+        self.review_all_holds();
         for (id, agent) in self.agents.registered() {
             self.allocator.set_agent_active(id, self.is_offered(agent));
         }
@@ -22,7 +24,11 @@ impl Master {
 
     /// Reports whether the free resources of an agent are offered.
     pub(in crate::core) fn is_offered(&self, agent: &Agent) -> bool {
-        let is_listed = |hosts: &BTreeSet<String>| hosts.contains(&agent.info.hostname);
-        self.is_active(agent) && self.whitelist.as_ref().is_none_or(is_listed)
+        self.is_active(agent) && self.is_listed(agent)
+    }
+
+    /// Reports whether the whitelist allows the host of an agent.
+    pub(in crate::core) fn is_listed(&self, agent: &Agent) -> bool {
+        self.whitelist.as_ref().is_none_or(|hosts| hosts.contains(&agent.info.hostname))
     }
 }

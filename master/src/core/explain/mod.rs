@@ -167,9 +167,6 @@ impl Master {
         }
         let mut causes: Vec<Cause> = causes.into_values().collect();
         causes.sort_by_key(|cause| Reverse(cause.agents));
-        causes.extend(
-            self.obstacle_of_gang(query).map(|(obstacle, seconds)| Cause { seconds, ..cause(&obstacle) }),
-        );
         causes
     }
 

@@ -7,7 +7,7 @@ use protocol::{AgentId, FrameworkId, Resource, Resources, Role};
 
 use crate::core::Master;
 use crate::core::agents::Agent;
-use crate::core::frameworks::{Framework, GangMode};
+use crate::core::frameworks::Framework;
 use crate::core::gangs::{GangId, GangStatus};
 use crate::core::offers::OfferRecord;
 use allocator::{FrameworkDemand, Withheld};
@@ -53,6 +53,7 @@ pub(super) enum Obstacle {
     Offered,
     OfferedTo(Option<FrameworkId>),
     HeldFor(FrameworkId),
+    HeldForPlan(FrameworkId),
     NextAllocation,
 }
 
@@ -96,9 +97,7 @@ impl Master {
             Obstacle::NotSubscribed
         } else if let Some((agents, until)) = self.missing_agents(now) {
             return Some((Obstacle::Recovering(agents), Some(query.seconds_until(until))));
-        } else if (framework.scheduling.gangs != GangMode::Mixed || framework.suppressed.contains(role))
-            && let Some(obstacle) = self.obstacle_of_gang(query)
-        {
+        } else if let Some(obstacle) = self.obstacle_of_gang(query) {
             return Some(obstacle);
         } else if framework.suppressed.contains(role) {
             Obstacle::Suppressed
@@ -111,12 +110,10 @@ impl Master {
     }
 
     /// Returns the obstacle of the gang that the framework has requested in the role, with its duration in seconds.
-    pub(super) fn obstacle_of_gang(&self, query: &OfferQuery<'_>) -> Option<(Obstacle, Option<u64>)> {
+    fn obstacle_of_gang(&self, query: &OfferQuery<'_>) -> Option<(Obstacle, Option<u64>)> {
         let OfferQuery { now, framework, role, .. } = *query;
-        if let Some(rejection) = &framework.gang_error
-            && rejection.role.as_ref().is_none_or(|rejected| rejected == role)
-        {
-            return Some((Obstacle::GangRejected(rejection.reason.clone()), None));
+        if let Some(reason) = &framework.gang_error {
+            return Some((Obstacle::GangRejected(reason.clone()), None));
         }
         let id = GangId::new(&framework.id, role);
         let status = self.gangs.status(&id)?;
@@ -207,6 +204,9 @@ impl Master {
         let oldest =
             others.iter().filter(|offer| holds_missing(&offer.resources)).min_by_key(|offer| offer.made_at);
         match oldest.filter(|_| !is_enough(&left)) {
+            Some(offer) if offer.held && self.frameworks()[&offer.framework_id].scheduling.planning => {
+                (Obstacle::HeldForPlan(offer.framework_id.clone()), None)
+            }
             Some(offer) if offer.held => (Obstacle::HeldFor(offer.framework_id.clone()), None),
             Some(offer) => offered_to(now, offer),
             None if others.len() < agent.offers.len() => (Obstacle::Offered, None),

@@ -64,6 +64,8 @@ impl Obstacle {
                 "An offer to {} holds the resources until it is answered."),
             Self::HeldFor(_) => ("HELD_FOR_GANG",
                 "The resources are held for a gang of {}."),
+            Self::HeldForPlan(_) => ("HELD_FOR_PLAN",
+                "The resources are reserved for work that waits in the queue of {}."),
             Self::NextAllocation => ("NEXT_ALLOCATION",
                 "The resources are free. Higher priorities and lower shares are offered them first."),
             Self::Gang(status) => gang_texts(status),
@@ -128,7 +130,7 @@ impl Master {
             Obstacle::Reserved(role) | Obstacle::RoleLimit(role) => role_name(role),
             Obstacle::Guarantees(roles) => roles.iter().map(role_name).collect::<Vec<_>>().join(", "),
             Obstacle::OfferedTo(holder) => framework_name(holder.as_ref()),
-            Obstacle::HeldFor(holder) => framework_name(Some(holder)),
+            Obstacle::HeldFor(holder) | Obstacle::HeldForPlan(holder) => framework_name(Some(holder)),
             _ => role.to_string(),
         };
         obstacle.texts().1.replace("{}", &details)

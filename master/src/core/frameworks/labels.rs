@@ -7,29 +7,6 @@ use allocator::PlacementPolicy;
 
 const PREFIX: &str = "meseta.";
 
-/// The meaning of REQUEST and ACCEPT for a framework: the value of its label `meseta.gangs`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::core) enum GangMode {
-    /// `false`: REQUEST is ignored, as in Mesos.
-    #[default]
-    Off,
-    /// `true`: one gang waits in place of the other offers of its role, and every ACCEPT launches all tasks or none.
-    Only,
-    /// `mixed`: one gang waits in each role, beside ordinary offers. Only the offers of a gang are accepted atomically.
-    Mixed,
-}
-
-impl GangMode {
-    fn named(name: &str) -> Option<Self> {
-        match name {
-            "false" => Some(Self::Off),
-            "true" => Some(Self::Only),
-            "mixed" => Some(Self::Mixed),
-            _ => None,
-        }
-    }
-}
-
 /// The settings in the labels of a framework.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::core) struct SchedulingLabels {
@@ -37,7 +14,10 @@ pub(in crate::core) struct SchedulingLabels {
     pub(in crate::core) priority: i32,
     /// Whether the framework's tasks may be preempted.
     pub(in crate::core) preemptible: bool,
-    pub(in crate::core) gangs: GangMode,
+    /// Whether REQUEST describes a gang, and every ACCEPT launches all tasks or none.
+    pub(in crate::core) gangs: bool,
+    /// Whether REQUEST reserves resources, and ACCEPT can name agents in place of offers.
+    pub(in crate::core) planning: bool,
     /// An attribute that has the same value on all agents of a gang.
     pub(in crate::core) topology: Option<String>,
     pub(in crate::core) placement: Option<PlacementPolicy>,
@@ -48,7 +28,7 @@ impl SchedulingLabels {
     ///
     /// # Errors
     /// The reason for the framework, if a label with Meseta's prefix is unknown or has an invalid value.
-    pub(super) fn parse(info: &FrameworkInfo) -> Result<Self, Invalid> {
+    pub(in crate::core) fn parse(info: &FrameworkInfo) -> Result<Self, Invalid> {
         let mut parsed = Self::default();
         for label in &info.labels {
             let Some(name) = label.key.strip_prefix(PREFIX) else { continue };
@@ -58,9 +38,8 @@ impl SchedulingLabels {
             match name {
                 "priority" => parsed.priority = value.parse().map_err(|_| expected("a whole number"))?,
                 "preemptible" => parsed.preemptible = switch()?,
-                "gangs" => {
-                    parsed.gangs = GangMode::named(value).ok_or_else(|| expected("true, false or mixed"))?
-                }
+                "gangs" => parsed.gangs = switch()?,
+                "planning" => parsed.planning = switch()?,
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
                 "team" => Owner::validate_labels(&info.labels)?,
@@ -73,8 +52,7 @@ impl SchedulingLabels {
                         Some(PlacementPolicy::named(value).ok_or_else(|| expected("pack or spread"))?)
                 }
                 _ => {
-                    let known =
-                        "team, priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
+                    let known = "team, priority, preemptible, planning, gangs, gang_topology, gang_placement or task_resources";
                     return Err(Invalid(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key
@@ -82,7 +60,10 @@ impl SchedulingLabels {
                 }
             }
         }
-        if parsed.gangs == GangMode::Off && (parsed.topology.is_some() || parsed.placement.is_some()) {
+        if parsed.gangs && parsed.planning {
+            return Err("The labels meseta.gangs and meseta.planning exclude each other".into());
+        }
+        if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {
             return Err(Invalid(
                 "The topology and the placement of gangs need the label meseta.gangs=true".to_owned(),
             ));

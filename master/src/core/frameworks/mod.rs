@@ -29,12 +29,12 @@ use std::sync::Arc;
 
 use libactor::{Pid, Time};
 use protocol::messages::Event;
+use protocol::planning::LaunchConflict;
 use protocol::{
     AgentId, Capability, FrameworkId, FrameworkInfo, OfferId, Role, Scalar, Task, TaskId, TaskState, Uuid,
 };
 
 use super::bounded_map::BoundedMap;
-use super::gangs::GangRejection;
 use super::tasks::TaskRecord;
 use super::turn::Turn;
 use super::{Change, Master, MasterConfig};
@@ -42,8 +42,7 @@ use allocator::hashed_map::HashedMap;
 use allocator::{CompiledConstraints, FrameworkDemand, Quantities};
 
 pub use counters::FrameworkCounters;
-pub(in crate::core) use labels::GangMode;
-use labels::SchedulingLabels;
+pub(in crate::core) use labels::SchedulingLabels;
 pub use owners::NamedOwner;
 
 /// A framework with its tasks.
@@ -76,7 +75,7 @@ pub struct Framework {
     /// The settings in the labels of `info`.
     pub(in crate::core) scheduling: SchedulingLabels,
     /// The reason why the last REQUEST was rejected. A driver receives no response, so explanations report it.
-    pub(in crate::core) gang_error: Option<GangRejection>,
+    pub(in crate::core) gang_error: Option<String>,
     pub offers: BTreeSet<OfferId>,
     pub counters: FrameworkCounters,
     /// Tasks on registered agents whose termination the framework has not acknowledged.
@@ -104,7 +103,7 @@ impl Framework {
     pub(in crate::core) fn new(id: FrameworkId, info: FrameworkInfo, config: &MasterConfig) -> Self {
         Self {
             id,
-            // Only a master that did not interpret labels can have accepted invalid ones.
+            // Only a master of another version can have accepted invalid ones.
             scheduling: SchedulingLabels::parse(&info).unwrap_or_default(),
             gang_error: None,
             info,
@@ -128,7 +127,19 @@ impl Framework {
     }
 
     /// Sends an event to the framework's scheduler. Returns whether it is connected.
-    pub(in crate::core) fn send(&mut self, turn: &mut Turn<'_>, event: Event) -> bool {
+    pub(in crate::core) fn send(&mut self, turn: &mut Turn<'_>, mut event: Event) -> bool {
+        // Agents choose the labels of statuses. A forged conflict would make the framework launch a running task again.
+        if let Event::Update(status) = &mut event
+            && !status.labels.is_empty()
+        {
+            let reserved = LaunchConflict::Agent.to_label().key;
+            status.labels.retain(|label| label.key != reserved);
+        }
+        self.send_unfiltered(turn, event)
+    }
+
+    /// Sends an event that contains no data of an agent. Returns whether the scheduler is connected.
+    pub(in crate::core) fn send_unfiltered(&mut self, turn: &mut Turn<'_>, event: Event) -> bool {
         let Some(to) = self.pid.clone() else { return false };
         self.counters.event(&event);
         turn.send_to_scheduler(to, event);
@@ -163,7 +174,6 @@ impl Framework {
             special: allocator::SpecialResources::accepted_by(&self.info),
             active: self.pid.is_some(),
             priority: self.scheduling.priority,
-            offers_beside_gangs: self.scheduling.gangs == GangMode::Mixed,
             constraints: self.constraints.clone(),
             region_aware: self.info.can(Capability::RegionAware),
             minimums: self.info.offer_filters.iter().map(minimum).collect(),

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use access::Subject;
 use libactor::{Pid, Time};
 use protocol::messages::Call;
 use protocol::{FrameworkId, FrameworkInfo, UnixTime};
@@ -52,8 +53,9 @@ enum PendingChange {
 /// Calls that have followed an update, and depend on its roles.
 #[derive(Clone, Debug, Default)]
 struct DeferredCalls {
-    calls: Vec<Call>,
-    /// Number of the calls, and of their roles and requests.
+    /// Each call with its sender.
+    calls: Vec<(Subject, Call)>,
+    /// Number of the calls, and of their roles, requests, offers and tasks.
     items: usize,
 }
 
@@ -164,17 +166,30 @@ impl Master {
     }
 
     /// Lets a call about roles wait for a pending update of its framework, or else returns the call. A driver receives no
-    /// response to an update, so it cannot wait itself.
-    pub(in crate::core) fn defer_behind_update(&mut self, id: &FrameworkId, call: Call) -> Option<Call> {
+    /// response to an update, so it cannot wait itself. Direct launches name roles, too, and the calls about their tasks
+    /// and offers must not overtake them.
+    pub(in crate::core) fn defer_behind_update(
+        &mut self,
+        subject: &Subject,
+        id: &FrameworkId,
+        call: Call,
+    ) -> Option<Call> {
+        let is_planning = || self.frameworks.get(id).is_some_and(|framework| framework.scheduling.planning);
         let items = match &call {
             Call::Revive { roles } | Call::Suppress { roles } => 1 + roles.len(),
             Call::Request { requests } => 1 + requests.len(),
+            Call::Accept { operations, .. } if is_planning() => {
+                1 + operations.iter().map(|one| one.tasks().len().max(1)).sum::<usize>()
+            }
+            Call::Decline { offer_ids, .. } if is_planning() => 1 + offer_ids.len(),
+            Call::Reconcile { tasks } if is_planning() => 1 + tasks.len(),
+            Call::Kill { .. } if is_planning() => 1,
             _ => return Some(call),
         };
         match self.frameworks.pending.get_mut(id).and_then(|pending| pending.changes.back_mut()) {
             Some(PendingChange::Update { deferred, .. }) if deferred.items + items <= MAX_DEFERRED_ITEMS => {
                 deferred.items += items;
-                deferred.calls.push(call);
+                deferred.calls.push((subject.clone(), call));
                 None
             }
             _ => Some(call),
@@ -259,8 +274,10 @@ impl Master {
             PendingChange::Update { options, deferred, .. } => {
                 self.describe(turn, &id, info, Some(options));
                 if self.frameworks.get(&id).is_some_and(|framework| framework.pid.is_some()) {
-                    for call in deferred.calls {
+                    for (subject, call) in deferred.calls {
+                        let previous = std::mem::replace(&mut turn.subject, subject);
                         self.call_without_response(turn, &id, call);
+                        turn.subject = previous;
                     }
                 }
             }

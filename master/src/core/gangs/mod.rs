@@ -13,25 +13,27 @@
 //! | `request` | validation of a REQUEST, and the queue |
 //! | `plan` | the choice of agents |
 //! | `preempt` | the choice of victims, their inverse offers and kills |
+//! | `holds` | the resources that planning frameworks reserve |
 
+mod holds;
 mod plan;
 mod preempt;
 mod request;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
-use super::frameworks::GangMode;
 use super::offers::OfferRecord;
 use super::turn::Turn;
 use allocator::{Grant, Withheld};
+use holds::Holds;
 use plan::{GangPlan, Inventory, Reach};
 use preempt::{PreemptionNotice, Victims};
 
-/// The gangs that wait for resources, at most one of each framework and role.
+/// The gangs that wait for resources, at most one of each framework, and the holds that compete with them.
 #[derive(Debug, Default)]
 pub(super) struct Gangs {
     waiting: BTreeMap<GangId, Gang>,
@@ -40,9 +42,12 @@ pub(super) struct Gangs {
     /// Whether the next allocation plans all gangs again.
     needs_plan: bool,
     notices: BTreeMap<OfferId, PreemptionNotice>,
+    holds: Holds,
+    /// The last number in the order in which gangs and holds have arrived.
+    last_arrival: u64,
 }
 
-/// Identifies a waiting gang.
+/// Identifies a waiting gang, or the owner of a hold.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GangId {
     framework_id: FrameworkId,
@@ -55,18 +60,10 @@ impl GangId {
     }
 }
 
-/// The reason why a REQUEST was rejected.
-#[derive(Clone, Debug)]
-pub(super) struct GangRejection {
-    /// Absent if the call has named no role of its framework.
-    pub(super) role: Option<Role>,
-    pub(super) reason: String,
-}
-
 #[derive(Debug)]
 struct Gang {
-    /// The mode of the framework at the time of the request.
-    mode: GangMode,
+    /// The place of the gang's turn among the arrivals of holds.
+    arrival: u64,
     /// Members that name their agent come first, then the largest.
     members: Vec<GangMembers>,
     /// The planned resources. Empty without a plan.
@@ -105,6 +102,11 @@ pub(super) enum GangStatus {
 }
 
 impl Gangs {
+    fn next_arrival(&mut self) -> u64 {
+        self.last_arrival += 1;
+        self.last_arrival
+    }
+
     pub(super) fn plan_again(&mut self) {
         self.needs_plan = !self.waiting.is_empty() || !self.notices.is_empty();
     }
@@ -127,25 +129,39 @@ impl Gangs {
 }
 
 impl Master {
-    /// Plans all gangs if that is due, and passes their claims to the allocator. Returns the number of visits of agents and tasks.
+    /// Plans all gangs if that is due, fills the holds, and preempts tasks for both. Returns the number of visits of agents and tasks.
     pub(super) fn plan_gangs(&mut self, turn: &mut Turn<'_>) -> usize {
-        if !std::mem::take(&mut self.gangs.needs_plan) {
-            return 0;
+        let is_due = std::mem::take(&mut self.gangs.needs_plan);
+        let has_gangs = !self.gangs.queue.is_empty();
+        let mut victims = Victims::default();
+        let mut steps = 0;
+        if is_due && has_gangs {
+            steps += self.plan_queue(turn, &mut victims);
+            self.review_all_holds();
         }
+        steps += self.fill_holds(turn);
+        // Without a new plan, the victims of gangs are unknown, and would be spared.
+        if is_due || (!has_gangs && self.gangs.holds.is_preempting()) {
+            self.choose_victims_of_holds(&mut victims);
+            self.preempt(turn, victims);
+        }
+        steps
+    }
+
+    /// Plans all gangs, and passes their claims to the allocator.
+    fn plan_queue(&mut self, turn: &mut Turn<'_>, victims: &mut Victims) -> usize {
         self.rotate_gangs(turn.now);
         let mut inventory = Inventory::of(self);
-        let mut victims = Victims::default();
         for id in self.gangs.queue.clone() {
             let (claims, status) = match inventory.plan(self, turn.now, &id) {
                 Ok(plan) => {
                     let claims = inventory.commit(&plan);
-                    (claims, self.make_room(turn, &id, &plan, &inventory, &mut victims))
+                    (claims, self.make_room(turn, &id, &plan, &inventory, victims))
                 }
                 Err(status) => (BTreeMap::new(), status),
             };
             self.set_claims(turn, &id, claims, status);
         }
-        self.preempt(turn, victims);
         self.agents().len() + inventory.steps()
     }
 
@@ -228,29 +244,12 @@ impl Master {
     ) {
         grants.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
         let gang = &self.gangs.waiting[id];
-        if gang.mode == GangMode::Mixed {
-            offers.extend(grants.into_iter().filter_map(|grant| self.divide_grant(turn, id, grant)));
-        } else if gang.held.is_empty()
-            && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims)
-        {
+        if gang.held.is_empty() && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims) {
             self.remove_gang(id);
             offers.extend(grants.into_iter().filter_map(|grant| self.offer(turn, grant)));
         } else {
             grants.into_iter().for_each(|grant| self.hold_for_gang(turn, id, grant));
         }
-    }
-
-    /// Holds the part of a grant that a gang lacks, and returns the rest as an ordinary offer.
-    fn divide_grant(&mut self, turn: &mut Turn<'_>, id: &GangId, mut grant: Grant) -> Option<Offer> {
-        let gang = &self.gangs.waiting[id];
-        let missing =
-            gang.claims.get(&grant.agent_id).map(|claim| self.missing_part(gang, &grant.agent_id, claim));
-        let claimed = missing.unwrap_or_default().intersection(&grant.resources);
-        if !claimed.is_empty() {
-            grant.resources -= &claimed;
-            self.hold_for_gang(turn, id, Grant { resources: claimed, ..grant.clone() });
-        }
-        if grant.resources.is_empty() { None } else { self.offer(turn, grant) }
     }
 
     /// Adds a grant to the offer that a gang holds of the same agent.
@@ -259,10 +258,7 @@ impl Master {
         if previous.is_some_and(|offer_id| self.enlarge_offer(turn, offer_id, &grant.resources)) {
             return;
         }
-        let mut offer_id = self.offers.next_id(&self.info.id);
-        if self.gangs.waiting[id].mode == GangMode::Mixed {
-            offer_id = offer_id.for_gang();
-        }
+        let offer_id = self.offers.next_id(&self.info.id);
         let agent_id = grant.agent_id.clone();
         if let Some(offer_id) = self.add_offer(turn, offer_id, grant)
             && let Some(gang) = self.gangs.waiting.get_mut(id)
@@ -318,14 +314,15 @@ impl Master {
         self.remove_gang(id).iter().for_each(|offer_id| self.rescind(turn, offer_id));
     }
 
-    /// Removes all gangs of a framework, and releases their resources.
+    /// Removes the gang or the holds of a framework, and releases their resources.
     pub(super) fn cancel_gangs(&mut self, turn: &mut Turn<'_>, framework_id: &FrameworkId) {
+        self.retain_holds(turn, framework_id, &BTreeSet::new());
         for id in self.gangs.of_framework(framework_id) {
             self.cancel_gang(turn, &id);
         }
     }
 
-    /// Checks that only waiting gangs hold offers, and only resources that they claim.
+    /// Checks that each held offer belongs to a hold, or to the claim of a waiting gang.
     pub(super) fn check_gangs(&self) {
         assert_eq!(self.gangs.queue.len(), self.gangs.waiting.len(), "each gang must be queued once");
         for GangId { framework_id: id, role } in &self.gangs.queue {
@@ -336,6 +333,9 @@ impl Master {
             );
         }
         for (id, offer) in self.offers().iter().filter(|(_, offer)| offer.held) {
+            if self.gangs.holds.role(&offer.framework_id, &offer.agent_id) == Some(&offer.role) {
+                continue;
+            }
             let gang = &self.gangs.waiting[&GangId::new(&offer.framework_id, &offer.role)];
             assert_eq!(gang.held[&offer.agent_id], *id, "a gang must list its offers");
             assert!(

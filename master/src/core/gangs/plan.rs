@@ -119,7 +119,11 @@ impl Inventory {
                 planner.quota_denial(&plan).map_or(Ok(plan), |denial| Err(GangStatus::Denied(denial)))
             }
             None if reach == Reach::Free => Err(GangStatus::Yielding),
-            None if self.agents.iter().all(|agent| agent.claimed.is_empty()) => Err(GangStatus::TooLarge),
+            None if master.gangs.holds.is_empty()
+                && self.agents.iter().all(|agent| agent.claimed.is_empty()) =>
+            {
+                Err(GangStatus::TooLarge)
+            }
             None => Err(GangStatus::Queued),
         }
     }
@@ -279,6 +283,9 @@ impl Planner<'_> {
         let agent = &self.inventory.agents[at];
         let role = &self.id.role;
         let mut supply = self.supply(agent, reach);
+        if !self.master.gangs.holds.is_empty() {
+            supply -= &self.master.left_to_holds(self.id, &agent.id);
+        }
         if supply.iter().any(|one| one.reservations.len() > 1) {
             let accepted =
                 SpecialResources::accepted_by(&self.master.frameworks()[&self.id.framework_id].info);

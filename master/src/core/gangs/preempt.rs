@@ -1,4 +1,5 @@
 //! Preemption: an inverse offer with a deadline, then a kill. A task is spared as soon as no plan needs its resources.
+//! The tasks of planning frameworks are killed at once instead, and have the time of the notice to end.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,14 +77,17 @@ impl Master {
         records.filter(|one| one.is_leaving()).map(|one| one.task.agent_id.clone()).collect()
     }
 
+    /// Reports whether a role has a guarantee that a rival does not share. It would be offered its resources again.
+    pub(in crate::core) fn is_guaranteed_against(&self, role: &Role, rival: &Role) -> bool {
+        role.with_ancestors().any(|role| {
+            self.quotas().get(&role).is_some_and(|quota| !quota.guarantees.is_empty()) && !rival.is_in(&role)
+        })
+    }
+
     /// Returns which tasks of an owner the gang of a framework may preempt.
     fn preemptible_by(&self, id: &GangId, (victim, role): TaskOwner<'_>) -> Preemptible {
-        // A role with a guarantee would be offered the resources again, unless the gang belongs to it.
-        let is_guaranteed = |role: Role| {
-            self.quotas().get(&role).is_some_and(|quota| !quota.guarantees.is_empty())
-                && !id.role.is_in(&role)
-        };
-        if !self.gang_outranks(id, victim, role) || role.with_ancestors().any(is_guaranteed) {
+        let is_own = *victim == id.framework_id && self.frameworks()[victim].scheduling.planning;
+        if is_own || !self.gang_outranks(id, victim, role) || self.is_guaranteed_against(role, &id.role) {
             return Preemptible::None;
         }
         let all = self.frameworks()[victim].scheduling.preemptible
@@ -147,12 +151,11 @@ impl Master {
             tracing::info!(%framework_id, %agent_id, tasks = tasks.len(), "tasks preempted");
             self.counters.add("tasks_preempted", tasks.len() as u64);
             for task_id in tasks {
-                self.kill_task(
-                    turn,
-                    &framework_id,
-                    task_id,
-                    Some(KillPolicy { grace_period: Some(PREEMPTION_KILL_GRACE) }),
-                );
+                let framework = &self.frameworks()[&framework_id];
+                let least = if framework.scheduling.planning { period } else { PREEMPTION_KILL_GRACE };
+                let own = framework.tasks.get(&task_id).and_then(|record| record.task.kill_policy);
+                let grace_period = Some(own.unwrap_or_default().grace().max(least));
+                self.kill_task(turn, &framework_id, task_id, Some(KillPolicy { grace_period }));
             }
         }
     }
@@ -194,6 +197,10 @@ impl Master {
                     record.preemption = Some(id.clone());
                     resources += &record.task.resources;
                 }
+            }
+            if framework.scheduling.planning {
+                self.gangs.notices.insert(id, PreemptionNotice { owner, tasks, deadline: turn.now });
+                continue;
             }
             self.gangs.notices.insert(id.clone(), PreemptionNotice { owner, tasks, deadline });
             offers.push(InverseOffer { id, framework_id, agent_id, unavailability, resources });

@@ -1,23 +1,23 @@
 //! The call REQUEST, and the order of the queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
 use protocol::validate::Invalid;
-use protocol::{FrameworkId, Owner, Role};
+use protocol::{FrameworkId, Owner, Resources, Role};
 
-use super::{Gang, GangId, GangMembers, GangRejection, GangStatus};
-use crate::core::frameworks::{Framework, GangMode};
+use super::{Gang, GangId, GangMembers, GangStatus};
+use crate::core::frameworks::Framework;
 use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM};
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
 use allocator::PlacementPolicy;
 
 impl Master {
-    /// Replaces a gang of a framework; a call without requests cancels all. The calls of frameworks that have not asked for
-    /// gangs are ignored, as by Mesos's allocator.
+    /// Replaces the gang or the holds of a framework; a call without requests cancels them. The calls of frameworks that
+    /// have asked for neither are ignored, as by Mesos's allocator.
     pub(in crate::core) fn request_resources(
         &mut self,
         turn: &mut Turn<'_>,
@@ -27,36 +27,31 @@ impl Master {
         self.counters.count("messages_resource_request");
         let Some(framework) = self.frameworks.get_mut(id) else { return Response::Accepted };
         framework.gang_error = None;
-        let mode = framework.scheduling.gangs;
-        let role = role_of(framework, &requests);
-        if mode != GangMode::Mixed || requests.is_empty() {
-            self.cancel_gangs(turn, id);
-        }
-        if mode == GangMode::Off || requests.is_empty() {
-            return Response::Accepted;
-        }
-        let named = role.as_ref().ok().cloned();
-        let replaced =
-            role.and_then(|role| self.replace_gang(turn, &GangId::new(id, &role), mode, &requests));
+        let replaced = if framework.scheduling.planning {
+            self.request_holds(turn, id, requests)
+        } else if framework.scheduling.gangs {
+            self.replace_gang(turn, id, &requests)
+        } else {
+            Ok(())
+        };
         let Err(Invalid(reason)) = replaced else { return Response::Accepted };
         if let Some(framework) = self.frameworks.get_mut(id) {
-            framework.gang_error = Some(GangRejection { role: named, reason: reason.clone() });
+            framework.gang_error = Some(reason.clone());
         }
         Response::Rejected(RejectionKind::Invalid, reason)
     }
 
-    /// Replaces the gang of one role. With [`GangMode::Mixed`], a single request without resources cancels it.
     fn replace_gang(
         &mut self,
         turn: &mut Turn<'_>,
-        id: &GangId,
-        mode: GangMode,
+        framework_id: &FrameworkId,
         requests: &[Request],
     ) -> Result<(), Invalid> {
-        self.cancel_gang(turn, id);
-        if mode == GangMode::Mixed && matches!(requests, [only] if only.resources.is_empty()) {
+        self.cancel_gangs(turn, framework_id);
+        if requests.is_empty() {
             return Ok(());
         }
+        let id = &GangId::new(framework_id, &role_of(&self.frameworks()[framework_id], requests, "a gang")?);
         if self.gangs.waiting.len() >= MAX_GANGS {
             return Err(Invalid(format!("{MAX_GANGS} gangs are waiting already: try again later")));
         }
@@ -66,16 +61,14 @@ impl Master {
             )));
         }
         let members = members(requests)?;
-        if mode == GangMode::Only {
-            // The framework's own offers would otherwise block its gang.
-            for offer_id in self.frameworks()[&id.framework_id].offers.clone() {
-                if self.offers()[&offer_id].role == id.role {
-                    self.rescind(turn, &offer_id);
-                }
+        // The framework's own offers would otherwise block its gang.
+        for offer_id in self.frameworks()[&id.framework_id].offers.clone() {
+            if self.offers()[&offer_id].role == id.role {
+                self.rescind(turn, &offer_id);
             }
         }
         let gang = Gang {
-            mode,
+            arrival: 0,
             members,
             claims: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -90,7 +83,7 @@ impl Master {
         Ok(())
     }
 
-    /// Reports whether the team of a framework has as many waiting gangs as it may. With many roles, a single framework
+    /// Reports whether the team of a framework has as many waiting gangs as it may. With many frameworks, a single team
     /// could otherwise fill the queue.
     fn is_out_of_gangs(&self, id: &FrameworkId) -> bool {
         let team_of = |id| Owner::of_framework(&self.frameworks()[id].info).team;
@@ -106,8 +99,10 @@ impl Master {
         let at = self.gangs.queue.iter().position(is_lower).unwrap_or(self.gangs.queue.len());
         self.gangs.queue.insert(at, id.clone());
         let limit = self.config.hold_limit();
+        let arrival = self.gangs.next_arrival();
         if let Some(gang) = self.gangs.waiting.get_mut(id) {
             gang.hold_until = gang.yield_until + limit;
+            gang.arrival = arrival;
         }
     }
 
@@ -125,13 +120,15 @@ impl Master {
         }
     }
 
-    /// Cancels the gangs of a framework whose new description lacks their role, or has another mode.
+    /// Cancels the gang and the holds of a framework whose new description lacks their role or their label.
     pub(in crate::core) fn review_gangs(&mut self, turn: &mut Turn<'_>, framework_id: &FrameworkId) {
+        let framework = &self.frameworks()[framework_id];
+        let roles =
+            if framework.scheduling.planning { framework.info.roles.clone() } else { BTreeSet::new() };
+        self.retain_holds(turn, framework_id, &roles);
         for id in self.gangs.of_framework(framework_id) {
             let framework = &self.frameworks()[framework_id];
-            if framework.scheduling.gangs != self.gangs.waiting[&id].mode
-                || !framework.info.roles.contains(&id.role)
-            {
+            if !framework.scheduling.gangs || !framework.info.roles.contains(&id.role) {
                 self.cancel_gang(turn, &id);
             }
         }
@@ -139,15 +136,15 @@ impl Master {
     }
 }
 
-/// Returns the role for which a gang is requested.
-fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, Invalid> {
+/// Returns the role that some requests name. `subject` describes them in the error.
+pub(super) fn role_of(framework: &Framework, requests: &[Request], subject: &str) -> Result<Role, Invalid> {
     let roles = &framework.info.roles;
     let mut named = requests.iter().filter_map(|request| request.role.as_ref());
     let role = named.next().or(roles.first().filter(|_| roles.len() == 1));
     match role.filter(|role| roles.contains(role) && named.all(|other| other == *role)) {
         Some(role) => Ok(role.clone()),
         None => {
-            Err(Invalid("The 'allocation_info' of a gang must name one of the framework's roles".to_owned()))
+            Err(Invalid(format!("The 'allocation_info' of {subject} must name one of the framework's roles")))
         }
     }
 }
@@ -163,10 +160,7 @@ fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     let mut counts = BTreeMap::new();
     for equal in requests.chunk_by(Request::eq) {
         let Request { agent_id, resources, .. } = equal[0].clone();
-        if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
-            let problem = "valid resources, without revocable ones, volumes and disk sources";
-            return Err(Invalid(format!("Each member of a gang needs {problem}")));
-        }
+        check_plain(&resources, "member of a gang")?;
         *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
@@ -178,4 +172,13 @@ fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     let mut members: Vec<GangMembers> = counts.into_iter().map(group).collect();
     members.sort_by_cached_key(|one| (one.agent_id.is_none(), PlacementPolicy::Spread.key(&one.resources)));
     Ok(members)
+}
+
+/// Checks the resources of a request. `subject` describes it in the error.
+pub(super) fn check_plain(resources: &Resources, subject: &str) -> Result<(), Invalid> {
+    if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
+        let problem = "valid resources, without revocable ones, volumes and disk sources";
+        return Err(Invalid(format!("Each {subject} needs {problem}")));
+    }
+    Ok(())
 }

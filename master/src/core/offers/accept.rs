@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Event;
+use protocol::planning::{DirectOffer, LaunchConflict};
 use protocol::validate::Invalid;
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
@@ -17,7 +18,6 @@ use protocol::{
 
 use super::validate::truncated;
 use crate::core::Master;
-use crate::core::frameworks::GangMode;
 use crate::core::operations::Offered;
 use crate::core::tasks::visible_state;
 use crate::core::turn::Turn;
@@ -27,7 +27,7 @@ pub(super) struct Pool {
     pub(super) agent_id: AgentId,
     pub(super) role: Role,
     /// What the offers contained.
-    offered: Resources,
+    pub(super) offered: Resources,
     pub(super) resources: Resources,
 }
 
@@ -42,11 +42,10 @@ impl Master {
         filters: Filters,
     ) {
         self.counters.count("messages_launch_tasks");
-        let is_atomic = match self.frameworks.get(framework_id).map(|framework| framework.scheduling.gangs) {
-            None | Some(GangMode::Off) => false,
-            Some(GangMode::Only) => true,
-            Some(GangMode::Mixed) => offer_ids.iter().any(OfferId::is_for_gang),
-        };
+        if offer_ids.iter().any(|id| DirectOffer::from_id(id).is_some()) {
+            return self.accept_directly(turn, framework_id, offer_ids, operations, filters);
+        }
+        let is_atomic = self.frameworks.get(framework_id).is_some_and(|framework| framework.scheduling.gangs);
         match task_count(&operations) {
             1..=MAX_TASKS_IN_CALL if is_atomic => {
                 self.accept_atomically(turn, framework_id, offer_ids, operations, filters)
@@ -79,31 +78,35 @@ impl Master {
                 for offer_id in offer_ids {
                     self.remove_offer(turn, offer_id);
                 }
-                for operation in operations {
-                    match operation {
-                        Operation::Launch { tasks } => self.launch(turn, framework_id, &mut pool, tasks),
-                        Operation::LaunchGroup { executor, tasks } => {
-                            self.launch_group(turn, framework_id, &mut pool, executor, tasks);
-                        }
-                        Operation::Change { change, allocated_to, operation_id } => {
-                            self.change_pool(
-                                turn,
-                                framework_id,
-                                &mut pool,
-                                change,
-                                allocated_to,
-                                operation_id,
-                            );
-                        }
-                        Operation::Rejected { kind, operation_id, reason } => {
-                            self.reject_operation(turn, framework_id, kind, operation_id, reason);
-                        }
-                    }
-                }
+                self.apply_operations(turn, framework_id, &mut pool, operations);
                 self.return_unused(turn, framework_id, pool, filters);
             }
             Err(reason) => {
                 self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0)
+            }
+        }
+    }
+
+    /// Applies each valid operation to the resources of a pool.
+    pub(super) fn apply_operations(
+        &mut self,
+        turn: &mut Turn<'_>,
+        framework_id: &FrameworkId,
+        pool: &mut Pool,
+        operations: Vec<Operation>,
+    ) {
+        for operation in operations {
+            match operation {
+                Operation::Launch { tasks } => self.launch(turn, framework_id, pool, tasks),
+                Operation::LaunchGroup { executor, tasks } => {
+                    self.launch_group(turn, framework_id, pool, executor, tasks);
+                }
+                Operation::Change { change, allocated_to, operation_id } => {
+                    self.change_pool(turn, framework_id, pool, change, allocated_to, operation_id);
+                }
+                Operation::Rejected { kind, operation_id, reason } => {
+                    self.reject_operation(turn, framework_id, kind, operation_id, reason);
+                }
             }
         }
     }
@@ -255,17 +258,42 @@ impl Master {
         reason: Reason,
         message: &str,
     ) {
+        let status = TaskStatus::new(task.task_id, state, Source::Master).because(reason, message);
+        self.send_rejection(turn, framework_id, task.agent_id, status);
+    }
+
+    /// Reports a valid task of a direct launch that cannot start now.
+    pub(super) fn report_conflict(
+        &mut self,
+        turn: &mut Turn<'_>,
+        framework_id: &FrameworkId,
+        task: TaskInfo,
+        conflict: LaunchConflict,
+        message: &str,
+    ) {
+        let mut status = TaskStatus::new(task.task_id, TaskState::Dropped, Source::Master)
+            .because(Reason::InvalidOffers, message);
+        status.labels.push(conflict.to_label());
+        self.send_rejection(turn, framework_id, task.agent_id, status);
+    }
+
+    fn send_rejection(
+        &mut self,
+        turn: &mut Turn<'_>,
+        framework_id: &FrameworkId,
+        agent_id: AgentId,
+        mut status: TaskStatus,
+    ) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let state = visible_state(&framework.info, state);
-        self.counters.terminated(state, Source::Master, Some(reason));
-        framework.counters.terminated(state);
-        let mut status = TaskStatus::new(task.task_id, state, Source::Master).because(reason, message);
-        status.agent_id = Some(task.agent_id);
+        status.state = visible_state(&framework.info, status.state);
+        self.counters.terminated(status.state, Source::Master, status.reason);
+        framework.counters.terminated(status.state);
+        status.agent_id = Some(agent_id);
         status.timestamp = Some(turn.unix_time());
-        framework.send(turn, Event::Update(status));
+        framework.send_unfiltered(turn, Event::Update(status));
     }
 }
 
-fn task_count(operations: &[Operation]) -> usize {
+pub(super) fn task_count(operations: &[Operation]) -> usize {
     operations.iter().map(|operation| operation.tasks().len()).sum()
 }

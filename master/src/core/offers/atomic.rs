@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::validate::Invalid;
 use protocol::{
-    AgentId, ExecutorInfo, Filters, FrameworkId, OfferId, Operation, Reason, Resources, TaskInfo, TaskState,
+    AgentId, ExecutorInfo, Filters, FrameworkId, OfferId, Operation, Reason, Resources, Role, TaskState,
 };
 
 use super::accept::Pool;
 use super::validate::{LaunchContext, truncated};
 use crate::core::Master;
+use crate::core::agents::Agent;
 use crate::core::turn::Turn;
 
 /// The part of a call for one agent.
@@ -19,6 +20,19 @@ struct AgentLaunches {
     offer_ids: Vec<OfferId>,
     /// Each has one task, or one task group.
     operations: Vec<Operation>,
+}
+
+/// The state of an agent after the operations of a call that were checked so far.
+pub(super) struct DryRun<'a> {
+    pub(super) agent: Cow<'a, Agent>,
+    role: &'a Role,
+    pub(super) available: Resources,
+}
+
+impl<'a> DryRun<'a> {
+    pub(super) fn new(agent: &'a Agent, role: &'a Role, available: Resources) -> Self {
+        Self { agent: Cow::Borrowed(agent), role, available }
+    }
 }
 
 impl Master {
@@ -85,7 +99,7 @@ impl Master {
     }
 
     /// Checks that the tasks of a call have different IDs, and that the framework may have all of them.
-    fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), Invalid> {
+    pub(super) fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), Invalid> {
         let mut ids = BTreeSet::new();
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !ids.insert(&task.task_id))
@@ -105,37 +119,51 @@ impl Master {
         pool: &Pool,
         operations: &[Operation],
     ) -> Result<(), (Reason, String)> {
-        let start = self.launch_context(id, pool).expect("an offer must have a framework and an agent");
-        let mut available = pool.resources.clone();
-        let mut agent = Cow::Borrowed(start.agent);
+        let mut run = DryRun::new(&self.agents()[&pool.agent_id], &pool.role, pool.resources.clone());
         for operation in operations {
-            let context = LaunchContext { available: &available, agent: &agent, ..start };
-            let first: &TaskInfo = &operation.tasks()[0];
-            let named = |(reason, message)| (reason, format!("task '{}': {message}", first.task_id));
-            let (used, new_executor): (Resources, Option<&ExecutorInfo>) = match operation {
-                Operation::LaunchGroup { executor, tasks } => {
-                    let used = self.check_group(turn, context, executor, tasks).map_err(named)?;
-                    (used.tasks.iter().chain(&used.executor).sum(), used.executor.and(Some(executor)))
-                }
-                _ => {
-                    let used = self.check_task(turn, context, first).map_err(named)?;
-                    (
-                        used.executor.iter().chain([&used.task]).sum(),
-                        used.executor.and(first.executor.as_ref()),
-                    )
-                }
-            };
-            available = available.available_besides(&used);
-            if let Some(executor) = new_executor {
-                agent.to_mut().add_executor(id, executor.clone(), pool.role.clone());
+            let named =
+                |(reason, message)| (reason, format!("task '{}': {message}", operation.tasks()[0].task_id));
+            self.check_launch(turn, id, &mut run, operation).map_err(named)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the launch of one task or task group, and adds it to a dry run.
+    pub(super) fn check_launch(
+        &self,
+        turn: &Turn<'_>,
+        id: &FrameworkId,
+        run: &mut DryRun<'_>,
+        operation: &Operation,
+    ) -> Result<(), (Reason, String)> {
+        let Some(first) = operation.tasks().first() else { return Ok(()) };
+        let context = LaunchContext {
+            framework: &self.frameworks()[id],
+            agent: &run.agent,
+            role: run.role,
+            available: &run.available,
+            max_tasks: self.config.bounds.tasks_per_framework,
+        };
+        let (used, new_executor): (Resources, Option<&ExecutorInfo>) = match operation {
+            Operation::LaunchGroup { executor, tasks } => {
+                let used = self.check_group(turn, context, executor, tasks)?;
+                (used.tasks.iter().chain(&used.executor).sum(), used.executor.and(Some(executor)))
             }
+            _ => {
+                let used = self.check_task(turn, context, first)?;
+                (used.executor.iter().chain([&used.task]).sum(), used.executor.and(first.executor.as_ref()))
+            }
+        };
+        run.available = run.available.available_besides(&used);
+        if let Some(executor) = new_executor {
+            run.agent.to_mut().add_executor(id, executor.clone(), run.role.clone());
         }
         Ok(())
     }
 }
 
 /// Splits a launch of independent tasks, which may be for several agents.
-fn split(operation: Operation) -> Vec<Operation> {
+pub(super) fn split(operation: Operation) -> Vec<Operation> {
     match operation {
         Operation::Launch { tasks } => {
             tasks.into_iter().map(|task| Operation::Launch { tasks: vec![task] }).collect()

@@ -71,7 +71,7 @@ impl InverseOffers {
         }
     }
 
-    pub(super) fn unavailability(&self, agent_id: &AgentId) -> Option<Unavailability> {
+    pub(in crate::core) fn unavailability(&self, agent_id: &AgentId) -> Option<Unavailability> {
         self.windows.get(self.machines.get(agent_id)?).copied()
     }
 

@@ -2,8 +2,10 @@
 
 mod accept;
 mod atomic;
+mod direct;
 mod inverse;
 mod launch;
+mod obtain;
 mod pace;
 mod pause;
 mod shared;
@@ -24,6 +26,7 @@ use allocator::Grant;
 
 pub(super) use inverse::InverseOffers;
 pub use inverse::{InverseOfferAnswer, MaintenanceStatus};
+pub(super) use obtain::Taker;
 use pace::Pace;
 use pause::RecoveryPause;
 
@@ -35,7 +38,7 @@ pub struct OfferRecord {
     pub role: Role,
     pub resources: Resources,
     pub made_at: Time,
-    /// The offer is held for a gang that is not complete. The framework has not received it yet.
+    /// The offer is held for a gang that is not complete, or for a planning framework. The framework has not received it.
     pub held: bool,
 }
 
@@ -96,6 +99,7 @@ impl Master {
             self.sample_causes(turn.now);
         }
         self.gangs.plan_again();
+        self.review_all_holds();
         self.allocate(turn, due);
         self.update_inverse_offers(turn);
     }

@@ -24,6 +24,7 @@ use protocol::{
     Resource, ResourceChange, Resources, Role, Uuid,
 };
 
+use super::agents::Agent;
 use super::limits::MAX_OPERATIONS_PER_AGENT;
 use super::turn::Turn;
 use super::{Change, Master};
@@ -71,6 +72,39 @@ pub(super) struct Offered<'a> {
     pub(super) resources: &'a Resources,
 }
 
+impl Agent {
+    /// Records an operation, and applies it to the total resources.
+    ///
+    /// # Errors
+    /// The reason for the client. Nothing has changed.
+    pub(super) fn add_operation(&mut self, operation: &AgentOperation) -> Result<(), Invalid> {
+        if self.operations.len() >= MAX_OPERATIONS_PER_AGENT {
+            return Err(Invalid(format!(
+                "The agent has {MAX_OPERATIONS_PER_AGENT} operations that are pending or unacknowledged: that is the most"
+            )));
+        }
+        let same_id = |other: &OperationRecord| {
+            (&other.framework_id, &other.operation_id) == (&operation.framework_id, &operation.operation_id)
+        };
+        if let Some(operation_id) = &operation.operation_id
+            && self.operations.iter().any(same_id)
+        {
+            return Err(Invalid(format!("The operation ID '{operation_id}' is in use")));
+        }
+        let total = operation.change.apply(&self.info.resources)?;
+        self.info = Arc::new(AgentInfo { resources: total, ..(*self.info).clone() });
+        self.operations.push(OperationRecord {
+            uuid: operation.uuid,
+            framework_id: operation.framework_id.clone(),
+            operation_id: operation.operation_id.clone(),
+            change: Some(operation.change.clone()),
+            result: None,
+            overtaken: false,
+        });
+        Ok(())
+    }
+}
+
 impl Master {
     /// Changes resources that were offered to a framework, and returns the result.
     ///
@@ -84,10 +118,34 @@ impl Master {
         allocated_to: Option<Role>,
         operation_id: Option<OperationId>,
     ) -> Result<Resources, Invalid> {
+        let Offered { framework_id, agent_id, role, .. } = *offered;
+        let (change, result) = self.check_change(turn, offered, change, allocated_to.as_ref())?;
+        self.charge_change(turn, agent_id, role, &change)?;
+        let operation = AgentOperation {
+            uuid: self.next_uuid(),
+            framework_id: Some(framework_id.clone()),
+            operation_id,
+            change,
+        };
+        self.start_operation(turn, agent_id, Some((framework_id, role)), operation)?;
+        Ok(result)
+    }
+
+    /// Validates and authorizes a change. Returns it with the recorded creators of its volumes, and its result.
+    ///
+    /// # Errors
+    /// The reason for the framework. Source of the sentences: Mesos.
+    pub(super) fn check_change(
+        &self,
+        turn: &Turn<'_>,
+        offered: &Offered<'_>,
+        change: ResourceChange,
+        allocated_to: Option<&Role>,
+    ) -> Result<(ResourceChange, Resources), Invalid> {
         let Offered { framework_id, agent_id, role, resources } = *offered;
         let principal =
             self.frameworks.get(framework_id).and_then(|framework| framework.info.principal.clone());
-        if let Some(other) = allocated_to.filter(|other| other != role) {
+        if let Some(other) = allocated_to.filter(|other| *other != role) {
             return Err(Invalid(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0));
         }
         change.validate(principal.as_deref(), Some(role))?;
@@ -99,15 +157,7 @@ impl Master {
         }
         let result = change.apply(resources)?;
         self.validate_shared(framework_id, agent_id, &change)?;
-        self.charge_change(turn, agent_id, role, &change)?;
-        let operation = AgentOperation {
-            uuid: self.next_uuid(),
-            framework_id: Some(framework_id.clone()),
-            operation_id,
-            change,
-        };
-        self.start_operation(turn, agent_id, Some((framework_id, role)), operation)?;
-        Ok(result)
+        Ok((change, result))
     }
 
     /// Applies an operation to the master's copy of an agent's resources, and sends it to the agent. `owner` holds the
@@ -122,30 +172,8 @@ impl Master {
         let Some(agent) = self.agents.get_mut(id) else {
             return Err(Invalid(format!("Agent {id} is not registered")));
         };
-        if agent.operations.len() >= MAX_OPERATIONS_PER_AGENT {
-            return Err(Invalid(format!(
-                "The agent has {MAX_OPERATIONS_PER_AGENT} operations that are pending or unacknowledged: that is the most"
-            )));
-        }
-        let same_id = |other: &OperationRecord| {
-            (&other.framework_id, &other.operation_id) == (&operation.framework_id, &operation.operation_id)
-        };
-        if let Some(operation_id) = &operation.operation_id
-            && agent.operations.iter().any(same_id)
-        {
-            return Err(Invalid(format!("The operation ID '{operation_id}' is in use")));
-        }
-        let total = operation.change.apply(&agent.info.resources)?;
         let Conversion { consumed, converted } = operation.change.conversion()?;
-        agent.info = Arc::new(AgentInfo { resources: total, ..(*agent.info).clone() });
-        agent.operations.push(OperationRecord {
-            uuid: operation.uuid,
-            framework_id: operation.framework_id.clone(),
-            operation_id: operation.operation_id.clone(),
-            change: Some(operation.change.clone()),
-            result: None,
-            overtaken: false,
-        });
+        agent.add_operation(&operation)?;
         self.rescind_copies(turn, id, &consumed);
         self.allocator.convert(id, owner, &consumed, &converted);
         tracing::info!(agent_id = %id, operation = operation.change.kind().name(), from = %consumed, to = %converted, "agent resources converted");

@@ -219,6 +219,10 @@ impl Allocator for MeasuredAllocator {
         self.allocator.set_claims(framework_id, role, claims);
     }
 
+    fn assign(&mut self, grant: &Grant) {
+        self.allocator.assign(grant);
+    }
+
     fn admits(&self, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> bool {
         self.allocator.admits(framework_id, role, agent_id)
     }

@@ -8,6 +8,7 @@
 //! | [`rate_limits`] | delays the calls of drivers |
 //! | [`explain`] | answers why there are no offers |
 
+pub(super) mod cluster;
 pub(super) mod explain;
 pub(crate) mod explanations;
 pub(crate) mod hooks;

@@ -1,0 +1,243 @@
+//! The changes of the cluster for planning frameworks. Not in Mesos.
+//!
+//! The master logs which agents have changed. A reader's cursor is a position in that log, so the master stores nothing
+//! about its readers. A reader whose position is no longer in the log receives all agents.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use access::Subject;
+use api::cluster::{ClusterChanges, ClusterQuery};
+use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::resources::Value;
+use protocol::{AgentId, Amounts, Capability, FrameworkId, Quota, Resource, Resources, Role};
+
+use super::agents::Agent;
+use super::limits::MAX_FEED_ENTRIES;
+use super::{Change, Master, Output, RejectionKind, Response};
+
+/// The log of recent changes.
+#[derive(Debug, Default)]
+pub(super) struct ClusterFeed {
+    entries: VecDeque<FeedEntry>,
+    /// The position of the first entry.
+    start: u64,
+    usage: RoleUsage,
+}
+
+#[derive(Debug)]
+enum FeedEntry {
+    Agent(AgentId),
+    /// The tasks or executors of a framework on an agent have changed.
+    Work(AgentId, FrameworkId),
+    Roles,
+}
+
+/// The used scalar resources by framework and role. Reads update them, and only while there are quotas.
+#[derive(Debug, Default)]
+struct RoleUsage {
+    /// The position in the log up to which changes are included.
+    position: Option<u64>,
+    by_agent: BTreeMap<AgentId, Vec<((FrameworkId, Role), Resources)>>,
+    sums: BTreeMap<(FrameworkId, Role), Resources>,
+}
+
+impl ClusterFeed {
+    fn end(&self) -> u64 {
+        self.start + self.entries.len() as u64
+    }
+
+    fn push(&mut self, entry: FeedEntry) {
+        if self.entries.len() == MAX_FEED_ENTRIES {
+            self.entries.pop_front();
+            self.start += 1;
+        }
+        self.entries.push_back(entry);
+    }
+
+    /// Records a change that can affect every agent.
+    pub(super) fn invalidate(&mut self) {
+        self.start = self.end() + 1;
+        self.entries.clear();
+    }
+
+    /// Returns the entries from a position on, if the log has all of them.
+    fn since(&self, position: Option<u64>) -> Option<impl Iterator<Item = &FeedEntry>> {
+        let position = position.filter(|position| (self.start..=self.end()).contains(position))?;
+        Some(self.entries.range((position - self.start) as usize..))
+    }
+
+    /// Returns the agents that have changed since a position, other than by the work of one framework.
+    fn changed_agents(
+        &self,
+        position: Option<u64>,
+        except: Option<&FrameworkId>,
+    ) -> Option<BTreeSet<AgentId>> {
+        let ids = self.since(position)?.filter_map(|entry| match entry {
+            FeedEntry::Agent(id) => Some(id),
+            FeedEntry::Work(id, owner) => (Some(owner) != except).then_some(id),
+            FeedEntry::Roles => None,
+        });
+        Some(ids.cloned().collect())
+    }
+}
+
+impl Master {
+    /// Passes the changes among the outputs of a step to the log and to the holds.
+    pub(super) fn record_changes(&mut self, outputs: &[Output]) {
+        for output in outputs {
+            let Output::Changed(change) = output else { continue };
+            match change {
+                Change::AgentAdded(id) | Change::AgentUpdated(id) | Change::AgentRemoved(id) => {
+                    self.feed.push(FeedEntry::Agent(id.clone()));
+                    self.review_holds_on(id);
+                }
+                Change::TaskAdded(task) | Change::TaskUpdated { task, .. } => {
+                    self.feed.push(FeedEntry::Work(task.agent_id.clone(), task.framework_id.clone()));
+                    self.review_holds_on(&task.agent_id);
+                }
+                Change::Executor(framework_id, id) => {
+                    self.feed.push(FeedEntry::Work(id.clone(), framework_id.clone()));
+                    self.review_holds_on(id);
+                }
+                Change::Offer(_, id, _) => self.review_holds_on(id),
+                Change::Roles => {
+                    self.feed.push(FeedEntry::Roles);
+                    self.review_all_holds();
+                }
+                Change::Maintenance => self.feed.invalidate(),
+                Change::FrameworkAdded(_)
+                | Change::FrameworkUpdated(_)
+                | Change::FrameworkState(_)
+                | Change::FrameworkRemoved(_)
+                | Change::FrameworkForgotten(_)
+                | Change::FrameworkRestored(_)
+                | Change::AgentMoved(_)
+                | Change::TaskMoved(..) => {}
+            }
+        }
+    }
+
+    /// Returns the changes since a cursor to an administrator, or to the scheduler of a planning framework.
+    pub(super) fn read_feed(&mut self, mut subject: Subject, query: &ClusterQuery) -> Response {
+        let framework = query.framework_id.as_ref().and_then(|id| self.frameworks.get(id));
+        let is_allowed = subject.is_admin()
+            || framework.is_some_and(|one| {
+                one.scheduling.planning
+                    && one.pid.is_some()
+                    && self.authorize_call(&mut subject, &one.id).is_ok()
+            });
+        if is_allowed {
+            Response::Cluster(Box::new(self.cluster_changes(query)))
+        } else {
+            let reason = "Only administrators and subscribed frameworks with the label meseta.planning=true can follow the cluster";
+            Response::Rejected(RejectionKind::Forbidden, reason.to_owned())
+        }
+    }
+
+    /// Returns the changes since a cursor, in a time that is proportional to their number.
+    pub fn cluster_changes(&mut self, query: &ClusterQuery) -> ClusterChanges {
+        let own = query.framework_id.as_ref();
+        let framework = own.and_then(|id| self.frameworks.get(id));
+        let is_region_aware = framework.is_some_and(|one| one.info.can(Capability::RegionAware));
+        // A position is valid only for the same view of the same master.
+        let view = format!("{}.{}.{is_region_aware}.", self.info.id, own.map_or("", FrameworkId::as_str));
+        let position = query.after.as_ref().and_then(|cursor| cursor.strip_prefix(&view)?.parse().ok());
+        let changed = self.feed.changed_agents(position, own);
+        let is_complete = changed.is_none();
+        let mut agents = BTreeMap::new();
+        for id in changed.unwrap_or_else(|| self.agents().keys().cloned().collect()) {
+            let capacity = self.agents.get(&id).map(|agent| self.capacity(agent, own, is_region_aware));
+            agents.insert(id, capacity);
+        }
+        let has_new_roles = self
+            .feed
+            .since(position)
+            .is_none_or(|mut entries| entries.any(|entry| matches!(entry, FeedEntry::Roles)));
+        let update = ClusterUpdate {
+            is_complete,
+            agents,
+            roles: has_new_roles.then(|| self.role_policy()),
+            used_by_others: self.quota_use_of_others(own),
+            has_rivals: self.frameworks().values().any(|other| other.pid.is_some() && Some(&other.id) != own),
+        };
+        ClusterChanges { cursor: format!("{view}{}", self.feed.end()), update }
+    }
+
+    fn capacity(&self, agent: &Agent, own: Option<&FrameworkId>, is_region_aware: bool) -> Capacity {
+        let used = self.used_on(&agent.id).into_iter().filter(|((owner, _), _)| Some(owner) != own);
+        // The framework has been told that its orphans have ended.
+        let orphans = agent.orphans.iter().filter(|((owner, _), _)| Some(owner) == own);
+        let orphans = orphans.map(|(_, orphan)| orphan.resources.clone());
+        let used: Resources = used.map(|(_, resources)| resources).chain(orphans).sum();
+        let domains = agent.info.domain.as_ref().zip(self.config.domain.as_ref());
+        let is_remote = domains.is_some_and(|(theirs, home)| theirs.region != home.region);
+        let is_leaving = agent.connected && agent.leaving;
+        Capacity {
+            info: agent.info.clone(),
+            address: agent.pid.address().to_string(),
+            // The number of copies of a shared volume is private to the master.
+            used_by_others: used.filtered(|one| !one.is_shared()) + used.shared(),
+            connected: agent.connected,
+            deactivated: self.is_deactivated(agent)
+                || is_leaving
+                || !self.is_listed(agent)
+                || (is_remote && !is_region_aware),
+            draining: self.registry.drain(&agent.id).is_some(),
+            unavailability: self.inverse_offers.unavailability(&agent.id),
+        }
+    }
+
+    fn role_policy(&self) -> RolePolicy {
+        let of_quotas = |part: fn(&Quota) -> &Amounts| {
+            let present = self.quotas().iter().filter(|(_, quota)| !part(quota).is_empty());
+            present.map(|(role, quota)| (role.clone(), part(quota).clone())).collect()
+        };
+        RolePolicy {
+            listed: self.config.roles.clone(),
+            weights: self.weights(),
+            limits: of_quotas(|quota| &quota.limits),
+            guarantees: of_quotas(|quota| &quota.guarantees),
+            priorities: self.config.allocator.priorities.clone(),
+            preemptible: self.config.preemptible_roles.clone(),
+            preemption_notice: self.config.preemption_notice,
+        }
+    }
+
+    fn quota_use_of_others(&mut self, own: Option<&FrameworkId>) -> BTreeMap<Role, Resources> {
+        self.update_role_usage();
+        let mut by_role: BTreeMap<Role, Resources> = BTreeMap::new();
+        for ((_, role), used) in self.feed.usage.sums.iter().filter(|((owner, _), _)| Some(owner) != own) {
+            for limited in role.with_ancestors().filter(|role| self.quotas().contains_key(role)) {
+                *by_role.entry(limited).or_default() += used;
+            }
+        }
+        by_role
+    }
+
+    fn update_role_usage(&mut self) {
+        let mut usage = std::mem::take(&mut self.feed.usage);
+        if self.quotas().is_empty() {
+            return;
+        }
+        let all = || self.agents().keys().chain(usage.by_agent.keys()).cloned().collect();
+        for id in self.feed.changed_agents(usage.position, None).unwrap_or_else(all) {
+            for (user, amounts) in usage.by_agent.remove(&id).unwrap_or_default() {
+                *usage.sums.entry(user).or_default() -= &amounts;
+            }
+            for (user, resources) in self.used_on(&id) {
+                let amounts = quota_amounts(&resources);
+                *usage.sums.entry(user.clone()).or_default() += &amounts;
+                usage.by_agent.entry(id.clone()).or_default().push((user, amounts));
+            }
+        }
+        usage.sums.retain(|_, amounts| !amounts.is_empty());
+        usage.position = Some(self.feed.end());
+        self.feed.usage = usage;
+    }
+}
+
+/// Returns the amounts that count for quotas, without reservations and volumes.
+fn quota_amounts(resources: &Resources) -> Resources {
+    let counted = resources.iter().filter(|one| !one.revocable && matches!(one.value, Value::Scalar(_)));
+    counted.map(|one| Resource::new(one.name.clone(), one.value.clone())).collect()
+}

@@ -1,0 +1,54 @@
+//! A reader of the cluster's changes, which follows every script.
+
+use api::cluster::{ClusterChanges, ClusterPage, ClusterQuery};
+use master::core::Master;
+use protocol::planning::ClusterUpdate;
+
+/// The picture that the first framework has from incremental updates alone.
+#[derive(Default)]
+pub(crate) struct Follower {
+    cursor: Option<String>,
+    picture: ClusterUpdate,
+}
+
+impl Follower {
+    /// Applies the next update, and compares the result with a complete one.
+    pub(crate) fn check(&mut self, master: &mut Master) {
+        let framework_id = master.frameworks().keys().next().cloned();
+        let query = ClusterQuery { framework_id, after: self.cursor.take() };
+        let json = serde_json::to_vec(&ClusterPage::from(master.cluster_changes(&query)))
+            .expect("a page must have a JSON form");
+        let page: ClusterPage = serde_json::from_slice(&json).expect("a page must be readable");
+        let ClusterChanges { cursor, update } = page.into();
+        self.cursor = Some(cursor);
+        if update.is_complete {
+            self.picture = ClusterUpdate::default();
+        }
+        self.picture.agents.extend(update.agents);
+        self.picture.agents.retain(|_, agent| agent.is_some());
+        self.picture.roles = update.roles.or(self.picture.roles.take());
+        let complete = master.cluster_changes(&ClusterQuery { after: None, ..query }).update;
+        assert_eq!(self.picture.agents, complete.agents, "the feed must report each change of an agent");
+        assert_eq!(self.picture.roles, complete.roles, "the feed must report each change of a role");
+    }
+}
+
+pub(crate) fn update_lines(update: &ClusterUpdate) -> Vec<String> {
+    let mut lines = vec![format!(
+        "  complete={} roles={} rivals={}",
+        update.is_complete,
+        update.roles.is_some(),
+        update.has_rivals
+    )];
+    for (id, agent) in &update.agents {
+        lines.push(match agent {
+            Some(agent) => format!(
+                "  {id} others={{{}}} deactivated={} draining={}",
+                agent.used_by_others, agent.deactivated, agent.draining
+            ),
+            None => format!("  {id} removed"),
+        });
+    }
+    lines.extend(update.used_by_others.iter().map(|(role, used)| format!("  role {role} others={{{used}}}")));
+    lines
+}

@@ -1,0 +1,111 @@
+//! The changes of agents and roles, for frameworks that choose their agents themselves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role, Unavailability};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// `GET` with a [`ClusterQuery`] returns a [`ClusterPage`].
+pub const CHANGES: &str = "/meseta/v1/cluster/changes";
+
+/// A request for the changes of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ClusterQuery {
+    /// The framework whose tasks and executors do not count as used.
+    #[param(value_type = Option<String>)]
+    pub framework_id: Option<FrameworkId>,
+    /// The cursor of the previous response. If it is absent or no longer valid, the response is complete.
+    pub after: Option<String>,
+}
+
+/// An update with its cursor. [`ClusterPage`] is its form in JSON.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterChanges {
+    /// The value of [`ClusterQuery::after`] for the next request.
+    pub cursor: String,
+    /// The changes since the previous request.
+    pub update: ClusterUpdate,
+}
+
+impl Eq for ClusterChanges {}
+
+/// The changes of the cluster. Amounts and weights are in thousandths.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterPage {
+    /// The parameter `after` for the next request.
+    pub cursor: String,
+    /// Whether `agents` lists all registered agents, rather than the changed ones.
+    pub is_complete: bool,
+    /// The agents by ID. An agent that is no longer registered is null.
+    #[schema(value_type = BTreeMap<String, AgentCapacity>)]
+    pub agents: BTreeMap<AgentId, Option<AgentCapacity>>,
+    /// The weights, quotas and priorities of all roles; null if they have not changed.
+    #[schema(value_type = Option<Object>)]
+    pub roles: Option<RolePolicy>,
+    /// The resources that other frameworks use in each role that has a quota.
+    #[schema(value_type = Object)]
+    pub used_by_others: BTreeMap<Role, Resources>,
+    /// Whether any other framework is connected.
+    pub has_rivals: bool,
+}
+
+/// An agent as a planning framework sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AgentCapacity {
+    /// The host name, attributes and total resources.
+    #[schema(value_type = Object)]
+    pub info: AgentInfo,
+    /// The address of the agent as `ip:port`.
+    pub address: String,
+    /// The resources of the tasks and executors of other frameworks.
+    #[schema(value_type = Vec<Object>)]
+    pub used_by_others: Resources,
+    /// Whether the agent has a connection to the master.
+    pub connected: bool,
+    /// Whether the agent accepts no tasks of this framework.
+    pub deactivated: bool,
+    /// Whether the framework should move its tasks to other agents.
+    pub draining: bool,
+    /// The next maintenance window.
+    #[schema(value_type = Option<Object>)]
+    pub unavailability: Option<Unavailability>,
+}
+
+impl From<Capacity> for AgentCapacity {
+    fn from(capacity: Capacity) -> Self {
+        let Capacity { info, address, used_by_others, connected, deactivated, draining, unavailability } =
+            capacity;
+        let info = Arc::unwrap_or_clone(info);
+        Self { info, address, used_by_others, connected, deactivated, draining, unavailability }
+    }
+}
+
+impl From<AgentCapacity> for Capacity {
+    fn from(agent: AgentCapacity) -> Self {
+        let AgentCapacity { info, address, used_by_others, connected, deactivated, draining, unavailability } =
+            agent;
+        let info = Arc::new(info);
+        Self { info, address, used_by_others, connected, deactivated, draining, unavailability }
+    }
+}
+
+impl From<ClusterChanges> for ClusterPage {
+    fn from(ClusterChanges { cursor, update }: ClusterChanges) -> Self {
+        let ClusterUpdate { is_complete, agents, roles, used_by_others, has_rivals } = update;
+        let agents = agents.into_iter().map(|(id, agent)| (id, agent.map(Into::into))).collect();
+        Self { cursor, is_complete, agents, roles, used_by_others, has_rivals }
+    }
+}
+
+impl From<ClusterPage> for ClusterChanges {
+    fn from(page: ClusterPage) -> Self {
+        let ClusterPage { cursor, is_complete, agents, roles, used_by_others, has_rivals } = page;
+        let agents = agents.into_iter().map(|(id, agent)| (id, agent.map(Into::into))).collect();
+        Self { cursor, update: ClusterUpdate { is_complete, agents, roles, used_by_others, has_rivals } }
+    }
+}
