@@ -17,6 +17,7 @@ mod output_lines;
 mod pace;
 mod random_gangs;
 mod random_offers;
+mod random_plans;
 mod recovery;
 mod script;
 mod settings;
