@@ -44,8 +44,60 @@ pub(crate) const MAX_RETRYING: usize = 1000;
 /// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096
 /// replies.
 pub(crate) const TASKS_PER_TURN: usize = 2000;
-/// Size of the descriptions of a role's new tasks after which no further one is launched in the same turn, in bytes.
+/// Size of the descriptions of new tasks after which no further one is launched in the same turn, in bytes.
 pub(crate) const LAUNCH_BYTES_PER_TURN: u64 = 8 << 20;
+/// Pause after a pass that has launched as much as one turn may, so that the master can keep up.
+pub(crate) const FULL_TURN_PAUSE: Duration = Duration::from_millis(50);
+/// Number of visits of agents and jobs after which a pass launches nothing more, and a plan ends.
+pub(crate) const MAX_PASS_STEPS: u64 = 500_000;
+/// Number of such visits up to which a pass or a forecast is repeated after every change.
+pub(crate) const FREE_STEPS: u64 = 4000;
+/// Pause after a pass for each further visit. A visit takes about a fifth of that time.
+pub(crate) const PAUSE_PER_STEP: Duration = Duration::from_micros(5);
+/// Longest pause after a pass.
+pub(crate) const MAX_PASS_PAUSE: Duration = Duration::from_secs(2);
+/// Time for which a forecast is reused, for each further visit that it has needed.
+pub(crate) const FORECAST_AGE_PER_STEP: Duration = Duration::from_micros(50);
+/// Longest time for which a forecast is reused after a change. Source: the interval of Slurm's backfill.
+pub(crate) const MAX_FORECAST_AGE: Duration = Duration::from_secs(30);
+/// Number of visits after which a forecast no longer alternates between owners.
+pub(crate) const MAX_FORECAST_STEPS: u64 = 1_000_000;
+/// Number of the first groups for which a forecast inspects the agents.
+pub(crate) const FORECAST_SHAPES: usize = 32;
+/// Number of agents that a start or a reservation compares, beyond those that it needs.
+pub(crate) const COMPARED_AGENTS: usize = 32;
+/// Number of agents with one attribute up to which a search sorts them instead of using the indexes of all agents.
+pub(crate) const MAX_SORTED_AGENTS: usize = 256;
+/// Maximum number of agents whose obstacles an explanation lists.
+pub(crate) const MAX_EXPLAINED_AGENTS: usize = 256;
+/// Maximum number of reservations.
+pub(crate) const MAX_RESERVATIONS: usize = 32;
+/// Number of jobs that find only reserved agents, after which a pass makes no further reservation.
+pub(crate) const MAX_FAILED_RESERVATIONS: usize = 32;
+/// Further jobs for the same kind of agents get reservations while one of this many agents is reserved at most.
+pub(crate) const RESERVED_PART: usize = 8;
+/// Time after a failover in which no job overtakes a reservation whose agents have not all returned.
+pub(crate) const RESERVATION_RECOVERY: Duration = Duration::from_secs(15);
+/// Shortest time for which a preemptible task starts on reserved resources.
+pub(crate) const MIN_SCAVENGED_TIME: Duration = Duration::from_secs(10);
+/// Longest grace of a preempted task. Otherwise a job could escape preemption by its `kill_grace`.
+pub(crate) const MAX_PREEMPTION_GRACE: Duration = Duration::from_secs(3600);
+/// Maximum number of further agents on which one pass preempts tasks for a group.
+pub(crate) const MAX_PREEMPTED_AGENTS: usize = 256;
+/// First pause after the master has refused a launch.
+pub(crate) const MIN_CONFLICT_PAUSE: Duration = Duration::from_millis(50);
+/// Longest pause after the master has refused a launch.
+pub(crate) const MAX_CONFLICT_PAUSE: Duration = Duration::from_secs(3);
+/// Time for which active tasks are charged in advance. Source: the period of Slurm's fair share.
+pub(crate) const SHARE_LOOKAHEAD: Duration = Duration::from_secs(300);
+/// Number of half-lives without a task after which the record of a share is removed.
+pub(crate) const FORGOTTEN_AFTER_HALF_LIVES: u32 = 16;
+/// Wait after which a job moves ahead of fair share, and ahead of the jobs that have waited one such time less.
+pub(crate) const AGE_STEP: Duration = Duration::from_secs(86_400);
+/// Number of these steps beyond which fair share decides again between old jobs.
+pub(crate) const MAX_AGE_STEPS: u64 = 3;
+/// Time after the end of an owner's promoted task in which fair share gives its resources to the next job.
+pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
 /// Service ports that are assigned automatically. Source: Marathon.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
 /// Minimum delay after a failed launch.

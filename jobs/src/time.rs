@@ -24,3 +24,13 @@ pub(crate) fn next_run(schedule: &Schedule, after: Time, origin: Time) -> Option
     let next = schedule.next(UnixTime(after.as_nanos()), UnixTime(origin.as_nanos()))?;
     Some(Time::from_nanos(next.0))
 }
+
+/// Reverses the function [`seconds`].
+pub(crate) fn from_seconds(seconds: f64) -> Time {
+    Time::from_nanos((seconds * 1e3).round() as u64 * 1_000_000)
+}
+
+/// Formats a time for people, such as `2026-12-18 10:00:00 UTC`.
+pub(crate) fn format_briefly(time: Time) -> String {
+    format!("{:.19} UTC", format_time(time).replace('T', " "))
+}

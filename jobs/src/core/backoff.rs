@@ -11,13 +11,15 @@
 
 use std::time::Duration;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobKind};
 use libactor::Time;
-use protocol::{Reason, TaskState};
+use protocol::{AgentId, Reason, TaskState};
 
+use super::batch::retry_key;
+use super::queue::KeptPlace;
 use super::records::Retry;
 use super::{Instance, JobRecord, Jobs};
-use crate::limits::{MAX_LAUNCH_PAUSE, MIN_LAUNCH_DELAY, SHORT_RUN};
+use crate::limits::{MAX_LAUNCH_PAUSE, MAX_RETRYING, MIN_LAUNCH_DELAY, SHORT_RUN};
 
 impl Instance {
     /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the
@@ -89,5 +91,44 @@ impl Jobs {
         }
         let delay_after = |previous| policy.delay_after(previous).max(task.min_delay());
         retries.entry(task.template).or_default().extend(now, policy.max_delay.0, delay_after);
+    }
+}
+
+/// The questions of the queue about the earlier attempts of a task.
+impl Jobs {
+    fn batch_retry(&self, name: &JobId, position: u32) -> Option<&Retry> {
+        let spec = &self.find_current(name).filter(|version| version.spec.kind() == JobKind::Batch)?.spec;
+        self.tables.jobs[name].retries.get(&retry_key(spec, position))
+    }
+
+    /// Returns the agents that the next task at a position uses only if no other has room. The job need not exist.
+    pub(super) fn avoided_agents(&self, name: &JobId, position: u32) -> Vec<AgentId> {
+        self.batch_retry(name, position).and_then(|retry| retry.agent_id.clone()).into_iter().collect()
+    }
+
+    /// Returns the instances of a service that wait for the end of their backoff.
+    pub(super) fn kept_places(&self, name: &JobId) -> Vec<KeptPlace> {
+        let is_delayed =
+            self.current(name).spec.kind() == JobKind::Service && self.next_retry(name).is_some();
+        let failed = is_delayed.then(|| self.last_failure(name)).flatten();
+        failed
+            .map(|task| KeptPlace { position: task.position, agent_id: task.agent_id.clone() })
+            .into_iter()
+            .collect()
+    }
+
+    /// Returns how often a task at a position has been started before.
+    pub(super) fn restart_count(&self, name: &JobId, position: u32) -> u32 {
+        self.batch_retry(name, position).map_or(0, |retry| retry.failures.saturating_add(retry.restarts))
+    }
+
+    pub(super) fn count_preemption(&mut self, name: &JobId, position: u32) {
+        let version = self.current(name).clone();
+        let retries = &mut self.tables.jobs.edit(name).retries;
+        // The job's record must fit into a value of the store.
+        if version.spec.kind() == JobKind::Batch && retries.len() < 8 * MAX_RETRYING {
+            let retry = retries.entry(retry_key(&version.spec, position)).or_default();
+            retry.restarts = retry.restarts.saturating_add(1);
+        }
     }
 }

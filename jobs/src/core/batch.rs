@@ -44,7 +44,7 @@ impl Jobs {
             self.conclude_batch(name);
             return None;
         }
-        if job.pause.is_some_and(|pause| pause.at > self.now) {
+        if job.pause.as_ref().is_some_and(|pause| pause.at > self.now) {
             return None;
         }
         let active = self.tasks(name).count();
@@ -97,12 +97,12 @@ impl Jobs {
         let version = self.current(name).clone();
         let spec = &version.spec;
         let is_gang = spec.nodes.is_some();
-        let was_stopped = task.kill_at.is_some();
+        let was_stopped = task.kill_at.is_some() && task.preempted_at.is_none();
         let job = self.tables.jobs.edit(name);
         if job.tally.done.contains(&only(task.position)) {
             return;
         }
-        if is_gang && was_stopped {
+        if is_gang && task.kill_at.is_some() {
             self.abort_gang(name);
             return;
         }

@@ -50,6 +50,7 @@ impl Jobs {
         let unchanged = (previous + reading.since(previous)).time_of_day();
         self.move_delays(|time| now + time.since(unchanged) - unchanged.since(time));
         self.check_stored_times(CLOCK_TOLERANCE);
+        self.rebuild_queue();
         // Each alarm does what is due, and sets itself again.
         let never = Time::from_nanos(u64::MAX);
         let alarms: Vec<_> = std::iter::from_fn(|| self.timers.pop(never)).collect();
@@ -86,12 +87,7 @@ impl Jobs {
                 *time = time.map(&convert);
             }
         }
-        for demand in self.demands.values_mut() {
-            demand.since = convert(demand.since);
-        }
-        for gang in self.subscription.roles.values_mut().filter_map(|role| role.gang.as_mut()) {
-            gang.at = convert(gang.at);
-        }
+        self.queue.move_times(convert);
     }
 
     /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most
@@ -105,7 +101,11 @@ impl Jobs {
             }
         };
         for job in self.tables.jobs.edit_all_in_memory() {
-            job.ended_at.iter_mut().chain([&mut job.submitted_at]).for_each(correct);
+            job.ended_at
+                .iter_mut()
+                .chain(&mut job.queued_at)
+                .chain([&mut job.submitted_at])
+                .for_each(correct);
             for retry in job.retries.values_mut().chain(&mut job.pause) {
                 retry.at = retry.at.min(now + retry.delay.max(MIN_LAUNCH_DELAY));
             }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use libactor::Time;
 use protocol::messages::{Call, ReconcileTask};
-use protocol::{Capability, FrameworkId, FrameworkInfo, Label, Offer, OfferId, Role, TaskState};
+use protocol::planning::PLANNING_LABEL;
+use protocol::{Capability, FrameworkId, FrameworkInfo, Label, Role, TaskState};
 use scheduler_driver::core::Callback;
 
 use super::records::FrameworkRecord;
@@ -36,8 +38,8 @@ pub(super) struct Subscription {
     pub(super) lacks_roles: bool,
     /// Whether the master may have missed the last description.
     pub(super) must_describe: bool,
-    /// Offers that the next tick uses or declines.
-    pub(super) offers: Vec<Offer>,
+    /// The time of the last attempt to destroy released volumes.
+    pub(super) destroyed_at: Time,
     /// Number of times that the tasks of a retired framework were killed.
     pub(super) retirement_kills: u32,
     to_reconcile: Vec<ReconcileTask>,
@@ -48,16 +50,6 @@ impl Subscription {
     pub(super) fn reaches(&self, task: &Instance) -> bool {
         self.connected && self.id.as_ref() == Some(&task.framework_id)
     }
-
-    fn rescind(&mut self, offer_id: &OfferId) {
-        for offer in self.offers.extract_if(.., |offer| offer.id == *offer_id) {
-            if offer.id.is_for_gang()
-                && let Some(role) = self.roles.get_mut(&offer.role)
-            {
-                role.gang = None;
-            }
-        }
-    }
 }
 
 impl Jobs {
@@ -65,6 +57,11 @@ impl Jobs {
     /// subscribe with it first.
     pub fn framework_id(&self) -> Option<&FrameworkId> {
         self.subscription.id.as_ref().filter(|_| self.subscription.is_accepted)
+    }
+
+    /// Returns the framework whose tasks the scheduler books itself. Clients must not learn this ID.
+    pub fn own_framework(&self) -> Option<&FrameworkId> {
+        self.subscription.id.as_ref().or(self.tables.frameworks.keys().next())
     }
 
     /// Returns the description of the framework. It has no user and no principal, because each task names its own.
@@ -80,7 +77,7 @@ impl Jobs {
             checkpoint: true,
             capabilities: [GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState]
                 .into(),
-            labels: vec![Label { key: "meseta.gangs".to_owned(), value: Some("mixed".to_owned()) }],
+            labels: vec![Label { key: PLANNING_LABEL.to_owned(), value: Some("true".to_owned()) }],
             ..FrameworkInfo::new(NAME)
         }
     }
@@ -125,16 +122,12 @@ impl Jobs {
                 subscription.is_accepted = true;
                 subscription.connected = true;
                 subscription.error = None;
-                for role in subscription.roles.values_mut() {
-                    role.must_revive = true;
-                    role.must_review_gangs = true;
-                }
+                self.reset_rivalry();
                 self.reconcile_all();
                 self.kill_retired_tasks();
             }
             Callback::Disconnected => self.disconnected(),
-            Callback::Offers(offers) => subscription.offers.extend(offers),
-            Callback::Rescinded(offer_id) => subscription.rescind(&offer_id),
+            Callback::Offers(offers) => self.receive_offers(offers),
             Callback::Update(status) => self.status_update(status, out),
             Callback::Message { executor_id, data, .. } => self.confirm_limit(&executor_id, &data),
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
@@ -147,7 +140,8 @@ impl Jobs {
                 self.timers.set(Alarm::Subscribe, self.now + RETRY_INTERVAL);
             }
             // Status updates report the effects of these on tasks.
-            Callback::InverseOffers(_)
+            Callback::Rescinded(_)
+            | Callback::InverseOffers(_)
             | Callback::InverseOfferRescinded(_)
             | Callback::OperationUpdate(_)
             | Callback::AgentLost(_)
@@ -158,10 +152,6 @@ impl Jobs {
     fn disconnected(&mut self) {
         self.subscription.connected = false;
         self.subscription.must_describe = true;
-        self.subscription.offers.clear();
-        for role in self.subscription.roles.values_mut() {
-            role.gang = None;
-        }
         for task in self.tables.tasks.edit_all_in_memory() {
             task.confirmed = false;
         }
@@ -170,7 +160,7 @@ impl Jobs {
     /// Stops the running and the waiting jobs after an administrator has removed their framework.
     fn handle_teardown(&mut self) {
         if !self.is_retiring() {
-            for name in self.demands.keys().cloned().collect::<Vec<_>>() {
+            for name in self.waiting_jobs() {
                 self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
             }
         }
@@ -199,9 +189,9 @@ impl Jobs {
         if self.subscription.connected && !self.needs_framework() {
             self.remove_framework(REMOVED);
         }
-        self.lanes.remove_idle();
+        self.sweep_queue();
         self.subscription.has_stale_roles = true;
-        self.subscription.must_describe |= !self.demands.is_empty();
+        self.subscription.must_describe |= self.queue_len() > 0;
         self.reconcile_all();
     }
 

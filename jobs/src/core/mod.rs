@@ -3,7 +3,7 @@
 //! ```text
 //!   a change, a status update, a timer ──► review of the job ──► kills, runs, results
 //!                                                 │
-//!                                              demand ──► revive ──► offers ──► placement ──► new task records
+//!                                              demand ──► queue ──► placement ──► new task records
 //!
 //!   changed records ──► Output::Persist ──► Input::Persisted ──► launches, kills, acknowledgements, responses
 //! ```
@@ -23,11 +23,11 @@
 //! | `backoff` | delays after failures |
 //! | `leases`, `revisions` | clients that follow a job |
 //! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
-//! | `lanes`, `sharing` | the order of waiting jobs, and fairness between the owners in a role |
+//! | `queue` | the order of waiting jobs, the choice of agents, reservations and launches |
 //! | `retirement` | the removal of the previous release's frameworks |
-//! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
+//! | `volumes` | the creation and destruction of persistent volumes |
 //! | `digests` | the builds of images that versions record |
-//! | `explain`, `plan` | reasons for waiting, and the effects of a submission |
+//! | `explain` | reasons for waiting |
 //! | `clock` | clocks that were wrong, or are set |
 //! | `history` | removal of old records |
 
@@ -43,15 +43,11 @@ mod deployments;
 mod digests;
 mod explain;
 mod framework;
-mod gangs;
 mod history;
 mod keys;
-mod lanes;
 mod leases;
-mod offers;
-mod placement;
-mod plan;
 mod pods;
+mod queue;
 mod records;
 mod retirement;
 mod review;
@@ -60,7 +56,6 @@ mod roles;
 mod room;
 mod scheduled;
 mod service;
-mod sharing;
 mod submissions;
 mod table;
 mod teams;
@@ -70,14 +65,15 @@ mod updates;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::{AccessPolicy, Acls};
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
-use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, Role, TaskId};
+use protocol::planning::ClusterUpdate;
+use protocol::{FrameworkId, FrameworkInfo, TaskId};
 use scheduler_driver::core::Callback;
 
 pub use adjustments::Mandate;
@@ -86,9 +82,9 @@ pub(crate) use catalog::{merge, responsible_team};
 pub use changes::Refusal;
 pub use deployments::DeploymentStage;
 pub use digests::ImageDigests;
-pub use explain::{UnfitAgent, Wait};
+pub use explain::Wait;
 pub use keys::{TaskKey, VersionKey, VolumeKey};
-pub use placement::Obstacle;
+pub use queue::{Obstacle, ShareSettings, UnfitAgent};
 pub use records::{
     AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, RecordChange, SidecarTask,
     StoredRecord, Tables,
@@ -97,9 +93,8 @@ pub use submissions::Submission;
 
 use crate::limits::{MAX_CLOCK_SKEW, MAX_EVENTS, MAX_MESSAGE_CHARS};
 use framework::Subscription;
-use lanes::{ClusterSize, Lanes};
+use queue::JobQueue;
 use records::RecordedEvent;
-use review::Demand;
 use revisions::Revisions;
 
 /// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
@@ -107,10 +102,9 @@ use revisions::Revisions;
 pub enum Input {
     /// The driver reports an event. Late events of a removed framework are ignored.
     Driver(FrameworkId, Callback),
-    /// The master's `--roles`; empty if it accepts all roles.
-    ListedRoles(BTreeSet<Role>),
-    /// All registered agents, as the master lists them. Repeated about once a second.
-    Agents(BTreeMap<AgentId, Capacity>),
+    /// The changes of the agents and roles. The first update of a term must be complete, and one must follow at least
+    /// every second while [`Jobs::needs_agents`] holds.
+    Cluster(ClusterUpdate),
     /// The last [`Output::Persist`] is durable. If it fails instead, the machine must be recovered from the
     /// store.
     Persisted {
@@ -162,22 +156,10 @@ pub enum JobEvent {
     },
 }
 
-/// An agent with the resources that no task uses.
-#[derive(Clone, Debug)]
-pub struct Capacity {
-    /// The agent with its total resources.
-    pub info: Arc<AgentInfo>,
-    /// The part of the total that no task uses.
-    pub free: Resources,
-    /// Whether the agent has a connection to the master.
-    pub connected: bool,
-    /// Whether an operator has deactivated or drained the agent.
-    pub deactivated: bool,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alarm {
     Review(JobId),
+    Pass,
     Reconcile,
     Subscribe,
     Retire,
@@ -209,16 +191,10 @@ pub struct Jobs {
     clock_trusted_from: Time,
     random: Random,
     timers: Timers<Alarm>,
-    agents: BTreeMap<AgentId, Capacity>,
-    cluster_size: OnceLock<ClusterSize>,
     subscription: Subscription,
-    /// The last [`Input::ListedRoles`].
-    listed_roles: BTreeSet<Role>,
-    lanes: Lanes,
+    queue: JobQueue,
     /// The key of each active task.
     task_keys: BTreeMap<TaskId, TaskKey>,
-    /// Tasks that wait for resources, by job.
-    demands: BTreeMap<JobId, Demand>,
     /// Jobs that need a review.
     stale: BTreeSet<JobId>,
     /// Jobs that wait for another job, by its name.
@@ -240,15 +216,9 @@ impl Jobs {
     /// retained. It separates no teams before [`Self::set_policy`].
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
         let now = reading.time_of_day();
-        let mut lanes = Lanes::default();
-        for (key, task) in tables.tasks.iter() {
-            lanes.add_task(&tables.versions[&VersionKey::new(&key.job, task.version)]);
-        }
         let mut jobs = Self {
             subscription: Subscription::default(),
-            listed_roles: BTreeSet::new(),
-            lanes,
-            cluster_size: OnceLock::new(),
+            queue: JobQueue::new(now),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
@@ -265,8 +235,6 @@ impl Jobs {
             clock_trusted_from: now,
             random: Random::new(seed),
             timers: Timers::default(),
-            agents: BTreeMap::new(),
-            demands: BTreeMap::new(),
             dependents: BTreeMap::new(),
             is_due: true,
             stored_bytes: 0,
@@ -280,6 +248,7 @@ impl Jobs {
         }
         jobs.index_deployments();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
+        jobs.rebuild_queue();
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
             jobs.grant_lease(&name);
@@ -294,6 +263,7 @@ impl Jobs {
     /// Sets the time for the following changes and questions.
     pub fn at(&mut self, now: Time) -> &mut Self {
         self.read_clock(now);
+        self.expire_forecast();
         self.is_due = true;
         self.serves_admin = false;
         self
@@ -344,9 +314,9 @@ impl Jobs {
         self.task_keys.get(id).map(|key| (&key.job, &self.tables.tasks[key]))
     }
 
-    /// Reports whether decisions depend on [`Input::Agents`] at present.
+    /// Reports whether decisions depend on [`Input::Cluster`] at present.
     pub fn needs_agents(&self) -> bool {
-        !(self.tables.tasks.is_empty() && self.demands.is_empty() && self.tables.volumes.is_empty())
+        !(self.queue.is_idle() && self.tables.volumes.is_empty())
     }
 
     fn record_event(&mut self, name: &JobId, message: String) {
@@ -381,8 +351,7 @@ impl Machine for Jobs {
         self.at(now);
         match input {
             Input::Driver(id, callback) => self.callback(&id, callback, out),
-            Input::ListedRoles(roles) => self.set_listed_roles(roles),
-            Input::Agents(agents) => self.update_agents(agents),
+            Input::Cluster(update) => self.update_cluster(update),
             Input::Persisted { bytes } => {
                 self.stored_bytes = bytes;
                 out.extend(self.writing.take().unwrap_or_default());
@@ -408,6 +377,7 @@ impl Machine for Jobs {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
                 }
+                Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Reconcile => self.reconcile(),
                 Alarm::Subscribe => self.subscribe(),
                 Alarm::Retire => self.kill_retired_tasks(),
@@ -417,18 +387,20 @@ impl Machine for Jobs {
         self.finish_retirement();
         self.review_stale();
         self.ensure_framework();
-        self.use_offers();
+        self.update_roles();
+        self.run_queue();
+        self.decline_offers();
         self.review_stale();
         self.request_offers();
         self.finish_deployments();
         self.trim_grown_teams();
+        self.expire_forecast();
         self.flush(out);
     }
 
     fn check(&self) {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
-        let queued: usize = self.lanes.iter().map(|(_, lane)| lane.waiting.len()).sum();
-        assert_eq!(queued, self.demands.len(), "each demand must be in one lane");
+        self.check_queue();
         for (name, job) in self.tables.jobs.iter() {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(

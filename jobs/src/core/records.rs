@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
+use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Resources, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
 use super::adjustments::{LimitDelivery, Mandate};
+use super::queue::{ShareKey, ShareRecord};
 use super::table::Table;
 use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
 
@@ -94,6 +95,8 @@ tables! {
     deployments: Deployment(JobId => Deployment),
     /// Marathon's groups by name and team.
     groups: Group(JobId => AppGroup),
+    /// The past use of teams and their members.
+    shares: Share(ShareKey => ShareRecord),
 }
 
 impl Tables {
@@ -219,6 +222,9 @@ pub struct JobRecord {
     /// The time from which the job ages in the queue, if it was held or has waited for other jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued_at: Option<Time>,
+    /// Since when resources have been idle for the job's reservation. Only a higher class can overtake it then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserved_since: Option<Time>,
     /// The client's token of the last change, by which a repeated request is recognized.
     pub token: Option<String>,
     /// Whether the dependencies were met.
@@ -342,7 +348,7 @@ pub struct Rollout {
 }
 
 /// The backoff after failures.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Retry {
     /// Number of failed attempts.
     pub failures: u32,
@@ -350,6 +356,12 @@ pub struct Retry {
     pub delay: Duration,
     /// The end of the last delay.
     pub at: Time,
+    /// Number of further runs that were no failed attempts, such as those after a preemption.
+    #[serde(default)]
+    pub restarts: u32,
+    /// The agent of the last failed attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_id: Option<AgentId>,
 }
 
 /// The results of a batch job's tasks, or of a scheduled job's runs.
@@ -451,6 +463,12 @@ pub struct Instance {
     /// Batch jobs: the further containers, in the order of the job file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<SidecarTask>,
+    /// The exact resources, if any of them are reserved. Otherwise they follow from the version and the ports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub special_resources: Option<Resources>,
+    /// The time at which the task was stopped for a more important job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preempted_at: Option<Time>,
     /// The number of the last change.
     #[serde(skip)]
     pub(super) revision: u64,
@@ -523,6 +541,8 @@ impl Instance {
             reason: None,
             agent_address: None,
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
+            special_resources: None,
+            preempted_at: None,
             revision: 0,
         }
     }

@@ -34,7 +34,7 @@ impl Jobs {
         let mut names: BTreeSet<JobId> = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter().filter(|(_, task)| self.subscription.reaches(task)) {
             names.insert(key.job.clone());
-            self.held.extend(task.kills());
+            self.held.extend(task.kills(None));
         }
         if self.subscription.retirement_kills == 0 {
             for name in names {

@@ -1,20 +1,17 @@
 //! The parts of a review that all types of jobs share: dependencies, kills, the end, and the demand for
 //! resources.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{Dependency, JobId, JobKind};
-use api::jobs::QueueEntry;
 use libactor::Time;
 use protocol::messages::Call;
-use protocol::{Ranges, Resources};
+use protocol::{KillPolicy, Ranges};
 
-use super::lanes::{LaneId, LaneKind, size_of_task};
 use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
-use crate::limits::KILL_INTERVAL;
+use crate::limits::{KILL_INTERVAL, ROOM_DELAY};
 
 /// Time that load balancers get by default to remove a task.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
@@ -34,32 +31,6 @@ impl Wanted {
     }
 }
 
-/// The order of waiting jobs: by priority, then by the time of submission.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rank {
-    priority: Reverse<i32>,
-    submitted_at: Time,
-    pub(super) job: JobId,
-}
-
-impl Rank {
-    pub(super) fn priority(&self) -> i32 {
-        self.priority.0
-    }
-}
-
-/// Tasks that wait for offers.
-#[derive(Debug)]
-pub(super) struct Demand {
-    pub(super) wanted: Wanted,
-    /// The scalar resources of one instance.
-    pub(super) size: Resources,
-    pub(super) lane: LaneId,
-    /// The start of the wait, or the time of the last launch.
-    pub(super) since: Time,
-    rank: Rank,
-}
-
 /// Returns the positions below `size` that are not among `used`.
 pub(super) fn free_positions(size: u32, used: impl IntoIterator<Item = u32>) -> Ranges {
     let mut free: Ranges = size.checked_sub(1).map(|last| (0, u64::from(last))).into_iter().collect();
@@ -72,45 +43,18 @@ pub(super) fn each_position(positions: &Ranges) -> impl Iterator<Item = u32> {
 }
 
 impl Instance {
-    /// Returns the calls that kill the task with its sidecars.
-    pub(super) fn kills(&self) -> impl Iterator<Item = Output> {
-        let kill = |task_id| Call::Kill { task_id, agent_id: Some(self.agent_id.clone()), kill_policy: None };
+    /// Returns the calls that kill the task with its sidecars. `grace` replaces the one of its job.
+    pub(super) fn kills(&self, grace: Option<Duration>) -> impl Iterator<Item = Output> {
+        let kill = move |task_id| Call::Kill {
+            task_id,
+            agent_id: Some(self.agent_id.clone()),
+            kill_policy: grace.map(|_| KillPolicy { grace_period: grace }),
+        };
         self.live_ids().into_iter().map(kill).map(Output::Call)
     }
 }
 
 impl Jobs {
-    /// Returns the number of jobs that wait for resources.
-    pub fn queue_len(&self) -> usize {
-        self.demands.len()
-    }
-
-    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
-    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
-        let mut demands: Vec<&Demand> = self.demands.values().collect();
-        demands.sort_by_key(|demand| &demand.rank);
-        let entries =
-            demands.into_iter().zip(1..).skip(skip).take(count).map(|(demand, position)| QueueEntry {
-                place: api::jobs::QueuePlace { position, estimated_start: None, reserved: false },
-                class: demand.wanted.version.spec.class(),
-                user: None,
-                time_limit_secs: demand
-                    .wanted
-                    .version
-                    .spec
-                    .time_limit
-                    .as_ref()
-                    .map(|limit| limit.0.as_secs()),
-                waiting: api::jobs::WaitReason::Resources,
-                team: demand.rank.job.team(),
-                name: Some(demand.rank.job.clone()),
-                tasks: demand.wanted.count,
-                resources: demand.size.to_string(),
-                submitted_at: crate::time::seconds(demand.rank.submitted_at),
-            });
-        entries.collect()
-    }
-
     pub(super) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
             if !self.tables.jobs.contains_key(&name) {
@@ -118,6 +62,7 @@ impl Jobs {
             }
             let wanted = self.review(&name).map(|wanted| self.limit_until_resolved(wanted));
             self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
+            self.keep_places(&name);
             self.send_kills(&name);
             self.deliver_limit(&name);
             self.update_catalog(&name);
@@ -162,7 +107,11 @@ impl Jobs {
         });
         let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
         let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);
-        let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline];
+        // An update whose new instance finds no room checks again and again whether an old one should make way.
+        let blocked_since =
+            self.waiting_since(name).filter(|_| job.rollout.is_some() && self.tables.tasks.has_any(name));
+        let room_check = blocked_since.map(|since| (since + ROOM_DELAY).max(self.now + ROOM_DELAY / 5));
+        let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline, room_check];
         let launching = [self.current(name)].into_iter().chain(self.fallback(name));
         let of_digests = launching.map(|version| self.digest_deadline(version));
         let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
@@ -214,6 +163,9 @@ impl Jobs {
         if is_released {
             let job = self.tables.jobs.edit(name);
             job.released = true;
+            if !version.spec.after.is_empty() {
+                job.queued_at = Some(self.now);
+            }
             if let Some(rollout) = &mut job.rollout {
                 rollout.progress_at = self.now;
             }
@@ -281,6 +233,7 @@ impl Jobs {
         let task = self.tables.tasks.edit(key);
         task.kill_at = Some(self.now + delay);
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
+        self.book_task(key);
         self.touch_task(key);
         self.stale.insert(key.job.clone());
     }
@@ -300,12 +253,13 @@ impl Jobs {
     fn send_kills(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now))
         {
+            let grace = self.grace_of_victim(&key);
             let task = self.tables.tasks.edit_in_memory(&key);
             if !self.subscription.reaches(task) {
                 continue;
             }
             task.kill_at = Some(self.now + KILL_INTERVAL);
-            self.held.extend(task.kills());
+            self.held.extend(task.kills(grace));
         }
     }
 
@@ -345,42 +299,5 @@ impl Jobs {
             self.tables.abandoned.insert(task.id.clone(), task);
             self.end_task(&key);
         }
-    }
-
-    pub(super) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
-        let old = self.demands.remove(name);
-        if let Some(old) = &old {
-            self.lanes.entry(&old.lane).waiting.remove(&old.rank);
-            if old.lane.kind == LaneKind::Gangs {
-                self.want_offers(&old.lane.role, LaneKind::Gangs);
-            }
-        }
-        let Some(wanted) = wanted else { return };
-        let old = old.filter(|old| old.wanted.version.number == wanted.version.number);
-        // The framework has declined offers while it needed fewer tasks. If it needs more now, it must get
-        // them again.
-        let has_grown = old.as_ref().is_none_or(|old| old.wanted.count < wanted.count);
-        let demand = match old {
-            Some(old) => Demand { wanted, ..old },
-            None => {
-                let rank = Rank {
-                    priority: Reverse(self.current(name).spec.priority),
-                    submitted_at: self.tables.jobs[name].submitted_at,
-                    job: name.clone(),
-                };
-                Demand {
-                    size: size_of_task(&wanted.version),
-                    lane: LaneId::of(&wanted.version),
-                    wanted,
-                    since: self.now,
-                    rank,
-                }
-            }
-        };
-        self.lanes.entry(&demand.lane).waiting.insert(demand.rank.clone());
-        if has_grown {
-            self.want_offers(&demand.lane.role, demand.lane.kind);
-        }
-        self.demands.insert(name.clone(), demand);
     }
 }

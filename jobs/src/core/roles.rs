@@ -7,23 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::messages::Call;
-use protocol::{AgentId, OfferConstraints, Owner, Role, TeamName, validate};
+use protocol::{OfferConstraints, Owner, Role, TeamName, validate};
 
-use super::gangs::GangRequest;
-use super::lanes::{LaneId, LaneKind};
-use super::{Capacity, Jobs, Output};
+use super::{Jobs, Output};
 use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
 
 /// The state of one of the framework's roles.
 #[derive(Debug, Default)]
 pub(super) struct SubscribedRole {
-    /// The time at which offers were last used or declined.
+    /// The time of the last offer.
     pub(super) offered_at: Option<Time>,
-    pub(super) gang: Option<GangRequest>,
-    /// Whether declined offers may have become useful.
-    pub(super) must_revive: bool,
-    /// Whether the waiting gangs or the agents may have changed.
-    pub(super) must_review_gangs: bool,
     is_revived: bool,
 }
 
@@ -42,15 +35,11 @@ struct RoleUse {
 impl Jobs {
     /// Reports whether the master accepts a role. The roles of teams need not be listed.
     pub(super) fn is_permitted(&self, role: &Role) -> bool {
-        let is_listed = self.listed_roles.is_empty() || role.is_default() || self.listed_roles.contains(role);
+        let listed = &self.queue.roles.listed;
+        let is_listed = listed.is_empty() || role.is_default() || listed.contains(role);
         let has_team =
             || self.policy.separates_teams() && !self.policy.directory.team_of_role(role).is_default();
         (is_listed || has_team()) && validate::role(role).is_ok()
-    }
-
-    pub(super) fn set_listed_roles(&mut self, roles: BTreeSet<Role>) {
-        self.subscription.has_stale_roles |= roles != self.listed_roles;
-        self.listed_roles = roles;
     }
 
     fn role_uses(&self) -> Vec<RoleUse> {
@@ -62,8 +51,8 @@ impl Jobs {
             owner,
         };
         let mut uses = BTreeSet::new();
-        for (id, lane) in self.lanes.iter() {
-            uses.insert(new(&id.role, id.owner.clone(), lane.waiting.is_empty()));
+        for one in self.queue.roles_of_owners() {
+            uses.insert(new(one.role, one.owner.clone(), !one.is_waiting));
         }
         for (_, claim) in self.tables.released_volumes() {
             let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
@@ -96,23 +85,22 @@ impl Jobs {
         let has_changed = !subscription.roles.keys().eq(&chosen);
         subscription.roles.retain(|role, _| chosen.contains(role));
         for role in chosen {
-            let new = SubscribedRole { must_review_gangs: true, ..SubscribedRole::default() };
-            subscription.roles.entry(role).or_insert(new);
+            subscription.roles.entry(role).or_default();
         }
+        self.queue.needs_pass |= has_changed;
         has_changed
     }
 
-    /// Notes that a role needs other offers than before.
-    pub(super) fn want_offers(&mut self, role: &Role, kind: LaneKind) {
-        match (self.subscription.roles.get_mut(role), kind) {
-            (Some(role), LaneKind::Tasks) => role.must_revive = true,
-            (Some(role), LaneKind::Gangs) => role.must_review_gangs = true,
-            (None, _) => self.subscription.has_stale_roles = true,
-        }
+    /// Notes that the framework needs a role.
+    pub(super) fn want_role(&mut self, role: &Role) {
+        self.subscription.has_stale_roles |= !self.subscription.roles.contains_key(role);
     }
 
     /// Sends the description of the framework, if the master lacks the present one.
-    fn update_roles(&mut self) {
+    pub(super) fn update_roles(&mut self) {
+        if !self.subscription.connected || self.is_retiring() {
+            return;
+        }
         let Some(id) = self.subscription.id.clone() else { return };
         // The master stores each change, and limits those that wait for that. One change for each write stays below
         // that limit.
@@ -128,29 +116,21 @@ impl Jobs {
         }
     }
 
-    /// Revives the roles that need resources, suppresses the others, and requests gangs.
+    /// Revives the roles that compete with other frameworks, and suppresses the others.
     pub(super) fn request_offers(&mut self) {
         if !self.subscription.connected || self.is_retiring() {
             return;
         }
-        self.update_roles();
-        let of_volumes: BTreeSet<&Role> =
-            self.tables.released_volumes().map(|(_, claim)| &claim.reserver.role).collect();
+        let contested = self.contested_roles();
         let mut revived = BTreeSet::new();
         let mut suppressed = BTreeSet::new();
-        let mut with_gangs = Vec::new();
         for (role, state) in &mut self.subscription.roles {
-            let has_demand =
-                self.lanes.waiting_in(role, LaneKind::Tasks).next().is_some() || of_volumes.contains(role);
-            let must_revive = std::mem::take(&mut state.must_revive);
+            let has_demand = contested.contains(role);
             let was_revived = std::mem::replace(&mut state.is_revived, has_demand);
-            if has_demand && (must_revive || !was_revived) {
+            if has_demand && !was_revived {
                 revived.insert(role.clone());
             } else if was_revived && !has_demand {
                 suppressed.insert(role.clone());
-            }
-            if std::mem::take(&mut state.must_review_gangs) {
-                with_gangs.push(role.clone());
             }
         }
         if !suppressed.is_empty() {
@@ -158,30 +138,6 @@ impl Jobs {
         }
         if !revived.is_empty() {
             self.held.push(Output::Call(Call::Revive { roles: revived }));
-        }
-        for role in with_gangs {
-            self.request_gang(&role);
-        }
-    }
-
-    pub(super) fn update_agents(&mut self, agents: BTreeMap<AgentId, Capacity>) {
-        let has_changed = !agents.keys().eq(self.agents.keys());
-        self.agents = agents;
-        self.cluster_size.take();
-        self.stale.extend(self.tables.jobs.keys_where(|job| job.rollout.is_some()));
-        self.forget_destroyed_volumes();
-        self.subscription.has_stale_roles |= self.subscription.lacks_roles;
-        let mut waiting: Vec<LaneId> = Vec::new();
-        for (role, state) in &mut self.subscription.roles {
-            state.must_revive |= has_changed;
-            state.must_review_gangs = true;
-            waiting.extend(self.lanes.waiting_in(role, LaneKind::Tasks).map(|(id, _)| id.clone()));
-        }
-        for id in waiting {
-            let reserved = self.agent_to_reserve(&id);
-            if std::mem::replace(&mut self.lanes.entry(&id).reserved, reserved.clone()) != reserved {
-                self.want_offers(&id.role, id.kind);
-            }
         }
     }
 }

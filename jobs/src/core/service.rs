@@ -110,9 +110,7 @@ impl Jobs {
     /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a
     /// failover.
     fn is_available(&self, task: &Instance) -> bool {
-        task.is_serving()
-            && task.confirmed
-            && self.agents.get(&task.agent_id).is_some_and(|agent| agent.connected)
+        task.is_serving() && task.confirmed && self.agent(&task.agent_id).is_some_and(|agent| agent.connected)
     }
 
     fn census(&self, name: &JobId) -> Census<'_> {
@@ -148,8 +146,7 @@ impl Jobs {
         let mut sizes = BTreeMap::new();
         let mut ranks = BTreeMap::new();
         for (key, task) in tasks.iter() {
-            let group =
-                spread.and_then(|constraint| constraint.value(&self.agents.get(&task.agent_id)?.info));
+            let group = spread.and_then(|constraint| constraint.value(&self.agent(&task.agent_id)?.info));
             let size = sizes.entry(group).or_insert(0_usize);
             ranks.insert(*key, *size);
             *size += 1;
@@ -221,7 +218,7 @@ impl Jobs {
                 stop.push((*key).clone());
             }
         }
-        let is_blocked = self.demands.get(name).is_some_and(|demand| demand.since + ROOM_DELAY <= self.now);
+        let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
         if is_blocked
             && stop.is_empty()
             && spec.update.min_healthy.is_none()

@@ -288,6 +288,7 @@ impl Jobs {
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
         self.update_claims(name);
         self.release_equal_versions(&version);
+        self.rebook_job(name);
         self.grown.insert(team);
         match &running {
             Some(old) => self.start_limit_delivery(&version, old),

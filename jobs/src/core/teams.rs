@@ -34,6 +34,7 @@ impl Jobs {
         if std::sync::Arc::ptr_eq(&old, new) {
             return;
         }
+        self.queue.needs_pass = true;
         let is_removed = |team: &&TeamName| {
             new.is_dissolved(team) && (old.has_team(team) || new.is_removed(team.as_str()))
         };

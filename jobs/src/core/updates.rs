@@ -4,9 +4,9 @@ use api::job_file::{CheckSpec, JobKind, JobSpec};
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
+use protocol::planning::LaunchConflict;
 use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
-use super::lanes::LaneId;
 use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
@@ -131,6 +131,10 @@ impl Jobs {
         if is_repeated_later(status) || old.awaits_sidecars() {
             return;
         }
+        if let Some(conflict) = LaunchConflict::of(status) {
+            self.undo_launch(key, conflict, message_of(status));
+            return;
+        }
         let version = self.version(&key.job, old.version).clone();
         // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
         let is_batch = version.spec.kind() == JobKind::Batch;
@@ -176,6 +180,10 @@ impl Jobs {
         let name = &key.job;
         let version = self.version(name, task.version).clone();
         let is_service = version.spec.kind() == JobKind::Service;
+        if task.preempted_at.is_some() && task.state == TaskState::Killed {
+            task.reason = Some(Reason::ContainerPreempted);
+            task.message = "preempted by a more important job".to_owned();
+        }
         let verdict = task.verdict(&version.spec);
         let was_moved = matches!(
             verdict.reason,
@@ -196,7 +204,7 @@ impl Jobs {
         task.revision = self.revisions.advance();
         task.end_sidecars();
         self.task_keys.remove(&task.id);
-        self.lanes.remove_task(&version);
+        self.unbook_task(key);
         self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
             self.tables.volumes.remove(&VolumeKey::of_instance(name, task.position));
@@ -207,11 +215,6 @@ impl Jobs {
             } else if task.failed || task.launch_failed {
                 self.back_off(name, &task);
             }
-        }
-        // The job's constraints counted this task, so they may now admit agents whose offers were declined.
-        if !version.spec.constraints.is_empty() {
-            let lane = LaneId::of(&version);
-            self.want_offers(&lane.role, lane.kind);
         }
         self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Task(version, task)));

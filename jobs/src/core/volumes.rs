@@ -5,15 +5,15 @@ use std::collections::btree_map;
 use std::sync::Arc;
 
 use api::job_file::JobId;
+use protocol::messages::Call;
+use protocol::planning::DirectOffer;
 use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
-use protocol::{Label, Operation, Resource, ResourceChange, Resources};
+use protocol::{Filters, Label, Operation, Resource, ResourceChange, Resources};
 
-use super::lanes::LaneKind;
-use super::placement::Obstacle;
 use super::records::VolumeClaim;
-use super::{JobVersion, Jobs, Tables, VolumeKey};
+use super::{JobVersion, Jobs, Obstacle, Output, Tables, VolumeKey};
 use crate::discovery::dns::team_label;
-use crate::limits::KILL_INTERVAL;
+use crate::limits::{KILL_INTERVAL, RETRY_INTERVAL};
 
 /// The label of a reservation that names its claim.
 const CLAIM_LABEL: &str = "meseta.volume";
@@ -40,7 +40,7 @@ fn new_claim_id(job: &JobId, salt: u64) -> String {
 
 /// Reports whether any task may use a resource.
 pub(super) fn is_ordinary(resource: &Resource) -> bool {
-    resource.disk.is_none() && claim_of(resource).is_none()
+    resource.disk.is_none() && !resource.revocable && claim_of(resource).is_none()
 }
 
 fn operation(change: ResourceChange) -> Operation {
@@ -125,41 +125,64 @@ impl Jobs {
 
     pub(super) fn release_volume(&mut self, key: &VolumeKey) {
         let Some(claim) = self.tables.volumes.remove(key) else { return };
-        self.want_offers(&claim.reserver.role, LaneKind::Tasks);
+        self.want_role(&claim.reserver.role);
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }
 
-    /// Returns the operations that destroy the released volumes among offered resources.
-    pub(super) fn destroy_volumes(&self, offered: &Resources) -> Vec<Operation> {
-        let released = offered.filtered(|resource| {
-            claim_of(resource)
-                .is_some_and(|id| self.tables.volumes.contains_key(&VolumeKey::Released(id.to_owned())))
-        });
+    /// Reports whether the agent of a claim has any part of its volumes, unless that agent is away.
+    fn has_reservation(&self, claim: &VolumeClaim) -> Option<bool> {
+        let total = &self.agent(&claim.agent_id)?.info.resources;
+        Some(total.iter().any(|resource| claim_of(resource) == Some(&claim.id)))
+    }
+
+    /// Lets an instance choose another agent, after the creation of its volumes was refused.
+    pub(super) fn release_missing_volume(&mut self, key: &VolumeKey) {
+        let claim = self.tables.volumes.get(key);
+        if claim.is_some_and(|claim| !claim.created && self.has_reservation(claim) == Some(false)) {
+            self.release_volume(key);
+        }
+    }
+
+    /// Destroys the released volumes that no task uses, and forgets those that are gone. Nothing confirms the
+    /// operations, so they are repeated until the agent lacks the volumes.
+    pub(super) fn destroy_released_volumes(&mut self) {
+        let last = self.subscription.destroyed_at;
+        if !self.subscription.connected || (last <= self.now && self.now < last + RETRY_INTERVAL) {
+            return;
+        }
+        self.subscription.destroyed_at = self.now;
+        let mut gone = Vec::new();
+        for (key, claim) in self.tables.released_volumes() {
+            let since = claim.released_at.unwrap_or_default();
+            let is_gone = match self.has_reservation(claim) {
+                // The operation that creates the volumes may still be on its way, so their absence proves nothing at first.
+                Some(exists) => !exists && self.now >= since + KILL_INTERVAL,
+                None => self.trusts_clock() && self.now >= since + self.history,
+            };
+            if is_gone {
+                gone.push(key.clone());
+            }
+            self.held.extend(self.destruction(claim).map(Output::Call));
+        }
+        for key in gone {
+            self.tables.volumes.remove(&key);
+        }
+    }
+
+    /// Returns the call that destroys the unused volumes of a claim.
+    fn destruction(&self, claim: &VolumeClaim) -> Option<Call> {
+        let role = claim.reserver.role.clone();
+        let free = self.free_on(&claim.agent_id).filter(|_| self.subscription.roles.contains_key(&role))?;
         let mut operations = Vec::new();
-        for resource in released {
+        for resource in free.filtered(|resource| claim_of(resource) == Some(&claim.id)) {
             if resource.volume().is_some() {
                 operations.push(operation(ResourceChange::Destroy { volumes: resource.clone().into() }));
             }
-            operations.push(operation(ResourceChange::Unreserve {
-                resources: Resource { disk: None, ..resource }.into(),
-            }));
+            let resources = Resource { disk: None, ..resource }.into();
+            operations.push(operation(ResourceChange::Unreserve { resources }));
         }
-        operations
-    }
-
-    pub(super) fn forget_destroyed_volumes(&mut self) {
-        let trusts_clock = self.trusts_clock();
-        self.tables.volumes.retain(|claim| {
-            claim.released_at.is_none_or(|since| match self.agents.get(&claim.agent_id) {
-                // The operation that creates the volumes may still be on its way, so their absence proves
-                // nothing at first.
-                Some(agent) => {
-                    self.now < since + KILL_INTERVAL
-                        || agent.info.resources.iter().any(|resource| claim_of(resource) == Some(&claim.id))
-                }
-                None => !trusts_clock || self.now < since + self.history,
-            })
-        });
+        let offer_ids = vec![DirectOffer { agent_id: claim.agent_id.clone(), role }.id()];
+        (!operations.is_empty()).then(|| Call::Accept { offer_ids, operations, filters: Filters::default() })
     }
 }

@@ -56,8 +56,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         submitted_at: seconds(job.submitted_at),
         ended_at: job.ended_at.map(seconds),
         waiting: wait.as_ref().map(|wait| wait.reason),
-        queue: None,
-        wanted_offer: jobs.wanted_offer(name),
+        queue: jobs.queue_place(name),
+        wanted_offer: None,
         held: job.hold.is_some(),
         message: wait.map_or_else(|| job.result_reason().to_owned(), |wait| wait.message),
     }

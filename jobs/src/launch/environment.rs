@@ -32,6 +32,11 @@ impl TaskContext<'_> {
         all.set("MESETA_JOB", &spec.name);
         all.set("MESETA_INDEX", spec.index(self.task.position));
         all.set("MESETA_ATTEMPT", self.attempt);
+        all.set("MESETA_RESTART_COUNT", self.restarts);
+        if self.restarts > 0 {
+            // Scripts for Slurm test whether this variable is set.
+            all.set("SLURM_RESTART_COUNT", self.restarts);
+        }
         all.set("HOST", &self.task.host);
         self.add_ports(&mut all);
         if self.version.lease.is_some() {

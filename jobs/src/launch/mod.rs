@@ -49,6 +49,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) task: &'a Instance,
     /// Number of failed attempts.
     pub(crate) attempt: u32,
+    /// Number of earlier runs, whatever has ended them.
+    pub(crate) restarts: u32,
     pub(crate) peers: Option<&'a Peers>,
 }
 
@@ -95,7 +97,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
     task.ports = (1..).take(spec.ports.len()).collect();
     let mut parts = sizes(spec);
     parts[0] += port_resources(&task.ports);
-    TaskContext { version: &version, task: &task, attempt: 0, peers: None }.operation(parts)
+    TaskContext { version: &version, task: &task, attempt: 0, restarts: 0, peers: None }.operation(parts)
 }
 
 /// Applies the rules of job files, and then the master's rules for tasks. A user thus learns of a violation

@@ -1,8 +1,8 @@
 //! The machine with a small model of a cluster, for tests. The simulation in `integration/` runs it with real
 //! masters and agents.
 //!
-//! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, and others
-//! run until they are killed.
+//! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, `slow` ignores
+//! kills, and others run until they are killed.
 
 #![allow(clippy::unwrap_used, reason = "a failure of the model is a failure of its test")]
 
@@ -14,23 +14,24 @@ use std::time::Duration;
 use libactor::{Machine, Time};
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo, Request};
+use protocol::planning::{Capacity, ClusterUpdate, DirectOffer, LaunchConflict, RolePolicy};
 use protocol::store::StoreEntry;
 use protocol::{
-    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, FrameworkInfo, Offer, Operation, Reason,
-    Resources, Role, Source, TaskId, TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, FrameworkInfo, Operation, Reason, Resources, Role,
+    Source, TaskId, TaskInfo, TaskState, TaskStatus, Unavailability,
 };
 use scheduler_driver::core::Callback;
 
 pub use http::{request, respond};
 
-use crate::core::{Capacity, Input, Jobs, Output, RecordChange, Tables};
+use crate::core::{Input, Jobs, Output, RecordChange, Tables};
 use crate::storage::RecordStorage;
 use crate::time::parse_time;
 
 /// Time for which the scheduler retains ended jobs.
 const HISTORY: Duration = Duration::from_secs(3600);
 
-/// A scheduler with its store, a master that offers everything every second, and agents.
+/// A scheduler with its store, a master that lists its agents every second, and agents.
 #[derive(Debug)]
 pub struct ModelCluster {
     /// The machine under test.
@@ -53,8 +54,14 @@ pub struct ModelCluster {
     pub(crate) framework: FrameworkInfo,
     /// The roles that want offers.
     pub(crate) revived: BTreeSet<Role>,
-    /// The members of the waiting gangs.
-    pub(crate) gangs: BTreeMap<Role, Vec<Request>>,
+    /// The reservations that bind other frameworks.
+    pub(crate) reserved: Vec<Request>,
+    pub(crate) roles: RolePolicy,
+    /// The resources of other frameworks by agent.
+    pub(crate) used_by_others: BTreeMap<AgentId, Resources>,
+    pub(crate) windows: BTreeMap<AgentId, Unavailability>,
+    /// Number of launches that the master has refused.
+    pub(crate) conflicts: usize,
     /// The lowest number of serving tasks since a test has reset it.
     pub(crate) min_serving: usize,
     /// The highest number of running tasks since a test has reset it.
@@ -133,7 +140,11 @@ impl ModelCluster {
             inputs: VecDeque::new(),
             framework: FrameworkInfo::new(""),
             revived: BTreeSet::new(),
-            gangs: BTreeMap::new(),
+            reserved: Vec::new(),
+            roles: RolePolicy::default(),
+            used_by_others: BTreeMap::new(),
+            windows: BTreeMap::new(),
+            conflicts: 0,
             min_serving: 0,
             max_running: 0,
             launch_failure: None,
@@ -154,26 +165,24 @@ impl ModelCluster {
         self.settle();
     }
 
-    /// Lets time pass. In each second, tasks exit, the agents are listed, and their free resources are
-    /// offered.
+    /// Lets time pass. In each second, tasks exit, and the agents are listed.
     pub fn run(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
             self.end_exiting_tasks();
-            let capacities = self.agents.keys().map(|id| (id.clone(), self.capacity(id))).collect();
-            self.inputs.push_back(Input::Agents(capacities));
+            self.list_agents();
             self.settle();
-            for role in self.gangs.clone().keys() {
-                self.offer_gang(role);
-                self.settle();
-            }
-            for role in self.revived.clone() {
-                let offers =
-                    self.agents.keys().map(|agent_id| self.offer(&role, agent_id, self.unclaimed(agent_id)));
-                self.notify(Callback::Offers(offers.collect()));
-                self.settle();
-            }
         }
+    }
+
+    pub(crate) fn list_agents(&mut self) {
+        self.inputs.push_back(Input::Cluster(ClusterUpdate {
+            is_complete: true,
+            agents: self.agents.keys().map(|id| (id.clone(), Some(self.capacity(id)))).collect(),
+            roles: Some(self.roles.clone()),
+            used_by_others: BTreeMap::new(),
+            has_rivals: !self.used_by_others.is_empty(),
+        }));
     }
 
     fn end_exiting_tasks(&mut self) {
@@ -186,33 +195,16 @@ impl ModelCluster {
         }
     }
 
-    fn free(&self, id: &AgentId) -> Resources {
+    pub(crate) fn free(&self, id: &AgentId) -> Resources {
         let tasks = self.running.values().filter(|task| task.info.agent_id == *id);
         self.agents[id].resources.clone() - tasks.map(|task| &task.info.resources).sum()
     }
 
     fn capacity(&self, id: &AgentId) -> Capacity {
         Capacity {
-            info: self.agents[id].clone().into(),
-            free: self.free(id),
-            connected: true,
-            deactivated: false,
-        }
-    }
-
-    fn offer(&self, role: &Role, agent_id: &AgentId, resources: Resources) -> Offer {
-        Offer {
-            id: agent_id.as_str().into(),
-            framework_id: self.framework_id(),
-            agent_id: agent_id.clone(),
-            hostname: agent_id.to_string(),
-            address: format!("10.0.0.{}:5051", &agent_id.as_str()[1..]),
-            role: role.clone(),
-            resources,
-            attributes: self.agents[agent_id].attributes.clone(),
-            domain: None,
-            unavailability: None,
-            executor_ids: Vec::new(),
+            used_by_others: self.used_by_others.get(id).cloned().unwrap_or_default(),
+            unavailability: self.windows.get(id).copied(),
+            ..Capacity::idle(self.agents[id].clone().into(), format!("10.0.0.{}:5051", &id.as_str()[1..]))
         }
     }
 
@@ -272,7 +264,7 @@ impl ModelCluster {
             Output::Persist(changes) => self.persist(changes),
             Output::Subscribe(framework) => {
                 self.describe(framework.clone(), &framework.roles);
-                self.gangs.clear();
+                self.reserved.clear();
                 let master = MasterInfo {
                     id: "m".into(),
                     pid: String::new(),
@@ -317,26 +309,28 @@ impl ModelCluster {
         self.framework = framework;
     }
 
-    /// Offers a gang if its resources are free. Otherwise the gang waits.
-    fn offer_gang(&mut self, role: &Role) {
-        let Some(requests) = self.gangs.get(role) else { return };
-        let mut offers = Vec::new();
-        for request in requests {
-            let agent_id = request.agent_id.as_ref().unwrap();
-            if !self.agents.contains_key(agent_id) || !self.free(agent_id).contains(&request.resources) {
-                return;
+    /// Applies all operations of a direct launch. It drops the tasks if an agent is away, or other frameworks use their
+    /// resources. A collision with the scheduler's own tasks fails the test.
+    fn accept(&mut self, offer: &DirectOffer, operations: &[Operation]) {
+        assert!(self.framework.roles.contains(&offer.role), "the master would reject the role");
+        let tasks = || operations.iter().flat_map(Operation::tasks);
+        let is_taken = |task: &TaskInfo| {
+            let used = self.used_by_others.get(&task.agent_id).cloned();
+            used.is_some_and(|used| !(self.free(&task.agent_id) - used).contains(&task.resources))
+        };
+        if tasks().all(|task| self.agents.contains_key(&task.agent_id) && !is_taken(task)) {
+            for operation in operations {
+                self.apply(&self.framework_id(), &offer.agent_id, operation);
             }
-            let offer = self.offer(role, agent_id, request.resources.clone());
-            offers.push(Offer { id: offer.id.for_gang(), ..offer });
+            return;
         }
-        self.gangs.remove(role);
-        self.notify(Callback::Offers(offers));
-    }
-
-    /// Returns the free resources of an agent that no waiting gang holds.
-    fn unclaimed(&self, id: &AgentId) -> Resources {
-        let claims = self.gangs.values().flatten().filter(|request| request.agent_id.as_ref() == Some(id));
-        self.free(id) - claims.map(|request| &request.resources).sum()
+        self.conflicts += 1;
+        for task in tasks() {
+            let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Dropped, Source::Master);
+            status.agent_id = Some(task.agent_id.clone());
+            status.labels.push(LaunchConflict::Agent.to_label());
+            self.notify(Callback::Update(status));
+        }
     }
 
     fn call(&mut self, call: Call) {
@@ -349,18 +343,13 @@ impl ModelCluster {
                 self.revived.extend(roles);
             }
             Call::Suppress { roles } => self.revived.retain(|role| !roles.contains(role)),
+            Call::Kill { task_id, .. }
+                if self.running.get(&task_id).is_some_and(|task| command(&task.info) == "slow") => {}
             Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
             Call::Reconcile { tasks } => self.report_running(tasks.into_iter().map(|task| task.task_id)),
-            Call::Request { requests } => {
-                let role = requests[0].role.clone().unwrap();
-                self.gangs.insert(role.clone(), requests);
-                self.gangs.retain(|_, requests| !requests[0].resources.is_empty());
-                self.offer_gang(&role);
-            }
+            Call::Request { requests } => self.reserved = requests,
             Call::Accept { offer_ids, operations, .. } => {
-                for operation in operations {
-                    self.apply(&self.framework_id(), &offer_ids[0].as_str().into(), &operation);
-                }
+                self.accept(&DirectOffer::from_id(&offer_ids[0]).unwrap(), &operations);
             }
             _ => {}
         }

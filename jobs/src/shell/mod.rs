@@ -5,7 +5,6 @@
 //! without jobs writes nothing and has no framework.
 
 mod actor;
-mod agents;
 mod requests;
 mod server;
 #[cfg(test)]
@@ -24,14 +23,13 @@ use protocol::{AgentId, Role};
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, mpsc, watch};
 
-pub use agents::InvalidAgent;
-
 use self::actor::Chore;
 use self::server::ServerInput;
-use crate::core::{Capacity, Input, Jobs};
+use crate::core::{Input, Jobs};
 use crate::http::AdapterFactory;
 use crate::limits::{AGENTS_INTERVAL, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{LoadError, PREFIX, RecordStorage};
+use protocol::planning::{Capacity, ClusterUpdate};
 
 /// Settings of the scheduler.
 #[derive(Clone, Debug)]
@@ -40,6 +38,8 @@ pub struct JobsConfig {
     pub masters: String,
     /// Time for which ended jobs and tasks are retained.
     pub history: Duration,
+    /// The way in which fair share counts use.
+    pub shares: crate::core::ShareSettings,
     /// Permissions of HTTP clients.
     pub policy: SharedPolicy,
     /// The APIs to serve besides Meseta's own.
@@ -142,10 +142,6 @@ impl JobsService {
         self.listed_roles.send_replace(roles);
     }
 
-    fn listed_roles(&self) -> Input {
-        Input::ListedRoles(self.listed_roles.borrow().clone())
-    }
-
     /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the
     /// agents, unless no master answers.
     pub async fn run(
@@ -173,7 +169,7 @@ impl JobsService {
             .map_err(|error| TermError::Masters(error.into()))?;
         let (storage, tables) = RecordStorage::load(store.list(PREFIX).await?.entries)?;
         let mut jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
-        jobs.handle(self.node.clock().now(), self.listed_roles(), &mut Vec::new());
+        jobs.set_share_settings(self.config.shares);
         let (chores, queue) = mpsc::channel(MAX_CHORES);
         let (activity, mut is_active) = watch::channel(false);
         let mut policies = self.config.policy.subscribe();
@@ -181,8 +177,16 @@ impl JobsService {
         let list_agents = async {
             loop {
                 if let Some(agents) = agents().await {
-                    feed(&guard.0, self.listed_roles()).await?;
-                    feed(&guard.0, Input::Agents(agents)).await?;
+                    let agents = agents.into_iter().map(|(id, agent)| (id, Some(agent))).collect();
+                    feed(
+                        &guard.0,
+                        Input::Cluster(ClusterUpdate {
+                            is_complete: true,
+                            agents,
+                            ..ClusterUpdate::default()
+                        }),
+                    )
+                    .await?;
                 }
                 self.agents_listed.send_replace(self.node.clock().now());
                 self.destination.send_replace(Destination::Machine(guard.0.clone()));

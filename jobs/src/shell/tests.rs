@@ -49,8 +49,13 @@ impl PendingWatch {
 impl Fixture {
     fn new() -> Self {
         let history = Duration::from_secs(3600);
-        let config =
-            JobsConfig { masters: String::new(), history, policy: Default::default(), adapters: Vec::new() };
+        let config = JobsConfig {
+            shares: crate::core::ShareSettings::default(),
+            masters: String::new(),
+            history,
+            policy: Default::default(),
+            adapters: Vec::new(),
+        };
         let now = Time::from_nanos(1_000_000_000);
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();

@@ -19,7 +19,11 @@ fn array_runs_each_index_once_within_its_limit() {
     assert_eq!((launched(cluster, "MESETA_INDEX").as_str(), cluster.max_running), ("1 4 8 12 16 20 21", 2));
     assert_eq!(cluster.result("sim"), Some(Succeeded));
     cluster.run(3700);
-    assert_eq!(cluster.store.len(), 1, "the history must expire");
+    assert_eq!(
+        cluster.store.keys().filter(|key| !key.contains("/shares/")).count(),
+        1,
+        "the history must expire"
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use protocol::store::StoreEntry;
 use protocol::{Owner, Role, TaskState};
 use serde_json::json;
 
-use super::{Input, JobResult, ModelCluster, Submission, command, id, submission};
+use super::{JobResult, ModelCluster, Submission, command, id, submission};
 use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
 
 /// Submits a batch job of a principal. Its command is its name.
@@ -43,7 +43,6 @@ fn roles_come_and_go_with_their_jobs() {
     submit_as(cluster, "bob", "waits", "role='two';resources.cpus=5");
     cluster.run(2);
     assert_eq!(roles(cluster), ["*", "one", "two"]);
-    assert_eq!(cluster.revived, ["two".into()].into());
     cluster.jobs.stop(&id("waits"));
     cluster.run(60);
     assert_eq!(roles(cluster), ["*", "one"]);
@@ -53,13 +52,13 @@ fn roles_come_and_go_with_their_jobs() {
 #[test]
 fn role_that_the_master_does_not_list_delays_only_its_jobs() {
     let cluster = &mut ModelCluster::new(1);
-    cluster.inputs.push_back(Input::ListedRoles(["one".into()].into()));
+    cluster.roles.listed = ["one".into()].into();
     submit_as(cluster, "ann", "a", "role='one'");
     submit_as(cluster, "bob", "b", "role='two'");
     cluster.run(2);
     assert_eq!(roles(cluster), ["*", "one"]);
     cluster.assert_explains("b", "--roles");
-    cluster.inputs.push_back(Input::ListedRoles([].into()));
+    cluster.roles.listed = [].into();
     cluster.run(2);
     assert_eq!(cluster.census(command), "a b");
 }
@@ -68,7 +67,7 @@ fn role_that_the_master_does_not_list_delays_only_its_jobs() {
 fn roles_of_teams_need_not_be_listed() {
     let cluster = &mut ModelCluster::new(1);
     cluster.jobs.set_policy(&access::AccessPolicy::default());
-    cluster.inputs.push_back(Input::ListedRoles(["one".into()].into()));
+    cluster.roles.listed = ["one".into()].into();
     cluster.submit("a", "batch", "command='a';role='users/ann'", 2);
     assert_eq!(cluster.census(command), "a");
 }
@@ -111,36 +110,6 @@ fn owners_in_a_role_get_equal_shares_whatever_their_priorities() {
         cluster.run(1);
     }
     assert_eq!(cluster.census(command), "a a e e");
-}
-
-/// Returns a cluster in which a gang has claimed everything, and waits for a task that never ends.
-fn cluster_with_waiting_gang() -> ModelCluster {
-    let mut cluster = ModelCluster::new(2);
-    submit_as(&mut cluster, "bob", "b", "resources.cpus=1");
-    cluster.run(1);
-    submit_as(&mut cluster, "eve", "e", "nodes=2;resources.cpus=4;priority=100");
-    cluster.run(2);
-    cluster
-}
-
-#[test]
-fn waiting_gang_leaves_resources_to_owners_with_lower_shares() {
-    let cluster = &mut cluster_with_waiting_gang();
-    submit_as(cluster, "ann", "a", "resources.cpus=1");
-    cluster.run(2);
-    assert_eq!(cluster.census(command), "a b");
-    cluster.jobs.stop(&id("a"));
-    cluster.jobs.stop(&id("b"));
-    cluster.run(3);
-    assert_eq!(cluster.census(command), "e e");
-}
-
-#[test]
-fn waiting_gang_does_not_block_the_gang_of_another_owner() {
-    let cluster = &mut cluster_with_waiting_gang();
-    submit_as(cluster, "ann", "a", "nodes=2;resources.cpus=1");
-    cluster.run(2);
-    assert_eq!(cluster.census(command), "a a b");
 }
 
 /// Returns a cluster whose store and tasks are as the previous release has left them, with a framework for each job.
@@ -194,10 +163,8 @@ fn job_whose_old_task_may_still_run_is_stopped_with_the_reason() {
 fn large_descriptions_are_launched_a_few_at_a_time() {
     let cluster = &mut ModelCluster::new(1);
     let label = "x".repeat(200_000);
-    submit_as(cluster, "eve", "e", &format!("role='one';array='1-100';resources.cpus=5;labels.a='{label}'"));
-    cluster.run(2);
-    let mut vacancies = cluster.jobs.vacancies();
-    vacancies[0].free = "cpus:1000;mem:1000000;disk:1000000".parse().unwrap();
-    let count = cluster.jobs.place_lanes(&Role::from("one"), vacancies).len();
+    submit_as(cluster, "eve", "e", &format!("array='1-60';resources.cpus=0.01;labels.a='{label}'"));
+    cluster.settle();
+    let count = cluster.launched.len();
     assert!((30..=42).contains(&count), "{count} tasks were placed at once");
 }

@@ -44,7 +44,7 @@ fn describe_input(input: &Input) -> Vec<String> {
 fn describe_output(output: &Output) -> Vec<String> {
     match output {
         Output::Persist(changes) => {
-            let keys = changes.iter().map(|change| {
+            let keys = changes.iter().filter(|change| !change.key.starts_with("shares/")).map(|change| {
                 let key = change.key.replace("@00000000000", "@").replace("@0000000000", "@");
                 let is_random = key.starts_with("frameworks/") || key.starts_with("abandoned/");
                 let key = if is_random { key.split('/').next().unwrap() } else { &key };
@@ -74,7 +74,7 @@ fn describe_call(call: &Call) -> Vec<String> {
         }
         Call::Request { requests } => {
             let agents: Vec<_> = requests.iter().flat_map(|one| &one.agent_id).map(AgentId::as_str).collect();
-            format!("request a gang on [{}]", agents.join(" "))
+            format!("reserve [{}]", agents.join(" "))
         }
         other => panic!("no script expects {other:?}"),
     };

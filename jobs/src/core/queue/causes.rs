@@ -1,0 +1,327 @@
+//! The reasons why a job waits for resources, as sentences. They name no job of another team.
+
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+use api::jobs::{QueuePlace, WaitReason};
+use libactor::Time;
+use protocol::{AgentId, AgentInfo, Resource, Resources, Scalar};
+
+use super::UNKNOWN;
+use super::fleet::{Host, HostOrder};
+use super::placement::{Obstacle, Placer};
+use super::quotas::Counted;
+use super::search::{Hindrance, HostSearch};
+use super::waiting::Demand;
+use crate::core::review::{Wanted, free_positions};
+use crate::core::{Jobs, Wait};
+use crate::limits::MAX_EXPLAINED_AGENTS;
+use crate::time::{format_briefly, from_seconds};
+
+/// An agent on which the next task of a job does not fit.
+#[derive(Clone, Debug)]
+pub struct UnfitAgent<'a> {
+    /// The ID of the agent.
+    pub id: &'a AgentId,
+    /// The description of the agent.
+    pub info: &'a AgentInfo,
+    /// The first condition that the agent does not meet.
+    pub obstacle: Obstacle,
+}
+
+fn agents(count: usize) -> String {
+    if count == 1 { "1 agent".to_owned() } else { format!("{count} agents") }
+}
+
+impl HostSearch<'_> {
+    /// Describes an obstacle that agents with these resources have in common.
+    pub(super) fn describe(self, obstacle: &Obstacle, available: &[&Resources]) -> String {
+        let spec = &self.demand.version().spec;
+        match obstacle {
+            Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
+            Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
+            Obstacle::Volume(host) => format!("the volume on {host} is not available"),
+            Obstacle::Resource(name) => {
+                let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
+                let needed = self.demand.shape().size.clone() + volumes.collect();
+                let amounts = available.iter().map(|free| free.allocatable_to(&spec.role()).scalar(name));
+                format!(
+                    "{name}: {} needed, {} available",
+                    needed.scalar(name),
+                    amounts.max().unwrap_or(Scalar::ZERO)
+                )
+            }
+            Obstacle::Port(Some(port)) => format!("the port {port} is not available"),
+            Obstacle::Port(None) => "no port is available".to_owned(),
+        }
+    }
+
+    /// Returns the most lasting reason why the task does not start.
+    pub(super) fn explain(self) -> Wait {
+        let wait =
+            self.explain_impossible().or_else(|| self.explain_limits(1)).or_else(|| self.explain_agents());
+        wait.unwrap_or_else(|| Wait::new(WaitReason::Offer, "is about to start"))
+    }
+
+    /// Explains why the task would not start even if all agents were idle.
+    pub(super) fn explain_impossible(self) -> Option<Wait> {
+        if let Some(claim) = self.placer.claim(self.jobs, self.position)
+            && self.fleet().get(&claim.agent_id).is_none_or(|host| !host.is_usable)
+        {
+            let message = format!(
+                "waits for the agent {}, which has the volume of instance {} and is away or drained",
+                claim.host, self.position
+            );
+            return Some(Wait::new(WaitReason::VolumeAgent, message));
+        }
+        if self.fleet().usable == 0 {
+            return Some(Wait::new(WaitReason::NoAgents, "waits for agents: none is connected and active"));
+        }
+        if let Some(limit) = self.jobs.allowances(&self.demand.group).iter().find(|one| one.needed > one.max)
+        {
+            let message = format!(
+                "can never fit here: it needs {} {}, and the limit of {} is {}",
+                Scalar::from_millis(limit.needed),
+                limit.key.counted,
+                limit.key.scope,
+                Scalar::from_millis(limit.max)
+            );
+            return Some(Wait::new(WaitReason::NeverFits, message));
+        }
+        let mut suitable = 0;
+        if self.placer.choose_members(self.suitable_hosts().inspect(|_| suitable += 1)).is_some() {
+            return None;
+        }
+        if suitable == 0 {
+            return Some(self.explain_idle_agents());
+        }
+        let message = format!(
+            "can never fit here: the gang needs {} agents that meet its constraints together, and {} could run a member",
+            self.demand.shape().members,
+            agents(suitable)
+        );
+        Some(Wait::new(WaitReason::NeverFits, message))
+    }
+
+    /// Lists the obstacles of the agents for a task that fits on none of them.
+    fn explain_idle_agents(self) -> Wait {
+        let fleet = self.fleet();
+        let mut obstacles: BTreeMap<Obstacle, Vec<&Resources>> = BTreeMap::new();
+        for host in fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
+            let total = &host.info().resources;
+            if let Err(obstacle) = self.placer.fit(self.jobs, host, total, self.position) {
+                obstacles.entry(obstacle).or_default().push(total);
+            }
+        }
+        let mut causes = Vec::new();
+        for (obstacle, totals) in &obstacles {
+            causes.push(format!("{} ({})", self.describe(obstacle, totals), agents(totals.len())));
+        }
+        if fleet.usable > MAX_EXPLAINED_AGENTS {
+            causes.push(format!("these or other causes ({})", agents(fleet.usable - MAX_EXPLAINED_AGENTS)));
+        }
+        let unusable = fleet.all().len() - fleet.usable;
+        if unusable > 0 {
+            causes.push(format!("disconnected or deactivated ({})", agents(unusable)));
+        }
+        let causes = causes.join("; ");
+        let alone = Placer::new(self.jobs, self.demand.version(), []);
+        let search = HostSearch::new(self.jobs, self.demand, &alone).at_position(self.position);
+        if search.suitable_hosts().next().is_some() {
+            Wait::new(WaitReason::OtherTasks, format!("does not fit beside its other tasks: {causes}"))
+        } else {
+            Wait::new(WaitReason::NeverFits, format!("can never fit here: {causes}"))
+        }
+    }
+
+    /// Explains why limits or guarantees do not allow a number of starts.
+    pub(super) fn explain_limits(self, starts: u64) -> Option<Wait> {
+        let queue = &self.jobs.queue;
+        let group = &self.demand.group;
+        for limit in self.jobs.allowances(group) {
+            let starts = if limit.key.counted == Counted::RunningJobs { 1 } else { starts };
+            if queue.plan.pledges.starts_within(self.demand.name(), &limit) >= starts {
+                continue;
+            }
+            let is_kept = limit.used.saturating_add(limit.needed.saturating_mul(starts)) <= limit.max;
+            let message = format!(
+                "waits for the limit of {}: {} of {} {} are in use{}",
+                limit.key.scope,
+                Scalar::from_millis(limit.used),
+                Scalar::from_millis(limit.max),
+                limit.key.counted,
+                if is_kept { ", and the rest is kept for an earlier job" } else { "" }
+            );
+            return Some(Wait::new(WaitReason::Limit, message));
+        }
+        if self.jobs.starts_beside_guarantees(group).is_some_and(|allowed| allowed < starts) {
+            let message =
+                "waits because the free resources are guaranteed to other roles; see 'meseta quota'";
+            return Some(Wait::new(WaitReason::Limit, message));
+        }
+        let pause = queue.paused_groups.get(group)?;
+        Some(Wait::new(
+            WaitReason::Limit,
+            format!("waits because the master has refused it: {}", pause.message),
+        ))
+    }
+
+    /// Explains why suitable agents do not take the task now.
+    pub(super) fn explain_agents(self) -> Option<Wait> {
+        let reservation = self.jobs.queue.plan.of(self.demand.name());
+        if reservation.is_some_and(|reservation| reservation.is_preempting) {
+            return Some(Wait::new(
+                WaitReason::Preempting,
+                "waits until the tasks that it has preempted have ended",
+            ));
+        }
+        let with_room = || self.hosts(HostOrder::Pack).filter(|host| self.has_room(host));
+        if self.placer.choose_members(with_room()).is_some() {
+            if self.place().is_some() {
+                return None;
+            }
+            return with_room()
+                .find_map(|host| Some(self.describe_hindrance(host, &self.hindrance(host, 1)?)));
+        }
+        let reserved =
+            reservation.iter().flat_map(|one| one.agents.keys()).filter_map(|id| self.fleet().get(id));
+        let mut wait =
+            reserved.chain(self.suitable_hosts()).find_map(|host| self.explain_busy(host, &host.free))?;
+        if !self.fits_eventually() {
+            wait.message.push_str("; services use the resources that it needs");
+        }
+        Some(wait)
+    }
+
+    pub(super) fn explain_busy(self, host: &Host, free: &Resources) -> Option<Wait> {
+        let cause = self.describe(&self.placer.carve(self.jobs, free, self.position).err()?, &[free]);
+        let message = format!("waits for the agent {}, which is busy ({cause})", host.info().hostname);
+        Some(Wait::new(WaitReason::BusyAgents, message))
+    }
+
+    pub(super) fn describe_hindrance(self, host: &Host, hindrance: &Hindrance<'_>) -> Wait {
+        let hostname = &host.info().hostname;
+        match hindrance {
+            Hindrance::Conflict(message) => Wait::new(
+                WaitReason::Offer,
+                format!("waits because the master has refused it on {hostname}: {message}"),
+            ),
+            Hindrance::Maintenance => {
+                let start = Time::from_nanos(host.capacity.unavailability.map_or(0, |window| window.start.0));
+                let message = format!(
+                    "would not end before the maintenance of {hostname} at {}",
+                    format_briefly(start)
+                );
+                Wait::new(WaitReason::Maintenance, message)
+            }
+            Hindrance::Reservation(reservation) => {
+                let team = reservation.job.team();
+                let holder = if team == self.demand.name().team() {
+                    "an earlier job".to_owned()
+                } else {
+                    format!("a job of the team '{team}'")
+                };
+                let latest_end = reservation.start - self.demand.version().spec.kill_grace();
+                let remedy = if reservation.start >= UNKNOWN {
+                    "; a job with a time limit could use them".to_owned()
+                } else if latest_end > self.jobs.now {
+                    format!("; a job whose time limit ends by {} could use them", format_briefly(latest_end))
+                } else {
+                    String::new()
+                };
+                let message = format!(
+                    "waits because the free resources of {hostname} are reserved for {holder}{remedy}"
+                );
+                Wait::new(WaitReason::Reservation, message)
+            }
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns why the job directly before another one is ahead of it.
+    fn describe_predecessor(&self, demand: &Demand, ahead: &Demand) -> &'static str {
+        let own = demand.standing();
+        let other = ahead.standing();
+        let turn = self.turn_of(ahead);
+        if other.tier > own.tier {
+            "a job of a higher class or role"
+        } else if turn.is_firm() {
+            "a job with a reservation"
+        } else if turn.is_promoted() {
+            "a job that has waited for more than a day"
+        } else if other.account.team != own.account.team {
+            "a team that has used less of its share"
+        } else if other.account.member != own.account.member {
+            "a user who has used less of their share"
+        } else {
+            "another job of the same user"
+        }
+    }
+
+    /// Adds the place in the queue and the estimated start to a reason, unless the job cannot start anyway.
+    pub(super) fn with_place(
+        &self,
+        mut wait: Wait,
+        demand: &Demand,
+        place: impl FnOnce() -> QueuePlace,
+    ) -> Wait {
+        use WaitReason::{BusyAgents, Limit, Maintenance, Preempting, Reservation};
+        if ![BusyAgents, Limit, Maintenance, Preempting, Reservation].contains(&wait.reason) {
+            return wait;
+        }
+        let place = place();
+        wait.message += &format!("; number {} in the queue", place.position);
+        if let Some(ahead) = self.demand_before(place.position) {
+            wait.message += &format!(", behind {}", self.describe_predecessor(demand, ahead));
+        }
+        let start = place.estimated_start.map(from_seconds);
+        wait.message += &match start {
+            Some(start) if start <= self.now + std::time::Duration::from_secs(1) => {
+                "; expected to start soon".to_owned()
+            }
+            Some(start) if place.reserved => format!("; has a reservation for {}", format_briefly(start)),
+            Some(start) => format!("; expected to start by {}", format_briefly(start)),
+            None if place.reserved => "; has a reservation behind tasks without a time limit".to_owned(),
+            None => "; no start can be estimated".to_owned(),
+        };
+        wait
+    }
+
+    pub(in crate::core) fn explain_demand(&self, name: &JobId) -> Option<Wait> {
+        let demand = self.queue.demands.get(name)?;
+        if let Some(wait) = self.explain_subscription(&demand.standing().role) {
+            return Some(wait);
+        }
+        let placer = Placer::new(self, demand.version(), self.tasks(name));
+        let wait = HostSearch::new(self, demand, &placer).explain();
+        Some(self.with_place(wait, demand, || self.queue_place(name).unwrap_or_default()))
+    }
+
+    /// Explains why a job would not start even if the present agents were idle.
+    pub fn why_impossible(&self, name: &JobId) -> Option<String> {
+        let version = self.current(name);
+        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+        let demand = self.new_demand(wanted, &version.spec);
+        let wait = HostSearch::new(self, &demand, &Placer::new(self, version, [])).explain_impossible()?;
+        Some(format!("the job {}", wait.message))
+    }
+
+    /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.
+    pub fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'_>> {
+        let Some(demand) = self.queue.demands.get(name) else { return Vec::new() };
+        let placer = Placer::new(self, demand.version(), self.tasks(name));
+        let mut unfit = Vec::new();
+        for host in self.queue.fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
+            if let Err(obstacle) = placer.fit(self, host, &host.free, demand.next_position()) {
+                unfit.push(UnfitAgent { id: &host.id, info: host.info(), obstacle });
+            }
+        }
+        unfit
+    }
+
+    /// Returns the time at which the agents were last found to have no room for a waiting job.
+    pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
+        self.waiting_since(name).map(|since| since.max(self.queue.next_pass_at.min(self.now)))
+    }
+}

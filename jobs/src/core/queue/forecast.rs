@@ -1,0 +1,366 @@
+//! The places and estimated starts of all waiting jobs. No decision depends on them, so they are computed only when
+//! a user asks, and the result for a long queue is reused for a while.
+//!
+//! The forecast starts the jobs in the order of the queue, and lets each task use its whole time limit. It follows the
+//! amounts of the cluster, of each limit, and of the agents that suit the first shapes. It ignores backfill.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use api::job_file::JobId;
+use api::jobs::{QueueEntry, QueuePlace, WaitReason};
+use libactor::Time;
+
+use super::bookings::Tenure;
+use super::lineup::{Lineup, QueueTurn};
+use super::placement::Placer;
+use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
+use super::search::HostSearch;
+use super::waiting::{Demand, GroupKey, Shape};
+use super::{NEVER, UNKNOWN};
+use crate::core::Jobs;
+use crate::limits::{
+    FORECAST_AGE_PER_STEP, FORECAST_SHAPES, FREE_STEPS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
+};
+use crate::time::seconds;
+
+/// The time for which a task without a limit is expected to be charged.
+const ASSUMED_TENURE: Duration = Duration::from_secs(3600);
+
+/// Amounts by the time from which they are free.
+#[derive(Debug, Default)]
+struct Availability {
+    free_from: BTreeMap<Time, u64>,
+    total: u64,
+}
+
+impl Availability {
+    fn add(&mut self, at: Time, amount: u64) {
+        if at < NEVER && amount > 0 {
+            let entry = self.free_from.entry(at).or_default();
+            *entry = entry.saturating_add(amount);
+            self.total = self.total.saturating_add(amount);
+        }
+    }
+
+    fn earliest(&self, mut amount: u64) -> Time {
+        let enough = self.free_from.iter().find(|(_, free)| {
+            amount = amount.saturating_sub(**free);
+            amount == 0
+        });
+        enough.map_or(NEVER, |(at, _)| *at)
+    }
+
+    /// Uses the amounts that have become free last, so that the others remain for earlier starts.
+    fn occupy(&mut self, amount: u64, start: Time, end: Time) {
+        let mut missing = amount;
+        while missing > 0
+            && let Some((&at, free)) = self.free_from.range_mut(..=start).next_back()
+        {
+            let taken = missing.min(*free);
+            *free -= taken;
+            missing -= taken;
+            self.total = self.total.saturating_sub(taken);
+            if *free == 0 {
+                self.free_from.remove(&at);
+            }
+        }
+        self.add(end, amount - missing);
+    }
+}
+
+/// Something of which jobs need an amount.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Supply<'a> {
+    /// A resource of all agents.
+    Cluster(&'a str),
+    /// The places for tasks of one shape.
+    Places(&'a Shape),
+    Limit(LimitKey),
+}
+
+/// The amount of a supply that one start needs.
+#[derive(Clone, Copy)]
+struct SupplyNeed {
+    /// The position in [`Forecaster::supplies`].
+    supply: usize,
+    amount: u64,
+    /// Whether only the first start of a job needs the amount.
+    is_per_job: bool,
+}
+
+/// The properties that the forecast derives once for each group.
+#[derive(Clone)]
+struct GroupNeeds {
+    reason: WaitReason,
+    /// Absent if the group cannot start.
+    needs: Option<Vec<SupplyNeed>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ExpectedStart {
+    position: usize,
+    at: Time,
+    reason: WaitReason,
+}
+
+/// The expected order of the waiting jobs.
+#[derive(Debug, Default)]
+pub(super) struct Forecast {
+    order: Vec<JobId>,
+    starts: BTreeMap<JobId, ExpectedStart>,
+    /// The time from which a change of the queue discards the forecast.
+    expires_at: Time,
+}
+
+struct Forecaster<'a> {
+    jobs: &'a Jobs,
+    numbers: BTreeMap<Supply<'a>, usize>,
+    supplies: Vec<Availability>,
+    groups: BTreeMap<&'a GroupKey, GroupNeeds>,
+}
+
+impl HostSearch<'_> {
+    /// Returns the times at which places for the task become free.
+    fn places(self) -> Availability {
+        let shape = self.demand.shape();
+        let most = if shape.members > 1 { 1 } else { u64::MAX };
+        let mut places = Availability::default();
+        for host in self.suitable_hosts() {
+            self.fleet().count_steps(host.bookings.len());
+            let mut load = host.free_load;
+            let mut counted = load.copies(shape.load).min(most);
+            places.add(self.after_maintenance(host, self.jobs.now), counted);
+            for release in host.releases(self.demand.standing(), self.jobs.now) {
+                load = load.plus(release.load);
+                let copies = load.copies(shape.load).min(most);
+                places.add(self.after_maintenance(host, release.at), copies - counted);
+                counted = copies;
+            }
+        }
+        places
+    }
+
+    fn cluster_supply(self, name: &str) -> Availability {
+        let mut supply = Availability::default();
+        for host in self.fleet().all_usable() {
+            self.fleet().count_steps(host.bookings.len());
+            supply.add(self.jobs.now, host.free.scalar(name).millis());
+            for release in host.releases(self.demand.standing(), self.jobs.now) {
+                supply.add(release.at, release.resources.scalar(name).millis());
+            }
+        }
+        supply
+    }
+
+    fn limit_supply(self, allowance: &Allowance) -> Availability {
+        let queue = &self.jobs.queue;
+        let mut supply = Availability::default();
+        supply.add(self.jobs.now, allowance.max.saturating_sub(allowance.used));
+        for job in queue.consumption.batch_jobs(&allowance.key.scope) {
+            let mut last_end = self.jobs.now;
+            for booking in self.jobs.bookings_of(job) {
+                queue.fleet.count_steps(1);
+                last_end = last_end.max(booking.end);
+                if let Counted::Resource(name) = &allowance.key.counted {
+                    supply.add(booking.end.max(self.jobs.now), booking.size.scalar(name).millis());
+                }
+            }
+            if allowance.key.counted == Counted::RunningJobs {
+                supply.add(last_end, ONE_JOB);
+            }
+        }
+        supply
+    }
+}
+
+impl<'a> Forecaster<'a> {
+    fn need(&mut self, supply: Supply<'a>, amount: u64, create: impl FnOnce() -> Availability) -> SupplyNeed {
+        let is_per_job = matches!(&supply, Supply::Limit(key) if key.counted == Counted::RunningJobs);
+        let number = *self.numbers.entry(supply).or_insert(self.supplies.len());
+        if number == self.supplies.len() {
+            self.supplies.push(create());
+        }
+        SupplyNeed { supply: number, amount, is_per_job }
+    }
+
+    fn needs_of(&mut self, demand: &'a Demand) -> GroupNeeds {
+        if let Some(known) = self.groups.get(&*demand.group) {
+            return known.clone();
+        }
+        let jobs = self.jobs;
+        let shape = demand.shape();
+        let placer = Placer::new(jobs, demand.version(), jobs.tasks(demand.name()));
+        let search = HostSearch::new(jobs, demand, &placer);
+        let allowances = jobs.allowances(&demand.group);
+        let is_early = self.groups.len() < FORECAST_SHAPES;
+        let can_start = jobs.is_permitted(&demand.standing().role)
+            && allowances.iter().all(Allowance::is_reachable)
+            && jobs.starts_beside_guarantees(&demand.group) != Some(0)
+            && search.fits_eventually();
+        let needs = can_start.then(|| {
+            let mut needs = Vec::new();
+            for name in shape.size.iter().map(|resource| &*resource.name) {
+                needs.push(
+                    self.need(Supply::Cluster(name), demand.group.need(name), || search.cluster_supply(name)),
+                );
+            }
+            for limit in &allowances {
+                needs.push(
+                    self.need(Supply::Limit(limit.key.clone()), limit.needed, || search.limit_supply(limit)),
+                );
+            }
+            if is_early || self.numbers.contains_key(&Supply::Places(shape)) {
+                needs.push(self.need(Supply::Places(shape), shape.members as u64, || search.places()));
+            }
+            needs
+        });
+        let wait = if is_early { Some(search.explain()) } else { search.explain_limits(1) };
+        let group = GroupNeeds { reason: wait.map_or(WaitReason::Resources, |wait| wait.reason), needs };
+        self.groups.insert(&demand.group, group.clone());
+        group
+    }
+
+    /// Starts `count` further tasks or gangs of a job, in as many waves as they need. Returns the time of their start.
+    fn start(&mut self, demand: &Demand, needs: &[SupplyNeed], count: u64, is_first: bool) -> Time {
+        let needs = needs.iter().filter(|need| is_first || !need.is_per_job);
+        let at_once =
+            needs.clone().map(|need| self.supplies[need.supply].total / need.amount).fold(count, u64::min);
+        if at_once == 0 {
+            return NEVER;
+        }
+        let times = needs.clone().map(|need| self.supplies[need.supply].earliest(need.amount * at_once));
+        let reservation = self.jobs.queue.plan.of(demand.name()).filter(|_| is_first);
+        let start = reservation
+            .map_or_else(|| times.fold(self.jobs.now, Time::max), |one| one.start.max(self.jobs.now));
+        let tenure = match demand.tenure {
+            Tenure::Limited(length) => Tenure::Limited(length.saturating_mul(count.div_ceil(at_once) as u32)),
+            other => other,
+        };
+        for need in needs {
+            self.supplies[need.supply].occupy(need.amount * at_once, start, tenure.end(start));
+        }
+        start
+    }
+}
+
+impl Forecast {
+    fn push(&mut self, job: &JobId, at: Time, reason: WaitReason) {
+        self.order.push(job.clone());
+        self.starts.insert(job.clone(), ExpectedStart { position: self.order.len(), at, reason });
+    }
+
+    /// Predicts the queue. With a `further` job that was not submitted, the prediction ends at that job.
+    fn new<'a>(jobs: &'a Jobs, further: Option<&'a Demand>) -> Self {
+        let queue = &jobs.queue;
+        let first_step = queue.fleet.steps();
+        let mut forecaster =
+            Forecaster { jobs, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
+        let mut forecast = Self::default();
+        let mut lineup = Lineup::new(jobs, further);
+        let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
+        while let Some(turn) = lineup.next_turn(jobs) {
+            let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };
+            let GroupNeeds { reason, needs } = forecaster.needs_of(demand);
+            // The tasks of an array alternate with other jobs. Growing portions approximate that in a few steps.
+            let before = started.remove(demand.name()).unwrap_or(0);
+            let all = (demand.wanted.count / demand.shape().members) as u64;
+            let count = before.max(1).min(all - before);
+            let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
+            if before == 0 {
+                forecast.push(demand.name(), start, reason);
+            }
+            if !queue.demands.contains_key(demand.name()) {
+                break;
+            }
+            if start < NEVER && turn.is_promoted() {
+                lineup.use_promotion();
+            }
+            // Each charge sorts the members of a team again. Far back in a huge queue, that is not worth its time.
+            if start < NEVER && queue.fleet.steps() - first_step < MAX_FORECAST_STEPS {
+                let length =
+                    if let Tenure::Limited(length) = demand.tenure { length } else { ASSUMED_TENURE };
+                let tasks = u128::from(count) * demand.shape().members as u128;
+                let cost = u128::from(queue.settings.cost(&demand.shape().size));
+                lineup.expect_use(demand.standing(), (cost * tasks).saturating_mul(length.as_millis()));
+            }
+            let mut later = queue.groups[&demand.group].by_rank.range((Excluded(&demand.rank), Unbounded));
+            if start < NEVER && before + count < all {
+                started.insert(demand.name(), before + count);
+                lineup.follow_with(QueueTurn::of_rank(&demand.rank, false));
+            } else if let Some(next) = later.next() {
+                lineup.follow_with(QueueTurn::of_rank(next, false));
+            }
+        }
+        let steps =
+            (queue.fleet.steps() - first_step).saturating_sub(FREE_STEPS).try_into().unwrap_or(u32::MAX);
+        forecast.expires_at = jobs.now + FORECAST_AGE_PER_STEP.saturating_mul(steps).min(MAX_FORECAST_AGE);
+        forecast
+    }
+}
+
+impl Jobs {
+    /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
+    pub(in crate::core) fn expire_forecast(&mut self) {
+        let queue = &mut self.queue;
+        if queue.has_stale_forecast
+            && queue.forecast.get().is_none_or(|forecast| forecast.expires_at <= self.now)
+        {
+            queue.forecast.take();
+            queue.has_stale_forecast = false;
+        }
+    }
+
+    fn forecast(&self) -> &Forecast {
+        self.queue.forecast.get_or_init(|| Forecast::new(self, None))
+    }
+
+    /// Returns the place of a job. A job that is newer than the forecast counts as the last one.
+    fn place_in(&self, forecast: &Forecast, name: &JobId) -> QueuePlace {
+        let expected = forecast.starts.get(name);
+        let reservation = self.queue.plan.of(name);
+        let start = reservation.map(|one| one.start).or(expected.map(|expected| expected.at));
+        QueuePlace {
+            position: expected.map_or(self.queue_len(), |expected| expected.position),
+            estimated_start: start.filter(|start| *start < UNKNOWN).map(|start| seconds(start.max(self.now))),
+            reserved: reservation.is_some(),
+        }
+    }
+
+    /// Returns the place of a job that waits for resources.
+    pub fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
+        self.waits_for_resources(name).then(|| self.place_in(self.forecast(), name))
+    }
+
+    /// Returns the place that a job would get if it were submitted.
+    pub(super) fn place_of_further(&self, demand: &Demand) -> QueuePlace {
+        self.queue_place(demand.name())
+            .unwrap_or_else(|| self.place_in(&Forecast::new(self, Some(demand)), demand.name()))
+    }
+
+    /// Returns the job directly before a position in the queue.
+    pub(super) fn demand_before(&self, position: usize) -> Option<&Demand> {
+        self.queue.demands.get(self.forecast().order.get(position.checked_sub(2)?)?)
+    }
+
+    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
+    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
+        let forecast = self.forecast();
+        let demands =
+            forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));
+        let entries = demands.map(|demand| QueueEntry {
+            place: self.place_in(forecast, demand.name()),
+            class: demand.standing().tier.class,
+            user: Some(demand.standing().account.person.clone()),
+            time_limit_secs: demand.version().spec.time_limit.as_ref().map(|limit| limit.0.as_secs()),
+            waiting: forecast.starts[demand.name()].reason,
+            team: demand.name().team(),
+            name: Some(demand.name().clone()),
+            tasks: demand.wanted.count,
+            resources: demand.shape().size.to_string(),
+            submitted_at: seconds(demand.rank.queued_at),
+        });
+        entries.collect()
+    }
+}

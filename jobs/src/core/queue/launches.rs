@@ -1,0 +1,168 @@
+//! Direct launches, and the conflicts with which the master refuses them.
+
+use std::time::Duration;
+
+use libactor::Time;
+use protocol::messages::Call;
+use protocol::planning::{DirectOffer, LaunchConflict};
+use protocol::{Filters, Operation, Resources, TaskState};
+
+use super::bookings::BookingKey;
+use super::placement::{Fit, Placement};
+use crate::core::batch::retry_key;
+use crate::core::records::{Reserver, VolumeClaim};
+use crate::core::review::{Wanted, free_positions};
+use crate::core::{Instance, JobVersion, Jobs, Output, TaskKey, VersionKey, VolumeKey};
+use crate::launch::{Peers, TaskContext};
+use crate::limits::{MAX_CONFLICT_PAUSE, MIN_CONFLICT_PAUSE};
+
+/// The time after a conflict in which the launch is not tried again.
+#[derive(Debug, Default)]
+pub(super) struct ConflictPause {
+    pub(super) until: Time,
+    length: Duration,
+    /// The master's description of the conflict.
+    pub(super) message: String,
+}
+
+impl ConflictPause {
+    /// Starts the next pause, which is twice as long if the previous one has just ended.
+    fn extend(&mut self, now: Time, message: String) {
+        if self.until <= now {
+            let is_repeated = now < self.until + self.length + MIN_CONFLICT_PAUSE * 4;
+            let doubled = if is_repeated { 2 * self.length } else { Duration::ZERO };
+            self.length = doubled.clamp(MIN_CONFLICT_PAUSE, MAX_CONFLICT_PAUSE);
+            self.until = now + self.length;
+        }
+        self.message = message;
+    }
+}
+
+fn ip_of(address: &str) -> String {
+    let (ip, _) = address.rsplit_once(':').unwrap_or_default();
+    ip.trim_matches(['[', ']']).to_owned()
+}
+
+impl Jobs {
+    /// Estimates the size of the launch of one instance, which is never zero. Each container repeats parts of the job.
+    pub(super) fn launch_bytes(&self, version: &JobVersion) -> u64 {
+        let stored = self.tables.versions.bytes_of(&VersionKey::new(&version.spec.name, version.number));
+        stored.max(1) * (1 + version.spec.sidecars.len() as u64)
+    }
+
+    /// Records one task or all members of a gang, and sends them to the master in one call.
+    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) {
+        let peers = version.spec.nodes.map(|_| {
+            let agent = |placement: &Placement| &self.queue.fleet.visit(&placement.agent_id).capacity;
+            let hosts: Vec<&str> =
+                placements.iter().map(|member| agent(member).info.hostname.as_str()).collect();
+            Peers {
+                hosts: hosts.join(","),
+                leader_ip: ip_of(&agent(&placements[0]).address),
+                leader_port: placements[0].fit.ports[version.spec.ports.len()],
+            }
+        });
+        let mut offer_ids = Vec::new();
+        let mut operations = Vec::new();
+        for placement in placements {
+            offer_ids
+                .push(DirectOffer { agent_id: placement.agent_id.clone(), role: version.spec.role() }.id());
+            operations.extend(self.add_task(version, placement, peers.as_ref()));
+        }
+        self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters: Filters::default() }));
+        self.stale.insert(version.spec.name.clone());
+    }
+
+    /// Records and books a new task. Returns its operations.
+    fn add_task(
+        &mut self,
+        version: &JobVersion,
+        placement: Placement,
+        peers: Option<&Peers>,
+    ) -> Vec<Operation> {
+        let name = &version.spec.name;
+        let Placement { position, agent_id, fit: Fit { mut parts, ports, volumes, .. } } = placement;
+        let agent = &self.queue.fleet.visit(&agent_id).capacity;
+        let mut operations = Vec::new();
+        if let Some(plan) = volumes {
+            parts[0] += plan.volumes;
+            operations = plan.operations;
+            let key = VolumeKey::of_instance(name, position);
+            if !self.tables.volumes.contains_key(&key) {
+                let claim = VolumeClaim {
+                    id: plan.claim_id,
+                    agent_id: agent_id.clone(),
+                    host: agent.info.hostname.clone(),
+                    reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
+                    created: false,
+                    released_at: None,
+                };
+                self.tables.volumes.insert(key, claim);
+            }
+        }
+        let job = self.tables.jobs.edit(name);
+        job.launched += 1;
+        let key = TaskKey { job: name.clone(), serial: job.launched };
+        let task_id =
+            format!("{}.{}.{}-{}", name.task_id_prefix(), version.spec.index(position), job.tag, key.serial);
+        let framework_id = self.subscription.id.clone().expect("only a subscribed scheduler launches");
+        let is_special = parts.iter().flatten().any(|resource| !resource.reservations.is_empty());
+        let task = Instance {
+            host: agent.info.hostname.clone(),
+            ip: ip_of(&agent.address),
+            agent_address: Some(agent.address.clone()),
+            ports,
+            position,
+            launched_at: self.now,
+            special_resources: is_special.then(|| parts.iter().sum::<Resources>()),
+            ..Instance::new(task_id.into(), framework_id, agent_id, version)
+        };
+        let attempt = job.retries.get(&retry_key(&version.spec, position)).map_or(0, |retry| retry.failures);
+        let restarts = self.restart_count(name, position);
+        operations.push(TaskContext { version, task: &task, attempt, restarts, peers }.operation(parts));
+        self.task_keys.insert(task.id.clone(), key.clone());
+        self.tables.tasks.insert(key.clone(), task);
+        self.book_task(&key);
+        self.touch_task(&key);
+        self.queue.salt = self.random.next_u64();
+        operations
+    }
+
+    /// Returns a task to the queue after the master has refused it. That is neither an attempt nor a failure.
+    pub(in crate::core) fn undo_launch(&mut self, key: &TaskKey, conflict: LaunchConflict, message: String) {
+        let Some(task) = self.tables.tasks.remove(key) else { return };
+        let name = &key.job;
+        let version = self.version(name, task.version).clone();
+        self.task_keys.remove(&task.id);
+        self.unbook(&BookingKey::Task(key.clone()));
+        self.release_missing_volume(&VolumeKey::of_instance(name, task.position));
+        self.stale.insert(name.clone());
+        let pause = match conflict {
+            LaunchConflict::Agent => self.queue.paused_agents.entry(task.agent_id.clone()).or_default(),
+            LaunchConflict::Role | LaunchConflict::Sibling => {
+                let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+                let group = self.new_demand(wanted, &self.current(name).spec).group;
+                self.queue.paused_groups.entry(group).or_default()
+            }
+        };
+        pause.extend(self.now, message.clone());
+        if version.lease.is_some() {
+            // The client may have seen the task, and would wait for its output.
+            let revision = self.revisions.advance();
+            let mut task =
+                Instance { state: TaskState::Dropped, ended_at: Some(self.now), message, revision, ..task };
+            task.end_sidecars();
+            self.archive(key, task);
+        }
+    }
+
+    /// Forgets old conflicts, and returns the next time at which a launch may be tried again.
+    pub(super) fn end_of_next_pause(&mut self) -> Option<Time> {
+        let queue = &mut self.queue;
+        let is_recent = |pause: &ConflictPause| self.now < pause.until + MAX_CONFLICT_PAUSE;
+        queue.paused_agents.retain(|_, pause| is_recent(pause));
+        queue.paused_groups.retain(|_, pause| is_recent(pause));
+        let pauses = queue.paused_agents.values().chain(queue.paused_groups.values());
+        pauses.map(|pause| pause.until).filter(|until| *until > self.now).min()
+    }
+}

@@ -1,0 +1,236 @@
+//! The queue of all teams: it decides when and where the tasks start that the reviews of jobs want.
+//! `docs/internals/queue.md` has the design, and a table of the modules.
+//!
+//! ```text
+//!   demand ──► group ──► its turn in a pass ──► fits, and delays no reservation ──► launch ──► booking
+//!                ▲               └──► reservation ──► preemption                       │
+//!                └──────────────────────── the master reports a conflict ◄─────────────┘
+//! ```
+
+mod bookings;
+mod causes;
+mod fleet;
+mod forecast;
+mod launches;
+mod lineup;
+mod load;
+mod pass;
+mod placement;
+mod plan;
+mod preemption;
+mod quotas;
+mod reservations;
+mod rivals;
+mod search;
+mod shares;
+mod standing;
+mod waiting;
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::{AgentId, Owner, Resources, Role};
+
+pub(super) use bookings::KeptPlace;
+pub use causes::UnfitAgent;
+pub use placement::Obstacle;
+pub use shares::{ShareKey, ShareRecord, ShareSettings};
+
+use super::Jobs;
+use crate::limits::RESERVATION_RECOVERY;
+use bookings::{Booking, BookingKey};
+use launches::ConflictPause;
+use standing::Standing;
+use waiting::{Demand, GroupKey, WaitingGroup};
+
+/// The end of a task that does not end by itself.
+const NEVER: Time = Time::from_nanos(u64::MAX);
+/// The end of a batch task without a time limit, or of a task of another framework. It follows all known times.
+const UNKNOWN: Time = Time::from_nanos(u64::MAX - 1);
+
+/// The state of the queue that a new leader derives from the records and from the master.
+#[derive(Debug, Default)]
+pub(super) struct JobQueue {
+    settings: ShareSettings,
+    pub(super) roles: RolePolicy,
+    /// The resources of other frameworks in the roles with a quota.
+    used_by_others: BTreeMap<Role, Resources>,
+    fleet: fleet::Fleet,
+    bookings: BTreeMap<BookingKey, Arc<Booking>>,
+    consumption: quotas::Consumption,
+    /// The standings of all bookings and demands, which share them.
+    standings: BTreeSet<Arc<Standing>>,
+    demands: BTreeMap<JobId, Demand>,
+    groups: BTreeMap<Arc<GroupKey>, WaitingGroup>,
+    promotions: BTreeMap<ShareKey, lineup::Promotion>,
+    /// Number of instances of each service that have released their resources since the last pass.
+    returning: BTreeMap<JobId, usize>,
+    /// Services that keep a place on an agent which is not registered.
+    unkept: BTreeSet<JobId>,
+    plan: reservations::QueuePlan,
+    paused_agents: BTreeMap<AgentId, ConflictPause>,
+    paused_groups: BTreeMap<Arc<GroupKey>, ConflictPause>,
+    rivalry: rivals::Rivalry,
+    /// Whether anything has changed since the last pass that could start a job or move a reservation.
+    pub(super) needs_pass: bool,
+    next_pass_at: Time,
+    /// The time until which agents may still be looking for a new leader.
+    recovers_until: Time,
+    /// Varies the ports of tasks and the IDs of volumes.
+    salt: u64,
+    forecast: OnceCell<forecast::Forecast>,
+    has_stale_forecast: bool,
+}
+
+/// The use of a role by the jobs of an owner.
+pub(super) struct RoleOfOwner<'a> {
+    pub(super) role: &'a Role,
+    pub(super) owner: &'a Owner,
+    pub(super) is_waiting: bool,
+}
+
+impl JobQueue {
+    pub(super) fn new(now: Time) -> Self {
+        Self { recovers_until: now + RESERVATION_RECOVERY, ..Self::default() }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.demands.is_empty() && self.bookings.is_empty() && !self.rivalry.has_offers()
+    }
+
+    pub(super) fn roles_of_owners(&self) -> impl Iterator<Item = RoleOfOwner<'_>> {
+        let waiting: BTreeSet<_> = self.groups.keys().map(|group| &group.standing).collect();
+        self.standings.iter().map(move |standing| RoleOfOwner {
+            role: &standing.role,
+            owner: &standing.owner,
+            is_waiting: waiting.contains(standing),
+        })
+    }
+
+    /// Converts all times to a clock that was set.
+    pub(super) fn move_times(&mut self, convert: impl Fn(Time) -> Time) {
+        let pauses = self.paused_agents.values_mut().chain(self.paused_groups.values_mut());
+        let times = pauses
+            .map(|pause| &mut pause.until)
+            .chain(self.demands.values_mut().map(|demand| &mut demand.since))
+            .chain(self.promotions.values_mut().map(|promotion| &mut promotion.until))
+            .chain(self.plan.reservations.iter_mut().map(|reservation| &mut reservation.made_at))
+            .chain([&mut self.next_pass_at, &mut self.recovers_until]);
+        for time in times {
+            *time = convert(*time);
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns an agent that is registered.
+    pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
+        self.queue.fleet.get(id).map(|host| &host.capacity)
+    }
+
+    /// Returns the resources of a registered agent that no task uses.
+    pub(super) fn free_on(&self, id: &AgentId) -> Option<&Resources> {
+        self.queue.fleet.get(id).map(|host| &host.free)
+    }
+
+    /// Keeps new tasks from an agent, or admits them again. The agent need not be registered.
+    pub fn exclude_agent(&mut self, id: &AgentId, is_excluded: bool) {
+        self.queue.fleet.exclude(id, is_excluded);
+        self.queue.needs_pass = true;
+    }
+
+    /// Returns the number of agents and jobs that decisions have visited so far. It measures their cost without a clock.
+    pub fn decision_steps(&self) -> u64 {
+        self.queue.fleet.steps()
+    }
+
+    /// Sets the way in which use is counted from now on.
+    pub fn set_share_settings(&mut self, settings: ShareSettings) {
+        if std::mem::replace(&mut self.queue.settings, settings) != settings {
+            self.rebuild_queue();
+        }
+    }
+
+    pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
+        if update.is_complete {
+            for host in self.queue.fleet.all() {
+                update.agents.entry(host.id.clone()).or_default();
+            }
+        }
+        for (id, capacity) in update.agents {
+            self.update_agent(&id, capacity);
+        }
+        let queue = &mut self.queue;
+        queue.needs_pass |= queue.used_by_others != update.used_by_others;
+        queue.used_by_others = update.used_by_others;
+        queue.rivalry.note_update(update.has_rivals);
+        if let Some(roles) = update.roles.filter(|roles| *roles != queue.roles) {
+            queue.roles = roles;
+            self.subscription.has_stale_roles = true;
+            self.rebuild_queue();
+        }
+        self.subscription.has_stale_roles |= self.subscription.lacks_roles;
+        self.destroy_released_volumes();
+    }
+
+    fn update_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) {
+        let old = self.agent(id);
+        if old == capacity.as_ref() {
+            return;
+        }
+        let has_same_state = old.zip(capacity.as_ref()).is_some_and(|(old, new)| {
+            old.connected == new.connected
+                && old.deactivated == new.deactivated
+                && old.draining == new.draining
+        });
+        if !has_same_state {
+            self.stale
+                .extend(self.queue.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
+            self.stale.append(&mut self.queue.unkept);
+        }
+        self.queue.fleet.set(id, capacity);
+        self.queue.needs_pass = true;
+    }
+
+    /// Derives all bookings and demands again, after a failover or a change of the rules by which they are classified.
+    pub(super) fn rebuild_queue(&mut self) {
+        for key in self.queue.bookings.keys().cloned().collect::<Vec<_>>() {
+            self.unbook(&key);
+            self.stale.insert(key.job().clone());
+        }
+        self.clear_rates();
+        for key in self.tables.tasks.keys_where(|_| true) {
+            self.book_task(&key);
+        }
+        self.stale.extend(self.queue.demands.keys().cloned());
+        self.queue.forecast.take();
+        self.queue.needs_pass = true;
+    }
+
+    /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
+    pub(super) fn sweep_queue(&mut self) {
+        if self.trusts_clock() {
+            self.forget_old_shares();
+        }
+        let queue = &mut self.queue;
+        queue.standings.retain(|standing| Arc::strong_count(standing) > 1);
+        queue.promotions.retain(|_, promotion| promotion.until + crate::limits::AGE_STEP > self.now);
+        queue.needs_pass |= !queue.demands.is_empty();
+    }
+
+    pub(super) fn check_queue(&self) {
+        let queue = &self.queue;
+        queue.fleet.check();
+        let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
+        assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
+        let booked = queue.bookings.keys().filter(|key| matches!(key, BookingKey::Task(_)));
+        assert!(
+            booked.cloned().eq(self.tables.tasks.keys().cloned().map(BookingKey::Task)),
+            "each task must be booked"
+        );
+    }
+}

@@ -1,0 +1,309 @@
+//! A pass through the queue. In the order of the [`Lineup`], each job starts if it can, and otherwise may get a
+//! reservation that binds the jobs behind it.
+
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+use libactor::Time;
+
+use super::lineup::{Lineup, QueueTurn};
+use super::placement::{Placer, counts_tasks};
+use super::quotas::Allowance;
+use super::reservations::QueuePlan;
+use super::search::HostSearch;
+use super::waiting::Demand;
+use super::{NEVER, UNKNOWN};
+use crate::core::{Alarm, Jobs};
+use crate::limits::{
+    FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS, MAX_PASS_PAUSE,
+    MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
+};
+
+/// The state of one pass.
+struct QueuePass {
+    previous: QueuePlan,
+    /// The placers of the jobs that have started a task, which count these tasks.
+    placers: BTreeMap<JobId, Placer>,
+    first_step: u64,
+    launched: usize,
+    /// The size of the descriptions of the launched tasks.
+    bytes: u64,
+    /// Whether a job has got no reservation. Those of later jobs must then remain open to it.
+    has_skipped: bool,
+    failed_reservations: usize,
+    /// The first time at which a decision changes without any event.
+    due: Time,
+}
+
+impl QueuePass {
+    fn is_full(&self, steps: u64) -> bool {
+        let is_slow = self.launched > 0 && steps - self.first_step > MAX_PASS_STEPS;
+        is_slow || self.launched >= TASKS_PER_TURN || self.bytes >= LAUNCH_BYTES_PER_TURN
+    }
+
+    fn repeat_at(&mut self, time: Time, now: Time) {
+        if time > now {
+            self.due = self.due.min(time);
+        }
+    }
+}
+
+impl Jobs {
+    /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
+    /// anyway, so the changes of that time share one pass.
+    pub(in crate::core) fn run_queue(&mut self) {
+        let can_launch = self.subscription.connected && !self.is_retiring() && self.writing.is_none();
+        if !can_launch || !self.queue.needs_pass {
+            return;
+        }
+        if self.now < self.queue.next_pass_at {
+            self.timers.set(Alarm::Pass, self.queue.next_pass_at);
+            return;
+        }
+        self.queue.salt = self.random.next_u64();
+        let mut pass = QueuePass {
+            previous: std::mem::take(&mut self.queue.plan),
+            placers: BTreeMap::new(),
+            first_step: self.queue.fleet.steps(),
+            launched: 0,
+            bytes: 0,
+            has_skipped: false,
+            failed_reservations: 0,
+            due: self.end_of_next_pause().unwrap_or(NEVER),
+        };
+        self.serve_returning(&mut pass);
+        self.serve_lineup(&mut pass);
+        // An expensive pass delays the next one, so that no queue can occupy the thread.
+        let steps = (self.queue.fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
+        let mut pause =
+            PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
+        if pass.is_full(self.queue.fleet.steps()) {
+            pause = FULL_TURN_PAUSE;
+            pass.repeat_at(self.now + pause, self.now);
+        }
+        self.queue.next_pass_at = self.now + pause;
+        self.queue.needs_pass = false;
+        self.queue.has_stale_forecast = true;
+        if pass.due < UNKNOWN {
+            self.timers.set(Alarm::Pass, pass.due);
+        } else {
+            self.timers.cancel(&Alarm::Pass);
+        }
+        self.publish_reservations();
+    }
+
+    /// Lets services replace the instances that have just released resources, before any other job can take these.
+    fn serve_returning(&mut self, pass: &mut QueuePass) {
+        for (name, count) in std::mem::take(&mut self.queue.returning) {
+            for _ in 0..count {
+                let Some(demand) = self.queue.demands.get(&name).cloned() else { break };
+                let is_outranked = pass
+                    .previous
+                    .reservations
+                    .iter()
+                    .any(|one| one.group.standing.preempts(demand.standing()));
+                if is_outranked
+                    || pass.is_full(pass.first_step)
+                    || !self.is_allowed(&demand)
+                    || !self.start(pass, &demand)
+                {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn serve_lineup(&mut self, pass: &mut QueuePass) {
+        let mut lineup = Lineup::new(self, None);
+        while !pass.is_full(self.queue.fleet.steps())
+            && let Some(turn) = lineup.next_turn(self)
+        {
+            let Some(demand) = self.queue.demands.get(&turn.rank.job).cloned() else { continue };
+            if !self.is_allowed(&demand) {
+                continue;
+            }
+            if self.start(pass, &demand) {
+                if turn.is_promoted() {
+                    self.start_promotion(&demand);
+                    lineup.use_promotion();
+                }
+                self.continue_after_start(&mut lineup, &turn, &demand);
+            } else if !turn.is_backfill {
+                self.make_reservation(pass, &turn, &demand);
+                if turn.is_firm()
+                    && self.now < self.queue.recovers_until
+                    && self.queue.plan.of(demand.name()).is_none()
+                {
+                    // Some reserved agents have not found the new leader yet. Later jobs would take the others.
+                    pass.repeat_at(self.queue.recovers_until, self.now);
+                    return;
+                }
+                let shortest = self.queue.groups[&demand.group].shortest();
+                if let Some(rank) =
+                    shortest.filter(|rank| self.queue.demands[&rank.job].tenure < demand.tenure)
+                {
+                    lineup.follow_with(QueueTurn::of_rank(rank, true));
+                }
+            }
+        }
+    }
+
+    fn continue_after_start(&self, lineup: &mut Lineup, turn: &QueueTurn, started: &Demand) {
+        // An array changes its group with its first task.
+        if let Some(rest) = self.queue.demands.get(started.name()).filter(|rest| rest.group != started.group)
+        {
+            lineup.follow_with(QueueTurn::of_rank(&rest.rank, turn.is_backfill));
+        }
+        let Some(group) = self.queue.groups.get(&started.group) else { return };
+        let next = if turn.is_backfill {
+            group.shortest().map(|rank| QueueTurn::of_rank(rank, true))
+        } else {
+            group.by_rank.first().map(|rank| self.turn_of(&self.queue.demands[&rank.job]))
+        };
+        if let Some(next) = next {
+            lineup.follow_with(next);
+        }
+    }
+
+    /// Reports whether a job may start as soon as it has resources. If a limit is in the way, the job is the next one
+    /// within that limit.
+    fn is_allowed(&mut self, demand: &Demand) -> bool {
+        let name = demand.name();
+        let is_paused =
+            self.queue.paused_groups.get(&demand.group).is_some_and(|pause| pause.until > self.now);
+        if is_paused || !self.subscription.roles.contains_key(&demand.standing().role) {
+            return false;
+        }
+        if self.queue.plan.of(name).is_some() || self.has_uncounted_tasks(demand) {
+            return false;
+        }
+        let mut reached = self.allowances(&demand.group);
+        reached.retain(|allowance| self.queue.plan.pledges.starts_within(name, allowance) == 0);
+        if reached.is_empty() {
+            return true;
+        }
+        let placer = Placer::new(self, demand.version(), self.tasks(name));
+        if reached.iter().all(Allowance::is_reachable)
+            && HostSearch::new(self, demand, &placer).fits_eventually()
+        {
+            // The limit with the narrowest scope suffices: a user at their own limit must not idle that of the team.
+            let narrowest = reached.iter().map(|allowance| &allowance.key.scope).max();
+            for allowance in reached.iter().filter(|allowance| Some(&allowance.key.scope) == narrowest) {
+                self.queue.plan.pledges.add(name, allowance);
+            }
+        }
+        false
+    }
+
+    /// Reports whether a job has constraints that count its tasks, and tasks whose agents have not returned after a
+    /// failover.
+    fn has_uncounted_tasks(&self, demand: &Demand) -> bool {
+        counts_tasks(&demand.version().spec)
+            && self.queue.fleet.bookings_away().any(|booking| {
+                let super::bookings::BookingKey::Task(key) = &booking.key else { return false };
+                key.job == *demand.name() && self.tables.tasks[key].unreachable_since.is_none()
+            })
+    }
+
+    /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
+    fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
+        let name = demand.name();
+        let new_placer = || Placer::new(self, demand.version(), self.tasks(name));
+        let placer = pass.placers.entry(name.clone()).or_insert_with(new_placer);
+        let found = HostSearch::new(self, demand, placer).each_instance().find_map(HostSearch::place);
+        let Some(placements) = found else { return false };
+        // Resources that are reserved for the job's role are no part of the headroom for guarantees.
+        let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();
+        if self.starts_beside_guarantees(&demand.group) == Some(0)
+            && resources.all(|one| one.reservations.is_empty())
+        {
+            return false;
+        }
+        let mut rest = demand.wanted.clone();
+        for placement in &placements {
+            placer.count(self.queue.fleet.visit(&placement.agent_id), true);
+            let position = u64::from(placement.position);
+            rest.positions.subtract(&[(position, position)].into_iter().collect());
+            rest.count -= 1;
+        }
+        pass.launched += placements.len();
+        pass.bytes += self.launch_bytes(demand.version()) * placements.len() as u64;
+        pass.previous.forget(name);
+        self.launch(demand.version(), placements);
+        self.end_firm_reservation(name);
+        self.remove_demand(name);
+        if rest.count > 0 && demand.group.starts_job {
+            self.insert_demand(self.new_demand(rest, &self.current(name).spec));
+        } else if rest.count > 0 {
+            self.insert_demand(Demand { wanted: rest, since: self.now, ..demand.clone() });
+        }
+        true
+    }
+
+    /// Reserves agents for a job that cannot start, if it is one of the first such jobs, and preempts tasks there.
+    fn make_reservation(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) {
+        let name = demand.name();
+        let Some(placer) = pass.placers.remove(name) else { return };
+        // A reservation would keep resources from the very roles to which they are guaranteed.
+        let is_denied = self.starts_beside_guarantees(&demand.group) == Some(0);
+        if is_denied || !HostSearch::new(self, demand, &placer).fits_eventually() {
+            return;
+        }
+        self.queue.plan.hungry_roles.insert(demand.standing().role.clone());
+        let has_room = self.queue.plan.has_room_for(demand, turn.is_firm(), self.queue.fleet.usable);
+        if !has_room || pass.failed_reservations >= MAX_FAILED_RESERVATIONS {
+            pass.has_skipped = true;
+            return;
+        }
+        let previous = pass.previous.of(name);
+        // A new leader has no previous agents, and must find them again to keep the reserved time.
+        let is_exact = turn.is_firm() && previous.is_none();
+        let mut searches = HostSearch::new(self, demand, &placer).each_instance();
+        let found = searches.find_map(|search| Some((search, search.reserve(previous, is_exact)?)));
+        drop(searches);
+        let Some((search, mut reservation)) = found else {
+            pass.has_skipped = true;
+            pass.failed_reservations += 1;
+            return;
+        };
+        let allowances = self.allowances(&demand.group);
+        reservation.is_preempting = search.is_preempting(&reservation);
+        let victims = if reservation.is_preempting {
+            let allowed =
+                allowances.iter().map(|allowance| self.queue.plan.pledges.starts_within(name, allowance));
+            let tasks = allowed.fold(self.queue.groups[&demand.group].tasks as u64, u64::min);
+            search.widen(&mut reservation, previous, tasks)
+        } else {
+            search.victims(&reservation)
+        };
+        for victim in victims {
+            pass.repeat_at(victim.due, self.now);
+            if victim.due <= self.now {
+                self.preempt(&victim.task, demand.standing());
+            }
+        }
+        if reservation.start < UNKNOWN {
+            for allowance in &allowances {
+                self.queue.plan.pledges.add(name, allowance);
+            }
+            if reservation.has_idle_resources && !turn.is_firm() && !pass.has_skipped {
+                self.make_firm(name);
+            }
+        }
+        pass.repeat_at(reservation.start, self.now);
+        self.queue.plan.add(demand, reservation);
+    }
+
+    /// Puts a job before all others of its tier, and with it the jobs whose reservations precede its own.
+    fn make_firm(&mut self, name: &JobId) {
+        let earlier = self.queue.plan.reservations.iter().filter(|one| one.start < UNKNOWN);
+        let mut time = self.now;
+        for name in earlier.map(|one| &one.job).chain([name]) {
+            let since = self.tables.jobs[name].reserved_since;
+            if since.is_none() {
+                self.tables.jobs.edit(name).reserved_since = Some(time);
+            }
+            time = time.max(since.unwrap_or(time) + std::time::Duration::from_nanos(1));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Preemption is a part of a reservation: a task that the job may preempt counts as ending after its notice. The task
+//! gets its signal only when the reserved start is that close, and only if the job cannot start without its resources.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use libactor::Time;
+
+use super::UNKNOWN;
+use super::bookings::{Booking, BookingKey};
+use super::fleet::{Host, HostOrder};
+use super::reservations::AgentReservation;
+use super::search::HostSearch;
+use super::standing::Standing;
+use crate::core::{Jobs, TaskKey};
+use crate::limits::MAX_PREEMPTED_AGENTS;
+
+/// A task that must end for a reservation.
+pub(super) struct Victim {
+    pub(super) task: TaskKey,
+    /// The last time for its signal.
+    pub(super) due: Time,
+}
+
+impl HostSearch<'_> {
+    /// Returns the tasks that must be preempted, so that an agent has room for `copies` of the task at a time.
+    fn victims_on(self, host: &Host, start: Time, copies: u64) -> Vec<Victim> {
+        let now = self.jobs.now;
+        let can_end = |booking: &&Arc<Booking>| booking.end_for(self.demand.standing(), now) <= start;
+        let ending = host.bookings.iter().filter(can_end);
+        let mut candidates: Vec<_> = ending.clone().filter(|booking| booking.end > start).collect();
+        if candidates.is_empty() {
+            return Vec::new();
+        }
+        let mut free: protocol::Resources =
+            ending.map(|booking| &booking.resources).chain([&host.free]).sum();
+        // High tiers and old tasks, which would lose the most work, are spared first.
+        candidates.sort_by_key(|booking| (Reverse(booking.standing.tier), booking.start));
+        let mut victims = Vec::new();
+        for booking in candidates {
+            let rest = free.clone() - booking.resources.clone();
+            let has_room = super::load::Load::of(&rest).copies(self.demand.shape().load) >= copies;
+            if has_room && self.can_use(host, || rest.clone()) {
+                free = rest;
+            } else if let BookingKey::Task(task) = &booking.key {
+                victims.push(Victim { task: task.clone(), due: start - booking.notice.unwrap_or_default() });
+            }
+        }
+        victims
+    }
+
+    pub(super) fn victims(self, reservation: &AgentReservation) -> Vec<Victim> {
+        let agents = reservation.agents.iter().filter(|_| reservation.start < UNKNOWN);
+        agents
+            .flat_map(|(id, copies)| self.victims_on(self.fleet().visit(id), reservation.start, *copies))
+            .collect()
+    }
+
+    /// Reports whether the reserved agents have tasks that were preempted, or that must be now.
+    pub(super) fn is_preempting(self, reservation: &AgentReservation) -> bool {
+        let mut bookings = reservation.agents.keys().flat_map(|id| self.fleet().bookings_on(id));
+        bookings.any(|booking| booking.notice.is_none() && self.demand.standing().preempts(&booking.standing))
+            || self.victims(reservation).iter().any(|victim| victim.due <= self.jobs.now)
+    }
+
+    /// Extends a preempting reservation to as many as `tasks` of its group. They would otherwise wait for one notice
+    /// after the other. Returns the tasks to preempt.
+    pub(super) fn widen(
+        self,
+        reservation: &mut AgentReservation,
+        previous: Option<&AgentReservation>,
+        tasks: u64,
+    ) -> Vec<Victim> {
+        let shape = self.demand.shape();
+        if shape.members > 1 || shape.job.is_some() || shape.ports.iter().any(Option::is_some) {
+            return self.victims(reservation);
+        }
+        let now = self.jobs.now;
+        let standing = self.demand.standing();
+        let known = reservation.agents.keys().chain(previous.iter().flat_map(|one| one.agents.keys()));
+        let mut hosts: Vec<&Host> = known.filter_map(|id| self.fleet().get(id)).collect();
+        hosts.extend(
+            self.hosts(HostOrder::Below(standing.tier)).take(MAX_PREEMPTED_AGENTS.min(tasks as usize)),
+        );
+        hosts.retain(|host| self.admits(host) && self.jobs.queue.plan.on(&host.id).is_none());
+        // The first round counts on the tasks that are leaving already, and the second one on further victims.
+        let mut victims = self.victims(reservation);
+        let mut missing = tasks.saturating_sub(1);
+        for counts_victims in [false, true] {
+            for host in &hosts {
+                let is_leaving = |booking: &&Arc<Booking>| {
+                    let is_victim =
+                        standing.preempts(&booking.standing) && (counts_victims || booking.notice.is_none());
+                    booking.end_for(standing, now) < UNKNOWN
+                        && (is_victim || booking.end <= reservation.start)
+                };
+                let leaving = host.bookings.iter().filter(is_leaving);
+                let load = leaving.clone().fold(host.free_load, |load, booking| load.plus(booking.load));
+                let end = leaving.clone().map(|booking| booking.end_for(standing, now)).max().unwrap_or(now);
+                let reserved = reservation.agents.get(&host.id).copied().unwrap_or(0);
+                let further = load.copies(shape.load).saturating_sub(reserved).min(missing);
+                let free = || leaving.map(|booking| &booking.resources).chain([&host.free]).sum();
+                if further > 0 && self.after_maintenance(host, end) == end && self.can_use(host, free) {
+                    missing -= further;
+                    reservation.agents.insert(host.id.clone(), reserved + further);
+                    let needed = self.victims_on(host, end, reserved + further);
+                    victims.extend(needed.into_iter().map(|victim| Victim { due: now, ..victim }));
+                }
+            }
+        }
+        victims
+    }
+}
+
+impl Jobs {
+    /// Stops a task for a more important job. The members of a gang stop together.
+    pub(super) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
+        let task = &self.tables.tasks[victim];
+        if task.kill_at.is_some() {
+            return;
+        }
+        let name = &victim.job;
+        let position = task.position;
+        let event = format!(
+            "{} is preempted by a job of the class {} in the role '{}'",
+            task.id, by.tier.class, by.role
+        );
+        self.record_event(name, event);
+        self.count_preemption(name, position);
+        let is_gang = self.current(name).spec.nodes.is_some();
+        let keys = if is_gang { self.tables.tasks.keys_of(name) } else { vec![victim.clone()] };
+        for key in keys {
+            self.tables.tasks.edit(&key).preempted_at = Some(self.now);
+            self.stop_task(&key);
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! Reservations and backfill. Source: EASY (Lifka, 1995), here with one such reservation for each kind of agents.
+//!
+//! Each pass makes the reservations again, in the order of the queue. The agents of the previous pass are always among
+//! the candidates, and no task was started that outlasts their reserved time. So that time can only become earlier.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::job_file::{JobId, Rule};
+use libactor::Time;
+use protocol::{AgentId, Resource, Resources, Role};
+
+use super::bookings::Booking;
+use super::fleet::{Host, HostOrder};
+use super::load::Load;
+use super::quotas::Pledges;
+use super::search::HostSearch;
+use super::standing::{Standing, Tier};
+use super::waiting::{Demand, GroupKey, Outlook};
+use super::{NEVER, UNKNOWN};
+use crate::core::{Jobs, volumes};
+use crate::limits::{COMPARED_AGENTS, MAX_RESERVATIONS, MIN_SCAVENGED_TIME, RESERVED_PART};
+
+/// Agents that are kept for a waiting job from a certain time on.
+#[derive(Debug)]
+pub(super) struct AgentReservation {
+    pub(super) job: JobId,
+    pub(super) group: Arc<GroupKey>,
+    /// The latest start; [`UNKNOWN`] if a task without a time limit is in the way.
+    pub(super) start: Time,
+    /// Number of tasks for which each agent is reserved.
+    pub(super) agents: BTreeMap<AgentId, u64>,
+    /// The time of the first pass that has made the reservation.
+    pub(super) made_at: Time,
+    /// Whether any of the reserved CPUs or GPUs are free already.
+    pub(super) has_idle_resources: bool,
+    /// Whether the job waits for preempted tasks.
+    pub(super) is_preempting: bool,
+    /// Whether the master keeps the resources from other frameworks.
+    pub(super) is_published: bool,
+}
+
+/// The properties by which jobs compete for the same agents. They stand in for the partitions of other batch systems.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct AgentKind {
+    tier: Tier,
+    /// The names of GPUs and custom resources.
+    special: Vec<Arc<str>>,
+    constraints: Vec<String>,
+    /// The job, if volumes bind it to its agents.
+    bound_job: Option<JobId>,
+}
+
+impl AgentKind {
+    fn of(demand: &Demand) -> Self {
+        let spec = &demand.version().spec;
+        let names = demand.shape().size.iter().map(|resource| &resource.name);
+        let selecting =
+            spec.constraints.iter().filter(|one| !matches!(one.rule, Rule::MaxPer(_) | Rule::GroupBy(_)));
+        Self {
+            tier: demand.standing().tier,
+            special: names.filter(|name| !["cpus", "mem", "disk"].contains(&&***name)).cloned().collect(),
+            constraints: selecting.map(ToString::to_string).collect(),
+            bound_job: spec.has_data().then(|| spec.name.clone()),
+        }
+    }
+}
+
+/// The result of a pass for the jobs that still wait. An agent has at most one reservation.
+#[derive(Debug, Default)]
+pub(super) struct QueuePlan {
+    pub(super) reservations: Vec<AgentReservation>,
+    /// The position of each reserved agent's reservation.
+    by_agent: BTreeMap<AgentId, usize>,
+    /// The kinds of agents that have a reservation with a known start.
+    served: BTreeSet<AgentKind>,
+    pub(super) pledges: Pledges,
+    /// The roles with jobs that lack only resources.
+    pub(super) hungry_roles: BTreeSet<Role>,
+}
+
+impl QueuePlan {
+    pub(super) fn on(&self, id: &AgentId) -> Option<&AgentReservation> {
+        self.by_agent.get(id).map(|position| &self.reservations[*position])
+    }
+
+    pub(super) fn of(&self, job: &JobId) -> Option<&AgentReservation> {
+        self.reservations.iter().find(|reservation| reservation.job == *job)
+    }
+
+    /// Removes the reservation of a job from the plan of an earlier pass, in which agents are no longer looked up.
+    pub(super) fn forget(&mut self, job: &JobId) {
+        self.by_agent.clear();
+        self.reservations.retain(|reservation| reservation.job != *job);
+    }
+
+    pub(super) fn is_preempting(&self, group: &Arc<GroupKey>) -> bool {
+        self.reservations.iter().any(|reservation| reservation.is_preempting && reservation.group == *group)
+    }
+
+    /// Reports whether a further job gets a reservation. Each one keeps resources idle, so after the first one for
+    /// a kind of agents, the others must stay within a small part of the cluster.
+    pub(super) fn has_room_for(&self, demand: &Demand, is_firm: bool, usable_agents: usize) -> bool {
+        let reserved = self.by_agent.len() + demand.shape().members;
+        if reserved > usable_agents || self.reservations.len() >= MAX_RESERVATIONS {
+            return false;
+        }
+        is_firm || reserved <= usable_agents / RESERVED_PART || !self.served.contains(&AgentKind::of(demand))
+    }
+
+    pub(super) fn add(&mut self, demand: &Demand, reservation: AgentReservation) {
+        // A job that may wait forever must not leave the others without a reservation.
+        if reservation.start < UNKNOWN && !reservation.is_preempting {
+            self.served.insert(AgentKind::of(demand));
+        }
+        let position = self.reservations.len();
+        self.by_agent.extend(reservation.agents.keys().map(|id| (id.clone(), position)));
+        self.reservations.push(reservation);
+    }
+}
+
+/// Resources that become free at a time.
+pub(super) struct Release<'a> {
+    pub(super) at: Time,
+    pub(super) load: Load,
+    pub(super) resources: &'a Resources,
+}
+
+/// An agent with the first time at which a task fits there.
+struct Opening<'a> {
+    host: &'a Host,
+    at: Time,
+}
+
+impl Host {
+    /// Returns the resources that a waiting job can count on, in the order of their times.
+    pub(super) fn releases(&self, waiting: &Standing, now: Time) -> Vec<Release<'_>> {
+        let mut releases = Vec::new();
+        for booking in &self.bookings {
+            let at = booking.end_for(waiting, now);
+            releases.push(Release { at, load: booking.load, resources: &booking.resources });
+        }
+        let resources = &self.capacity.used_by_others;
+        if !resources.is_empty() {
+            releases.push(Release { at: UNKNOWN, load: Load::of(resources), resources });
+        }
+        releases.retain(|release| release.at < NEVER);
+        releases.sort_by_key(|release| release.at);
+        releases
+    }
+}
+
+impl<'a> HostSearch<'a> {
+    /// Returns the first time at which an agent has room for the task, or [`NEVER`].
+    fn room_at(self, host: &Host) -> Time {
+        if self.has_room(host) {
+            return self.jobs.now;
+        }
+        let releases = host.releases(self.demand.standing(), self.jobs.now);
+        let mut load = host.free_load;
+        for (position, release) in releases.iter().enumerate() {
+            load = load.plus(release.load);
+            let free = || releases[..=position].iter().map(|one| one.resources).chain([&host.free]).sum();
+            if load.contains(self.demand.shape().load) && self.can_use(host, free) {
+                return release.at;
+            }
+        }
+        NEVER
+    }
+
+    fn opening(self, host: &'a Host) -> Option<Opening<'a>> {
+        let at = self.after_maintenance(host, self.room_at(host));
+        (at < NEVER).then_some(Opening { host, at })
+    }
+
+    /// Reports whether the job fits once the batch tasks have ended. Services never end, so a job that does not fit
+    /// beside them gets no reservation.
+    pub(super) fn fits_eventually(self) -> bool {
+        let epoch = self.fleet().epoch;
+        let known = self.jobs.queue.groups.get(&self.demand.group).map(|group| &group.outlook);
+        if let Some(outlook) = known.and_then(|known| known.get()).filter(|outlook| outlook.epoch == epoch) {
+            return outlook.fits;
+        }
+        let fits = self.each_instance().any(|search| {
+            let hosts = search.hosts(HostOrder::Size).filter(|host| search.room_at(host) < NEVER);
+            self.placer.choose_members(hosts).is_some()
+        });
+        if let Some(known) = known {
+            known.set(Some(Outlook { epoch, fits }));
+        }
+        fits
+    }
+
+    /// Returns the unreserved agents that promise the earliest start: those of the previous reservation, and at most
+    /// `breadth` from each index.
+    fn candidates(self, previous: Option<&AgentReservation>, breadth: usize) -> Vec<Opening<'a>> {
+        let is_unreserved = |host: &&Host| self.jobs.queue.plan.on(&host.id).is_none();
+        let mut hosts: Vec<&Host> = Vec::new();
+        if breadth >= self.fleet().usable {
+            hosts.extend(self.hosts(HostOrder::Size).filter(is_unreserved));
+        } else {
+            let earlier =
+                previous.iter().flat_map(|one| one.agents.keys()).filter_map(|id| self.fleet().get(id));
+            hosts.extend(earlier.filter(is_unreserved).filter(|host| self.admits(host)));
+            for order in
+                [HostOrder::Emptiest, HostOrder::NextEnd, HostOrder::Below(self.demand.standing().tier)]
+            {
+                hosts.extend(self.hosts(order).filter(is_unreserved).take(breadth));
+            }
+            hosts.sort_by_key(|host| &host.id);
+            hosts.dedup_by_key(|host| &host.id);
+        }
+        // Among equal times: stay on the same agents, prefer the least important victims, and wait for few tasks.
+        hosts.sort_by_cached_key(|host| {
+            let is_new = previous.is_none_or(|previous| !previous.agents.contains_key(&host.id));
+            (is_new, host.lowest_tier(), Reverse(host.free_load), host.bookings.len())
+        });
+        hosts.into_iter().filter_map(|host| self.opening(host)).collect()
+    }
+
+    /// Returns the first time at which enough agents are open together, and retains only these agents.
+    fn earliest_start(self, openings: &mut Vec<Opening<'a>>) -> Option<Time> {
+        loop {
+            openings.sort_by_key(|opening| opening.at);
+            let mut start = NEVER;
+            let open = openings.iter().take_while(|opening| opening.at < NEVER);
+            self.placer
+                .choose_members(open.inspect(|opening| start = opening.at).map(|opening| opening.host))?;
+            // An agent that opens early may have its maintenance at the common start. Each one is moved at most once.
+            let mut is_settled = true;
+            for opening in openings.iter_mut().filter(|opening| opening.at <= start) {
+                let after = self.after_maintenance(opening.host, start);
+                if after > start {
+                    opening.at = after;
+                    is_settled = false;
+                }
+            }
+            if is_settled {
+                openings.retain(|opening| opening.at <= start);
+                return Some(start);
+            }
+        }
+    }
+
+    /// Chooses agents and a time for the task, or for all members of a gang. `is_exact` compares all agents.
+    pub(super) fn reserve(
+        self,
+        previous: Option<&AgentReservation>,
+        is_exact: bool,
+    ) -> Option<AgentReservation> {
+        let shape = self.demand.shape();
+        let breadth = if is_exact { usize::MAX } else { 2 * shape.members + COMPARED_AGENTS };
+        let mut openings = self.candidates(previous, breadth);
+        let Some(start) = self.earliest_start(&mut openings) else {
+            return if breadth < self.fleet().usable { self.reserve(previous, true) } else { None };
+        };
+        let mut hosts = self.placer.choose_members(openings.iter().map(|opening| opening.host))?;
+        let is_busy_until = |opening: &Opening<'_>| {
+            let is_victim = |booking: &Arc<Booking>| self.demand.standing().preempts(&booking.standing);
+            (!opening.host.bookings.iter().any(is_victim)).then_some(opening.at)
+        };
+        if start < UNKNOWN {
+            // Agents that are busy until the start anyway leave the idle ones to other jobs.
+            openings.sort_by_cached_key(|opening| Reverse(is_busy_until(opening)));
+            hosts = self.placer.choose_members(openings.iter().map(|opening| opening.host)).unwrap_or(hosts);
+        }
+        let is_idle = |host: &&Host| {
+            if shape.load.gpus > 0 { host.free_load.gpus > 0 } else { host.free_load.cpus > 0 }
+        };
+        Some(AgentReservation {
+            job: self.demand.name().clone(),
+            group: self.demand.group.clone(),
+            start,
+            agents: hosts.iter().map(|host| (host.id.clone(), 1)).collect(),
+            made_at: previous.map_or(self.jobs.now, |previous| previous.made_at),
+            has_idle_resources: hosts.iter().any(is_idle),
+            is_preempting: false,
+            is_published: previous.is_some_and(|previous| previous.is_published),
+        })
+    }
+
+    /// Reports whether `copies` of the task, if they start now on an agent, could delay its reservation.
+    pub(super) fn would_delay(self, reservation: &AgentReservation, host: &Host, copies: u64) -> bool {
+        let now = self.jobs.now;
+        let own = self.demand.standing();
+        let GroupKey { standing, shape, .. } = &*reservation.group;
+        let is_in_time = |end: Time| end <= reservation.start && end < UNKNOWN;
+        if own.tier > standing.tier
+            || reservation.job == *self.demand.name()
+            || is_in_time(self.demand.tenure.end(now))
+        {
+            return false;
+        }
+        let notice = self.jobs.preemption_notice(&self.demand.version().spec, own);
+        if standing.preempts(own) && is_in_time(now + MIN_SCAVENGED_TIME + notice) {
+            return false;
+        }
+        if self.demand.shape().ports.iter().any(|port| port.is_some() && shape.ports.contains(port)) {
+            return true;
+        }
+        let ending = host.bookings.iter().filter(|booking| is_in_time(booking.end_for(standing, now)));
+        let free: Resources = ending.map(|booking| &booking.resources).chain([&host.free]).sum();
+        let is_usable = |one: &Resource| one.allocatable_to(&standing.role) && volumes::is_ordinary(one);
+        let free = if host.is_plain { free } else { free.filtered(is_usable) };
+        shape.size.iter().any(|Resource { name, .. }| {
+            let taken = self.demand.shape().size.scalar(name).millis().saturating_mul(copies);
+            let reserved = shape.size.scalar(name).millis().saturating_mul(reservation.agents[&host.id]);
+            taken > 0 && free.scalar(name).millis() < taken.saturating_add(reserved)
+        })
+    }
+}
+
+impl Jobs {
+    pub(super) fn end_firm_reservation(&mut self, name: &JobId) {
+        if self.tables.jobs.get(name).is_some_and(|job| job.reserved_since.is_some()) {
+            self.tables.jobs.edit(name).reserved_since = None;
+        }
+    }
+
+    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
+    pub fn reserved_start(&self, name: &JobId) -> Option<Time> {
+        self.queue.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
+    }
+}

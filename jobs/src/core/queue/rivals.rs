@@ -1,0 +1,98 @@
+//! The division of the cluster with other frameworks. The scheduler launches without offers, but an offer shows that
+//! the master's shares have given it a turn, and keeps the resources from the others until the next pass.
+
+use std::collections::BTreeSet;
+
+use protocol::messages::{Call, Request};
+use protocol::{Filters, Offer, OfferId, Role};
+
+use crate::core::{Jobs, Output};
+use crate::launch::port_resources;
+
+/// The state of the scheduler's competition with other frameworks.
+#[derive(Debug, Default)]
+pub(super) struct Rivalry {
+    /// Whether any other framework is connected.
+    pub(super) has_rivals: bool,
+    /// Offers whose resources may be missing in the picture of the cluster.
+    new_offers: Vec<OfferId>,
+    /// Offers that are declined after the next pass.
+    seen_offers: Vec<OfferId>,
+    /// The reservations that the master has.
+    published: Vec<Request>,
+}
+
+impl Rivalry {
+    pub(super) fn note_update(&mut self, has_rivals: bool) {
+        self.has_rivals = has_rivals;
+        self.seen_offers.append(&mut self.new_offers);
+    }
+
+    pub(super) fn has_offers(&self) -> bool {
+        !self.new_offers.is_empty()
+    }
+}
+
+impl Jobs {
+    pub(in crate::core) fn receive_offers(&mut self, offers: Vec<Offer>) {
+        for offer in offers {
+            if let Some(role) = self.subscription.roles.get_mut(&offer.role) {
+                role.offered_at = Some(self.now);
+            }
+            if let Some(pause) = self.queue.paused_agents.get_mut(&offer.agent_id) {
+                pause.until = pause.until.min(self.now + crate::limits::MIN_CONFLICT_PAUSE);
+            }
+            self.queue.rivalry.new_offers.push(offer.id);
+        }
+        self.queue.needs_pass = true;
+    }
+
+    /// Returns the offers that a pass has had the chance to use. The master ignores those that a launch has used up.
+    pub(in crate::core) fn decline_offers(&mut self) {
+        if !self.queue.needs_pass && !self.queue.rivalry.seen_offers.is_empty() {
+            let offer_ids = std::mem::take(&mut self.queue.rivalry.seen_offers);
+            self.held.push(Output::Call(Call::Decline { offer_ids, filters: Filters::default() }));
+        }
+    }
+
+    /// Forgets the offers and reservations at the master, which drops them with each subscription.
+    pub(in crate::core) fn reset_rivalry(&mut self) {
+        self.queue.rivalry = Rivalry { has_rivals: self.queue.rivalry.has_rivals, ..Rivalry::default() };
+        self.queue.needs_pass = true;
+    }
+
+    /// Returns the roles that need turns.
+    pub(in crate::core) fn contested_roles(&self) -> BTreeSet<Role> {
+        if self.queue.rivalry.has_rivals { self.queue.plan.hungry_roles.clone() } else { BTreeSet::new() }
+    }
+
+    /// Sends the reservations that bind other frameworks, if they have changed.
+    pub(super) fn publish_reservations(&mut self) {
+        let queue = &mut self.queue;
+        let lowest_priority = queue.roles.priorities.values().copied().fold(0, i32::min);
+        let mut requests = Vec::new();
+        for reservation in &mut queue.plan.reservations {
+            let standing = &reservation.group.standing;
+            let offered_at = self.subscription.roles.get(&standing.role).and_then(|role| role.offered_at);
+            // A full cluster makes no offers, so a job that may preempt other frameworks cannot wait for one.
+            let may_preempt =
+                queue.roles.preemption_notice.is_some() && standing.tier.role_priority > lowest_priority;
+            let is_alone = !queue.rivalry.has_rivals && reservation.has_idle_resources;
+            reservation.is_published |= is_alone || may_preempt || offered_at >= Some(reservation.made_at);
+            if !reservation.is_published {
+                continue;
+            }
+            let shape = &reservation.group.shape;
+            let ports = port_resources(&shape.ports.iter().flatten().copied().collect::<Vec<_>>());
+            requests.extend(reservation.agents.iter().map(|(agent_id, copies)| Request {
+                agent_id: Some(agent_id.clone()),
+                resources: std::iter::repeat_n(&shape.size, *copies as usize).chain([&ports]).sum(),
+                role: Some(standing.role.clone()),
+            }));
+        }
+        if requests != queue.rivalry.published {
+            queue.rivalry.published.clone_from(&requests);
+            self.held.push(Output::Call(Call::Request { requests }));
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The choice of agents for tasks that start now. Batch tasks are packed, and the instances of services are spread.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use api::job_file::{Constraint, Rule, Written};
+use libactor::Time;
+use protocol::{AgentId, Resources};
+
+use super::NEVER;
+use super::bookings::Tenure;
+use super::fleet::{Fleet, Host, HostOrder};
+use super::placement::{Placement, Placer};
+use super::reservations::AgentReservation;
+use super::waiting::Demand;
+use crate::core::Jobs;
+use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS};
+
+/// The question where the next task of a job can run.
+#[derive(Clone, Copy)]
+pub(super) struct HostSearch<'a> {
+    pub(super) jobs: &'a Jobs,
+    pub(super) demand: &'a Demand,
+    pub(super) placer: &'a Placer,
+    pub(super) position: u32,
+    /// Preferences of the job that count as constraints.
+    preferred: &'a [Written<Constraint>],
+}
+
+/// The reason why a task must not use free resources now.
+pub(super) enum Hindrance<'a> {
+    /// The master has just refused a launch on the agent, with this message.
+    Conflict(&'a str),
+    Maintenance,
+    Reservation(&'a AgentReservation),
+}
+
+/// The drawbacks of an agent on which a task fits, the worst first.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    has_failed_there: bool,
+    /// Whether a maintenance would interrupt a task without a time limit.
+    has_maintenance: bool,
+    wastes_gpus: bool,
+    /// Number of instances of the same service.
+    neighbors: usize,
+}
+
+impl<'a> HostSearch<'a> {
+    pub(super) fn new(jobs: &'a Jobs, demand: &'a Demand, placer: &'a Placer) -> Self {
+        Self { jobs, demand, placer, position: demand.next_position(), preferred: &[] }
+    }
+
+    pub(super) fn at_position(self, position: u32) -> Self {
+        Self { position, ..self }
+    }
+
+    pub(super) fn fleet(self) -> &'a Fleet {
+        &self.jobs.queue.fleet
+    }
+
+    /// Returns the few agents to which a volume or a constraint limits the task, if there is such a limit.
+    fn narrow_choice(self) -> Option<Vec<&'a Host>> {
+        let fleet = self.fleet();
+        if let Some(claim) = self.placer.claim(self.jobs, self.position) {
+            return Some(fleet.get(&claim.agent_id).into_iter().collect());
+        }
+        let constraints = self.placer.version.spec.constraints.iter().chain(self.preferred);
+        let choices = constraints.filter_map(|constraint| {
+            let Rule::Is(value) = &constraint.rule else { return None };
+            Some(fleet.by_value(&constraint.field).get(value))
+        });
+        let size = |agents: &Option<&BTreeSet<AgentId>>| agents.map_or(0, BTreeSet::len);
+        let agents = choices.min_by_key(size).filter(|agents| size(agents) <= MAX_SORTED_AGENTS)?;
+        Some(agents.into_iter().flatten().map(|id| fleet.visit(id)).collect())
+    }
+
+    /// Reports whether an agent is large enough for the task, and meets its constraints.
+    pub(super) fn admits(self, host: &Host) -> bool {
+        host.is_usable
+            && host.total_load.contains(self.demand.shape().load)
+            && self.placer.admits(self.jobs, host, self.position).is_ok()
+            && self.preferred.iter().all(|preference| preference.admits(host.info()))
+    }
+
+    /// Returns the agents that [admit](Self::admits) the task.
+    pub(super) fn hosts(self, order: HostOrder) -> Box<dyn Iterator<Item = &'a Host> + 'a> {
+        let need = self.demand.shape().load;
+        let Some(mut hosts) = self.narrow_choice() else {
+            return Box::new(self.fleet().hosts(order, need).filter(move |host| self.admits(host)));
+        };
+        match order {
+            HostOrder::Pack | HostOrder::Size => hosts.sort_by_key(|host| host.free_load),
+            HostOrder::Spread | HostOrder::Emptiest => hosts.sort_by_key(|host| Reverse(host.free_load)),
+            HostOrder::NextEnd => hosts.sort_by_key(|host| host.bookings.first().map(|first| first.end)),
+            HostOrder::Below(_) => hosts.sort_by_cached_key(|host| host.lowest_tier()),
+        }
+        Box::new(hosts.into_iter().filter(move |host| self.admits(host)))
+    }
+
+    /// Completes the test whether resources suffice, after their standard amounts were found to be enough.
+    pub(super) fn can_use(self, host: &Host, resources: impl FnOnce() -> Resources) -> bool {
+        self.placer.is_simple_on(host) || self.placer.carve(self.jobs, &resources(), self.position).is_ok()
+    }
+
+    pub(super) fn has_room(self, host: &Host) -> bool {
+        host.free_load.contains(self.demand.shape().load) && self.can_use(host, || host.free.clone())
+    }
+
+    /// Returns the first time from `start` on at which the task does not collide with an agent's maintenance. A task
+    /// without a time limit may start until the window begins: a window in the next month must not idle the agent.
+    pub(super) fn after_maintenance(self, host: &Host, start: Time) -> Time {
+        let Some(window) = host.capacity.unavailability else { return start };
+        let begin = Time::from_nanos(window.start.0);
+        let collides = match self.demand.tenure {
+            Tenure::Limited(length) => start + length > begin,
+            Tenure::Unknown | Tenure::Endless => start >= begin && start < super::UNKNOWN,
+        };
+        if collides { start.max(window.duration.map_or(NEVER, |length| begin + length)) } else { start }
+    }
+
+    /// Returns why `copies` of the task must not start on an agent that has room for them.
+    pub(super) fn hindrance(self, host: &Host, copies: u64) -> Option<Hindrance<'a>> {
+        let now = self.jobs.now;
+        if let Some(pause) = self.jobs.queue.paused_agents.get(&host.id).filter(|pause| pause.until > now) {
+            return Some(Hindrance::Conflict(&pause.message));
+        }
+        if self.after_maintenance(host, now) > now {
+            return Some(Hindrance::Maintenance);
+        }
+        let reservation = self.jobs.queue.plan.on(&host.id)?;
+        self.would_delay(reservation, host, copies).then_some(Hindrance::Reservation(reservation))
+    }
+
+    /// Returns the agents on which a task can start now, in the order of packing or spreading.
+    pub(super) fn open_hosts(self) -> impl Iterator<Item = &'a Host> {
+        let order = if self.demand.tenure == Tenure::Endless { HostOrder::Spread } else { HostOrder::Pack };
+        self.hosts(order).filter(move |host| self.has_room(host) && self.hindrance(host, 1).is_none())
+    }
+
+    fn drawbacks(self, host: &Host, avoided: &[AgentId]) -> Drawbacks {
+        let is_ahead = |window: protocol::Unavailability| window.start.0 > self.jobs.now.as_nanos();
+        Drawbacks {
+            has_failed_there: avoided.contains(&host.id),
+            has_maintenance: self.demand.tenure >= Tenure::Unknown
+                && host.capacity.unavailability.is_some_and(is_ahead),
+            wastes_gpus: self.demand.shape().load.gpus == 0 && host.total_load.gpus > 0,
+            neighbors: if self.demand.tenure == Tenure::Endless { self.placer.tasks_on(host) } else { 0 },
+        }
+    }
+
+    /// Compares the first open agents, and returns the best ones for a start.
+    fn best_hosts(self, avoided: &[AgentId]) -> Option<Vec<&'a Host>> {
+        let members = self.demand.shape().members;
+        // A retry prefers another agent even to the job's own preferences.
+        let mut open =
+            self.open_hosts().filter(|host| self.preferred.is_empty() || !avoided.contains(&host.id));
+        let mut compared = Vec::new();
+        let mut flawless = 0;
+        for host in open.by_ref().take(members + COMPARED_AGENTS) {
+            compared.push(host);
+            flawless += usize::from(self.drawbacks(host, avoided) == Drawbacks::default());
+            if flawless == members {
+                break;
+            }
+        }
+        compared.sort_by_cached_key(|host| self.drawbacks(host, avoided));
+        self.placer.choose_members(compared.into_iter().chain(open))
+    }
+
+    /// Returns this search with all preferences of the job, and then with fewer and fewer, down to none.
+    pub(super) fn by_preference(self) -> impl Iterator<Item = Self> {
+        let all = self.demand.version().spec.prefer.as_slice();
+        let with_first = (1..=all.len()).rev().map(move |count| &all[..count]);
+        let choices = with_first.chain(all.chunks(1).skip(1)).chain([&all[..0]]);
+        choices.map(move |preferred| Self { preferred, ..self })
+    }
+
+    /// Places the task, or all members of a gang in the order of their ranks.
+    pub(super) fn place(self) -> Option<Vec<Placement>> {
+        let shape = self.demand.shape();
+        if self.fleet().free_load.copies(shape.load) < shape.members as u64 {
+            return None;
+        }
+        let avoided = self.jobs.avoided_agents(self.demand.name(), self.position);
+        let hosts = self.by_preference().find_map(|search| search.best_hosts(&avoided))?;
+        let placements = hosts.into_iter().zip(self.position..).map(|(host, position)| {
+            let fit = self.placer.carve(self.jobs, &host.free, position).ok()?;
+            Some(Placement { position, agent_id: host.id.clone(), fit })
+        });
+        placements.collect()
+    }
+
+    /// Returns a search for each waiting instance that differs from the others. Instances with volumes are bound to
+    /// different agents, and all others are alike.
+    pub(super) fn each_instance(self) -> impl Iterator<Item = Self> {
+        let count = if self.demand.version().spec.has_data() { usize::MAX } else { 1 };
+        let mut has_unbound = false;
+        let differs = move |position: &u32| {
+            self.placer.claim(self.jobs, *position).is_some() || !std::mem::replace(&mut has_unbound, true)
+        };
+        self.demand
+            .wanted
+            .positions()
+            .take(count)
+            .filter(differs)
+            .map(move |position| self.at_position(position))
+    }
+
+    /// Returns the agents on which the task would fit if they were idle.
+    pub(super) fn suitable_hosts(self) -> impl Iterator<Item = &'a Host> {
+        self.hosts(HostOrder::Size).filter(move |host| self.can_use(host, || host.info().resources.clone()))
+    }
+}

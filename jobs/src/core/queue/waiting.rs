@@ -1,0 +1,225 @@
+//! The demands of jobs, in groups of one owner and one shape. If the first job of a group does not fit, the others fit
+//! only if they end earlier. So a pass tries two jobs of a group, however many it has.
+
+use std::cell::Cell;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::job_file::{JobId, JobSpec};
+use libactor::Time;
+use protocol::Resources;
+
+use super::bookings::{Tenure, size_of_task};
+use super::load::Load;
+use super::placement::counts_tasks;
+use super::standing::Standing;
+use crate::core::review::Wanted;
+use crate::core::{JobVersion, Jobs};
+
+/// The properties of a job that decide where it fits.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Shape {
+    pub(super) load: Load,
+    /// Number of tasks that start together.
+    pub(super) members: usize,
+    /// The scalar resources of one task.
+    pub(super) size: Resources,
+    /// The host port of each port, if that is a fixed one.
+    pub(super) ports: Vec<Option<u16>>,
+    pub(super) constraints: Vec<String>,
+    /// The job, if its own tasks or volumes decide where it fits.
+    pub(super) job: Option<JobId>,
+}
+
+impl Shape {
+    fn of(spec: &JobSpec) -> Self {
+        let size = size_of_task(spec);
+        let is_unique = spec.has_data() || (spec.nodes.is_none() && counts_tasks(spec));
+        Self {
+            load: Load::of(&size),
+            members: spec.nodes.unwrap_or(1) as usize,
+            size,
+            ports: spec.ports.iter().map(|port| port.host_port).chain(spec.nodes.map(|_| None)).collect(),
+            constraints: spec.constraints.iter().map(ToString::to_string).collect(),
+            job: is_unique.then(|| spec.name.clone()),
+        }
+    }
+}
+
+/// The properties that the jobs of a group have in common.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GroupKey {
+    pub(super) standing: Arc<Standing>,
+    pub(super) shape: Shape,
+    /// Whether a start counts against the limits of running jobs.
+    pub(super) starts_job: bool,
+    /// Whether the tasks have a time limit. Only those are kept from agents with a maintenance.
+    has_limit: bool,
+}
+
+/// The order of one owner's jobs: by priority, then by age.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    priority: Reverse<i32>,
+    pub(super) queued_at: Time,
+    pub(super) job: JobId,
+}
+
+/// The answer to the question whether a group can start once all batch tasks have ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outlook {
+    /// The epoch of the fleet for which the answer holds.
+    pub(super) epoch: u64,
+    pub(super) fits: bool,
+}
+
+/// The waiting jobs with one [`GroupKey`].
+#[derive(Debug, Default)]
+pub(super) struct WaitingGroup {
+    pub(super) by_rank: BTreeSet<Rank>,
+    by_tenure: BTreeSet<(Tenure, Rank)>,
+    /// Number of waiting tasks.
+    pub(super) tasks: usize,
+    pub(super) outlook: Cell<Option<Outlook>>,
+}
+
+impl WaitingGroup {
+    pub(super) fn shortest(&self) -> Option<&Rank> {
+        self.by_tenure.first().map(|(_, rank)| rank)
+    }
+
+    /// Reports whether a pass tries a job before any other one of the group has started.
+    fn is_tried(&self, rank: &Rank) -> bool {
+        self.by_rank.first() == Some(rank) || self.shortest() == Some(rank)
+    }
+}
+
+/// The tasks of a job that wait for resources.
+#[derive(Clone, Debug)]
+pub(super) struct Demand {
+    pub(super) wanted: Wanted,
+    pub(super) group: Arc<GroupKey>,
+    pub(super) rank: Rank,
+    pub(super) tenure: Tenure,
+    /// The start of the wait, or the time of the last launch.
+    pub(super) since: Time,
+}
+
+impl Demand {
+    pub(super) fn name(&self) -> &JobId {
+        &self.rank.job
+    }
+
+    pub(super) fn version(&self) -> &Arc<JobVersion> {
+        &self.wanted.version
+    }
+
+    pub(super) fn standing(&self) -> &Standing {
+        &self.group.standing
+    }
+
+    pub(super) fn shape(&self) -> &Shape {
+        &self.group.shape
+    }
+
+    pub(super) fn next_position(&self) -> u32 {
+        self.wanted.positions().next().unwrap_or(0)
+    }
+}
+
+impl Jobs {
+    /// Describes wanted tasks. `current` is the newest description of their job, which has the class and the priority.
+    pub(super) fn new_demand(&self, wanted: Wanted, current: &JobSpec) -> Demand {
+        let name = &current.name;
+        let tenure = Tenure::of(current);
+        let key = GroupKey {
+            standing: self.standing(&wanted.version, current.class()),
+            shape: Shape::of(&wanted.version.spec),
+            starts_job: tenure != Tenure::Endless && !self.tables.tasks.has_any(name),
+            has_limit: tenure < Tenure::Unknown,
+        };
+        let known = self.queue.groups.get_key_value(&key).map(|(known, _)| known.clone());
+        let job = self.tables.jobs.get(name).filter(|job| job.is_active());
+        let queued_at = job.map_or(self.now, |job| job.submitted_at.max(job.queued_at.unwrap_or_default()));
+        Demand {
+            group: known.unwrap_or_else(|| Arc::new(key)),
+            rank: Rank { priority: Reverse(current.priority), queued_at, job: name.clone() },
+            tenure,
+            since: self.now,
+            wanted,
+        }
+    }
+
+    /// Replaces the tasks for which a job waits.
+    pub(in crate::core) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
+        let Some(wanted) = wanted else {
+            self.remove_demand(name);
+            self.end_firm_reservation(name);
+            return;
+        };
+        let mut demand = self.new_demand(wanted, &self.current(name).spec);
+        if let Some(old) = self.queue.demands.get(name)
+            && old.version().number == demand.version().number
+        {
+            demand.since = old.since;
+            let is_same = Arc::ptr_eq(&old.group, &demand.group)
+                && old.shape().job.is_none()
+                && old.rank == demand.rank
+                && old.wanted.count == demand.wanted.count;
+            if is_same {
+                self.queue.demands.insert(name.clone(), demand);
+                return;
+            }
+        }
+        self.remove_demand(name);
+        self.insert_demand(demand);
+    }
+
+    pub(super) fn insert_demand(&mut self, demand: Demand) {
+        self.want_role(&demand.standing().role);
+        let queue = &mut self.queue;
+        queue.standings.insert(demand.group.standing.clone());
+        let group = queue.groups.entry(demand.group.clone()).or_default();
+        group.by_rank.insert(demand.rank.clone());
+        group.by_tenure.insert((demand.tenure, demand.rank.clone()));
+        group.tasks += demand.wanted.count;
+        queue.needs_pass |= group.is_tried(&demand.rank) || queue.plan.is_preempting(&demand.group);
+        queue.has_stale_forecast = true;
+        queue.demands.insert(demand.name().clone(), demand);
+    }
+
+    pub(super) fn remove_demand(&mut self, name: &JobId) -> Option<Demand> {
+        let queue = &mut self.queue;
+        let demand = queue.demands.remove(name)?;
+        let group = queue.groups.get_mut(&demand.group).expect("each demand must be in a group");
+        queue.needs_pass |= group.is_tried(&demand.rank);
+        queue.has_stale_forecast = true;
+        group.by_rank.remove(&demand.rank);
+        group.by_tenure.remove(&(demand.tenure, demand.rank.clone()));
+        group.tasks -= demand.wanted.count;
+        if group.by_rank.is_empty() {
+            queue.groups.remove(&demand.group);
+        }
+        Some(demand)
+    }
+
+    /// Reports whether tasks of a job wait for resources.
+    pub fn waits_for_resources(&self, name: &JobId) -> bool {
+        self.queue.demands.contains_key(name)
+    }
+
+    /// Returns the start of a job's wait for resources, or the time of its last launch during that wait.
+    pub(in crate::core) fn waiting_since(&self, name: &JobId) -> Option<Time> {
+        self.queue.demands.get(name).map(|demand| demand.since)
+    }
+
+    pub(in crate::core) fn waiting_jobs(&self) -> Vec<JobId> {
+        self.queue.demands.keys().cloned().collect()
+    }
+
+    /// Returns the number of jobs that wait for resources.
+    pub fn queue_len(&self) -> usize {
+        self.queue.demands.len()
+    }
+}
