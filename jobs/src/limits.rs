@@ -141,7 +141,9 @@ pub(crate) const WATCH_COALESCING: Duration = Duration::from_millis(25);
 pub(crate) const MAX_BODY_BYTES: usize = 2 << 20;
 /// Time that a request waits for a scheduler, or for a list of the agents.
 pub(crate) const FAILOVER_WAIT: Duration = Duration::from_secs(5);
-/// Interval in which the agents are listed while jobs are active.
+/// Interval in which the changes of the cluster are read while jobs wait for resources.
+pub(crate) const WAITING_AGENTS_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval in which the changes of the cluster are read while jobs are active.
 pub(crate) const AGENTS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum age of the list of agents for explanations. Plans and submissions always get a new one.
 pub(crate) const AGENTS_AGE: Duration = Duration::from_millis(200);

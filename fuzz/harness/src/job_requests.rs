@@ -56,7 +56,7 @@ fn run(requests: &[HttpRequest]) -> Verdict {
             return Verdict::Rejected;
         }
         if request.method != Method::GET {
-            scheduler.offer();
+            scheduler.advance();
         }
     }
     for line in READS {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::AccessPolicy;
-use jobs::core::{Capacity, Input, Jobs, Output, RecordChange, Tables};
+use jobs::core::{Input, Jobs, Output, RecordChange, Tables};
 use jobs::storage::RecordStorage;
 use libactor::http::StatusCode;
 use libactor::{HttpRequest, Machine, Time};
 use protocol::messages::{Call, MasterInfo};
+use protocol::planning::{Capacity, ClusterUpdate};
 use protocol::store::StoreEntry;
-use protocol::{AgentInfo, FrameworkInfo, Offer, Source, TaskId, TaskState, TaskStatus, validate};
+use protocol::{AgentInfo, FrameworkInfo, Source, TaskId, TaskState, TaskStatus, validate};
 use scheduler_driver::core::Callback;
 
 const HISTORY: Duration = Duration::from_secs(3600);
@@ -49,9 +50,7 @@ impl ModelScheduler {
             framework: FrameworkInfo::new(""),
             inputs: VecDeque::new(),
         };
-        let free = model.agent.resources.clone();
-        let capacity = Capacity { info: model.agent.clone(), free, connected: true, deactivated: false };
-        model.inputs.push_back(Input::Agents([("agent".into(), capacity)].into()));
+        model.report_agent();
         model.settle();
         model
     }
@@ -64,26 +63,18 @@ impl ModelScheduler {
         response.status
     }
 
-    /// Offers the whole agent to each role, and lets time pass.
-    pub(crate) fn offer(&mut self) {
-        for role in &self.framework.roles {
-            let Some(framework_id) = &self.framework.id else { break };
-            let offer = Offer {
-                id: "offer".into(),
-                framework_id: framework_id.clone(),
-                agent_id: "agent".into(),
-                hostname: self.agent.hostname.clone(),
-                address: "10.0.0.2:5051".to_owned(),
-                role: role.clone(),
-                resources: self.agent.resources.clone(),
-                attributes: self.agent.attributes.clone(),
-                domain: None,
-                unavailability: None,
-                executor_ids: Vec::new(),
-            };
-            self.inputs.push_back(Input::Driver(framework_id.clone(), Callback::Offers(vec![offer])));
-        }
-        self.settle();
+    fn report_agent(&mut self) {
+        let capacity = Capacity::idle(self.agent.clone(), "10.0.0.2:5051".to_owned());
+        let agents = [("agent".into(), Some(capacity))].into();
+        self.inputs.push_back(Input::Cluster(ClusterUpdate {
+            is_complete: true,
+            agents,
+            ..ClusterUpdate::default()
+        }));
+    }
+
+    /// Lets the time until the next request pass.
+    pub(crate) fn advance(&mut self) {
         self.now = self.now + REQUEST_INTERVAL;
         self.settle();
     }
@@ -94,6 +85,7 @@ impl ModelScheduler {
         let (storage, tables) = RecordStorage::load(entries).expect("stored records must be readable");
         self.storage = storage;
         self.jobs = Jobs::recover(tables, HISTORY, 2, self.now);
+        self.report_agent();
         self.settle();
     }
 

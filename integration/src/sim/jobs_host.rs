@@ -2,26 +2,26 @@
 //! master's process, it starts from the store again whenever the leader changes.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::cluster::ClusterQuery;
 use api::job_file::JobId;
 use driver::DriverEvent;
-use jobs::core::{Capacity, Input, Jobs, Output, Submission};
+use jobs::core::{Input, Jobs, Output, Submission};
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, RequestId, Time};
+use protocol::FrameworkId;
 use protocol::store::Transaction;
-use protocol::{AgentId, FrameworkId};
 use registry::replication::{self, MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, State, StoreWrite};
 use scheduler_driver::core::{self as session, Session, SessionConfig};
 
 use super::Message;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
-use super::master::MasterHost;
 use super::teams::{TeamsWorld, use_jobs};
 
 /// Request IDs from this one on belong to the scheduler of jobs.
@@ -36,8 +36,6 @@ pub(super) fn address() -> Pid {
 /// The surroundings of the scheduler, which outlive its process.
 #[derive(Debug, Default)]
 pub struct JobsWorld {
-    /// The agents as the leader lists them.
-    pub agents: BTreeMap<AgentId, Capacity>,
     /// Job files with their times. A user repeats the first one until it is acknowledged.
     pub files: VecDeque<(Time, Submission)>,
     /// The attached job whose client renews the lease once a second, whenever a scheduler runs.
@@ -46,22 +44,6 @@ pub struct JobsWorld {
     pub terms: u64,
     /// The teams whose people send requests once a second.
     pub teams: Option<Rc<RefCell<TeamsWorld>>>,
-}
-
-impl JobsWorld {
-    pub(super) fn list_agents(&mut self, master: &MasterHost) {
-        self.agents.clear();
-        for view in master.agents() {
-            let agent = &master.machine().agents()[&view.id];
-            let capacity = Capacity {
-                info: agent.info.clone(),
-                free: view.total - view.used,
-                connected: agent.connected,
-                deactivated: agent.connected && !view.active,
-            };
-            self.agents.insert(view.id, capacity);
-        }
-    }
 }
 
 /// Reads the records of the scheduler from a registry.
@@ -83,6 +65,9 @@ pub struct JobsHost {
     /// The pending request to the store, with its deadline.
     request: Option<(RequestId, Time)>,
     next_second: Time,
+    /// The position in the master's changes of the cluster. Absent until the first update of a term.
+    cursor: Option<String>,
+    next_query: Time,
 }
 
 impl JobsHost {
@@ -102,6 +87,8 @@ impl JobsHost {
             session: None,
             request: None,
             next_second: incarnation.started_at,
+            cursor: None,
+            next_query: incarnation.started_at,
         }
     }
 
@@ -112,6 +99,7 @@ impl JobsHost {
 
     fn end_term(&mut self) {
         self.term = None;
+        self.cursor = None;
         self.session = None;
         self.request = None;
     }
@@ -130,6 +118,15 @@ impl JobsHost {
         let id = RequestId(self.random.next_u64() | FIRST_REQUEST);
         self.request = Some((id, now + STORE_TIMEOUT));
         cx.send(&replica, Message::MembershipRequest { id, request });
+    }
+
+    fn query_cluster(&mut self, now: Time, cx: &mut Context<Message>) {
+        self.next_query = now + self.machine().and_then(Jobs::cluster_interval).unwrap_or(SECOND);
+        if let Some((leader, jobs)) = self.leader.as_ref().zip(self.machine()) {
+            let query =
+                ClusterQuery { framework_id: jobs.own_framework().cloned(), after: self.cursor.clone() };
+            cx.send(&leader.pid, Message::ClusterQuery(query));
+        }
     }
 
     fn write(&mut self, now: Time, transaction: Transaction, cx: &mut Context<Message>) {
@@ -151,6 +148,7 @@ impl JobsHost {
                 self.term =
                     Some((Jobs::recover(tables, 86_400 * SECOND, self.random.next_u64(), now), storage));
                 self.world.borrow_mut().terms += 1;
+                self.query_cluster(now, cx);
             }
             // Some responses are lost, so that the scheduler fails between a write and its effects.
             (ReplicaResponse::Written(Ok(revision)), Some((_, storage))) if !self.random.chance(20) => {
@@ -224,11 +222,11 @@ impl JobsHost {
         if self.term.is_none() && self.request.is_none() {
             self.ask(now, MembersRequest::Registry, cx);
         }
-        let (agents, file, files) = {
-            let world = self.world.borrow();
-            (world.agents.clone(), world.files.front().cloned(), world.files.len() as u64)
-        };
-        self.step(now, Some(Input::Agents(agents)), cx);
+        if self.cursor.is_none() {
+            return;
+        }
+        let file = self.world.borrow().files.front().cloned();
+        let files = self.world.borrow().files.len() as u64;
         let Some((jobs, _)) = &mut self.term else { return };
         if let Some(teams) = &self.world.borrow().teams {
             use_jobs(jobs.at(now), &mut teams.borrow_mut(), &mut self.random);
@@ -269,6 +267,13 @@ impl Host for JobsHost {
         }
         match message {
             Message::Event(event) => self.drive(now, Some(session::Input::Master { from, event }), cx),
+            Message::ClusterChanges { query, changes } => {
+                let is_leader = self.leader.as_ref().is_some_and(|leader| leader.pid == from);
+                if is_leader && self.term.is_some() && query.after == self.cursor {
+                    self.cursor = Some(changes.cursor);
+                    self.step(now, Some(Input::Cluster(changes.update)), cx);
+                }
+            }
             Message::MembershipResponse { id, response } => {
                 if self.request.take_if(|(pending, _)| *pending == id).is_some() {
                     self.responded(now, response, cx);
@@ -286,7 +291,9 @@ impl Host for JobsHost {
 
     fn deadline(&self) -> Option<Time> {
         let of_session = self.session.as_ref().and_then(|(_, session)| session.deadline());
-        [Some(self.next_second), self.finder.deadline(), of_session, self.machine().and_then(Jobs::deadline)]
+        // As in the real shell, the machine starts with its first update.
+        let of_machine = self.cursor.as_ref().and(self.machine()).and_then(Jobs::deadline);
+        [Some(self.next_second), Some(self.next_query), self.finder.deadline(), of_session, of_machine]
             .into_iter()
             .flatten()
             .min()
@@ -300,6 +307,11 @@ impl Host for JobsHost {
             self.every_second(now, cx);
         }
         self.drive(now, None, cx);
-        self.step(now, None, cx);
+        if self.cursor.is_some() {
+            self.step(now, None, cx);
+        }
+        if self.next_query <= now {
+            self.query_cluster(now, cx);
+        }
     }
 }

@@ -103,8 +103,11 @@ impl Host for Standby {
             }
             // Messages of an earlier term, or of peers that do not know yet that this master has been
             // deposed.
-            Message::Group(_) | Message::Scheduler(_) | Message::Agent(_) | Message::OperatorRequested(_) => {
-            }
+            Message::Group(_)
+            | Message::ClusterQuery(_)
+            | Message::Scheduler(_)
+            | Message::Agent(_)
+            | Message::OperatorRequested(_) => {}
             other => panic!("masters do not accept {other:?}"),
         }
     }
@@ -412,6 +415,10 @@ impl Host for MasterHost {
             Message::Group(group) => return self.handle_group_message(now, group, cx),
             Message::HttpLeaderQuery => {
                 return cx.send(&from, Message::HttpRedirect(Some(self.setup.pid.clone())));
+            }
+            Message::ClusterQuery(query) => {
+                let changes = Box::new(self.machine.cluster_changes(&query));
+                return cx.send(&from, Message::ClusterChanges { query, changes });
             }
             Message::Scheduler(call) => vec![Input::Scheduler { subject: self.subject(&from), from, call }],
             Message::OperatorRequested(request) => {

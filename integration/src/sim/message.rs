@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use api::cluster::{ClusterChanges, ClusterQuery};
 use libactor::Pid;
 use libactor::detect::LeaderAnnouncement;
 use master::core::{OperatorRequest, Response};
@@ -41,6 +42,10 @@ pub enum Message {
     StreamEvent { stream_id: String, event: Event },
     /// A master has closed this event stream.
     StreamClosed(String),
+    /// A planning framework requests the changes of the cluster.
+    ClusterQuery(ClusterQuery),
+    /// Response to a [`Message::ClusterQuery`].
+    ClusterChanges { query: ClusterQuery, changes: Box<ClusterChanges> },
     /// Sent by an agent to a master.
     Agent(AgentCall),
     /// Sent by a master to an agent.
@@ -139,6 +144,10 @@ impl fmt::Debug for Message {
             Message::StreamOpened { id, .. } => write!(f, "stream {id} opened"),
             Message::StreamEvent { event, .. } => write!(f, "stream {event:?}"),
             Message::StreamClosed(id) => write!(f, "stream {id} closed"),
+            Message::ClusterQuery(_) => f.write_str("ClusterQuery"),
+            Message::ClusterChanges { changes, .. } => {
+                write!(f, "ClusterChanges {:?}", changes.update.agents.keys())
+            }
             Message::Agent(message) => message.fmt(f),
             Message::AgentEvent(message) => message.fmt(f),
             Message::Executor(message) => message.call.fmt(f),

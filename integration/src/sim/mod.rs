@@ -39,6 +39,7 @@ pub mod drill;
 pub mod executor;
 mod executor_http;
 pub mod framework;
+pub mod greedy;
 pub mod history;
 pub mod invariants;
 pub mod jobs_host;

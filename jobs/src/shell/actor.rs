@@ -1,6 +1,8 @@
 //! The actor of one term, and the driver of its framework.
 
 use bytes::Bytes;
+use std::time::Duration;
+
 use libactor::{Edge, Me, Node, Pid, ShellHandle, SpawnError, Time, shell};
 use protocol::messages::MasterInfo;
 use protocol::{AgentId, ExecutorId, FrameworkId, FrameworkInfo, Offer, OfferId, TaskStatus};
@@ -23,16 +25,30 @@ pub(super) enum Chore {
     Write(Vec<RecordChange>),
 }
 
-/// Starts the actor. `activity` reports whether the machine needs the list of agents.
+/// The updates of the cluster that the machine needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ClusterInterest {
+    pub(super) framework_id: Option<FrameworkId>,
+    /// Time between two updates. Absent while the machine is idle.
+    pub(super) interval: Option<Duration>,
+}
+
+impl ClusterInterest {
+    pub(super) fn of(jobs: &Jobs) -> Self {
+        Self { framework_id: jobs.own_framework().cloned(), interval: jobs.cluster_interval() }
+    }
+}
+
+/// Starts the actor.
 pub(super) fn spawn(
     node: &Node,
     config: JobsConfig,
     jobs: Jobs,
     chores: mpsc::Sender<Chore>,
-    activity: watch::Sender<bool>,
+    interest: watch::Sender<ClusterInterest>,
 ) -> Result<ShellHandle<ServerInput>, SpawnError> {
     let server = JobsServer::new(jobs, &config, node.address());
-    let edge = MasterEdge { masters: config.masters, chores, activity, driver: None, shell: None };
+    let edge = MasterEdge { masters: config.masters, chores, interest, driver: None, shell: None };
     let name = format!("jobs-{:x}", driver::seed());
     shell::spawn_beside(node, &name, NEIGHBOR, server, edge).map(|(_, shell)| shell)
 }
@@ -41,7 +57,7 @@ pub(super) fn spawn(
 struct MasterEdge {
     masters: String,
     chores: mpsc::Sender<Chore>,
-    activity: watch::Sender<bool>,
+    interest: watch::Sender<ClusterInterest>,
     driver: Option<SchedulerDriver>,
     shell: Option<ShellHandle<ServerInput>>,
 }
@@ -98,8 +114,10 @@ impl Edge<JobsServer> for MasterEdge {
     }
 
     fn after(&mut self, server: &JobsServer, _: Time) {
-        let is_active = server.jobs.needs_agents();
-        self.activity.send_if_modified(|was_active| std::mem::replace(was_active, is_active) != is_active);
+        let current = ClusterInterest::of(&server.jobs);
+        if *self.interest.borrow() != current {
+            self.interest.send_replace(current);
+        }
     }
 
     fn stopped(&mut self, _: &JobsServer) {

@@ -10,26 +10,24 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::{RequestSlots, SharedPolicy};
+use api::cluster::{ClusterChanges, ClusterQuery};
 use libactor::{Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
-use protocol::{AgentId, Role};
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, mpsc, watch};
 
-use self::actor::Chore;
+use self::actor::{Chore, ClusterInterest};
 use self::server::ServerInput;
 use crate::core::{Input, Jobs};
 use crate::http::AdapterFactory;
-use crate::limits::{AGENTS_INTERVAL, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
+use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{LoadError, PREFIX, RecordStorage};
-use protocol::planning::{Capacity, ClusterUpdate};
 
 /// Settings of the scheduler.
 #[derive(Clone, Debug)]
@@ -59,6 +57,8 @@ enum TermError {
     Load(#[from] LoadError),
     #[error(transparent)]
     Spawn(#[from] SpawnError),
+    #[error("no master reports the state of the cluster")]
+    UnknownCluster,
     #[error("its actor has ended")]
     ActorEnded,
 }
@@ -89,10 +89,9 @@ pub struct JobsService {
     destination: watch::Sender<Destination>,
     requests: RequestSlots,
     watches: RequestSlots,
-    /// The time of the last attempt to list the agents.
+    /// The start of the last completed attempt to read the changes of the cluster.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
-    listed_roles: watch::Sender<BTreeSet<Role>>,
 }
 
 /// Stops the machine of a term, also if the term is cancelled.
@@ -118,7 +117,6 @@ impl JobsService {
             watches: RequestSlots::new(MAX_WATCHES),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
-            listed_roles: watch::Sender::default(),
         });
         let destination = service.destination.subscribe();
         node.readiness().check("jobs", move || match &*destination.borrow() {
@@ -136,21 +134,15 @@ impl JobsService {
         );
     }
 
-    /// Sets the master's `--roles`, which take effect with the next list of the agents. The master would reject the
-    /// framework of all jobs for a single other role.
-    pub fn set_listed_roles(&self, roles: BTreeSet<Role>) {
-        self.listed_roles.send_replace(roles);
-    }
-
-    /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the
-    /// agents, unless no master answers.
+    /// Schedules jobs until the future is dropped, which leaves their tasks running. `changes` reads the
+    /// changes of the cluster, unless no master answers.
     pub async fn run(
         &self,
-        mut agents: impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,
+        mut changes: impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
     ) -> Infallible {
         let mut previous = String::new();
         loop {
-            let Err(error) = self.term(&mut agents).await;
+            let Err(error) = self.term(&mut changes).await;
             let reason = error.to_string();
             if reason != previous {
                 tracing::warn!(reason, "scheduler of jobs stopped; starting it again");
@@ -163,43 +155,22 @@ impl JobsService {
 
     async fn term(
         &self,
-        agents: &mut impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,
+        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
     ) -> Result<Infallible, TermError> {
         let store = StateStore::on_node(&self.node, &self.config.masters)
             .map_err(|error| TermError::Masters(error.into()))?;
         let (storage, tables) = RecordStorage::load(store.list(PREFIX).await?.entries)?;
         let mut jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
         jobs.set_share_settings(self.config.shares);
+        // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
+        let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };
+        let ClusterChanges { cursor, update } = changes(query).await.ok_or(TermError::UnknownCluster)?;
+        jobs.handle(self.node.clock().now(), Input::Cluster(update), &mut Vec::new());
         let (chores, queue) = mpsc::channel(MAX_CHORES);
-        let (activity, mut is_active) = watch::channel(false);
+        let (interest, interests) = watch::channel(ClusterInterest::of(&jobs));
         let mut policies = self.config.policy.subscribe();
-        let guard = TermGuard(actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)?);
-        let list_agents = async {
-            loop {
-                if let Some(agents) = agents().await {
-                    let agents = agents.into_iter().map(|(id, agent)| (id, Some(agent))).collect();
-                    feed(
-                        &guard.0,
-                        Input::Cluster(ClusterUpdate {
-                            is_complete: true,
-                            agents,
-                            ..ClusterUpdate::default()
-                        }),
-                    )
-                    .await?;
-                }
-                self.agents_listed.send_replace(self.node.clock().now());
-                self.destination.send_replace(Destination::Machine(guard.0.clone()));
-                let is_due = async {
-                    self.node.clock().sleep(AGENTS_INTERVAL).await;
-                    is_active.wait_for(|is_active| *is_active).await.is_ok()
-                };
-                tokio::select! {
-                    _ = is_due => {}
-                    () = self.agents_wanted.notified() => {}
-                }
-            }
-        };
+        let guard = TermGuard(actor::spawn(&self.node, self.config.clone(), jobs, chores, interest)?);
+        self.destination.send_replace(Destination::Machine(guard.0.clone()));
         let follow_policy = async {
             loop {
                 policies.changed().await.expect("the configuration must own the policy");
@@ -207,9 +178,33 @@ impl JobsService {
             }
         };
         tokio::select! {
-            ended = list_agents => ended,
+            ended = self.follow_cluster(changes, cursor, interests, &guard.0) => ended,
             ended = follow_policy => ended,
             ended = do_chores(queue, &store, storage, &guard.0) => ended,
+        }
+    }
+
+    /// Passes the changes of the cluster to the machine, as often as it needs them and whenever a request does.
+    async fn follow_cluster(
+        &self,
+        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
+        mut cursor: String,
+        mut interests: watch::Receiver<ClusterInterest>,
+        shell: &ShellHandle<ServerInput>,
+    ) -> Result<Infallible, TermError> {
+        loop {
+            let ClusterInterest { framework_id, interval } = interests.borrow_and_update().clone();
+            let started_at = self.node.clock().now();
+            if let Some(next) = changes(ClusterQuery { framework_id, after: Some(cursor.clone()) }).await {
+                cursor = next.cursor;
+                feed(shell, Input::Cluster(next.update)).await?;
+            }
+            self.agents_listed.send_replace(started_at);
+            tokio::select! {
+                () = self.node.clock().sleep(interval.unwrap_or_default()), if interval.is_some() => {}
+                () = self.agents_wanted.notified() => {}
+                changed = interests.changed() => changed.map_err(|_| TermError::ActorEnded)?,
+            }
         }
     }
 }

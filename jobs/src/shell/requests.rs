@@ -146,8 +146,13 @@ impl JobsService {
     /// `agents_age`.
     async fn feed(&self, input: ServerInput, agents_age: Option<Duration>) -> Result<(), Unavailable> {
         let mut listed = self.agents_listed.subscribe();
-        let listed_at = *listed.borrow_and_update();
-        if agents_age.is_some_and(|age| listed_at + age <= self.node.clock().now()) {
+        let now = self.node.clock().now();
+        // The first read that completes may have started before the request.
+        for _ in 0..2 {
+            let listed_at = *listed.borrow_and_update();
+            if agents_age.is_none_or(|age| listed_at + age >= now && listed_at <= self.node.clock().now()) {
+                break;
+            }
             self.agents_wanted.notify_one();
             self.wait_briefly(async { listed.changed().await.expect("the service must own the sender") })
                 .await;

@@ -1,6 +1,5 @@
 //! The scheduler of jobs: within a master, or apart as `meseta jobs`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
@@ -10,23 +9,23 @@ use std::time::Duration;
 use access::messages::CLIENT;
 use access::{AccessPolicy, Acls, Requirement, SharedPolicy, Subject};
 use anyhow::Result;
+use api::cluster::{CHANGES, ClusterChanges, ClusterPage, ClusterQuery};
 use clap::Args;
 use cli::connection::ConnectionArgs;
 use cli::exit::usage;
 use cli::output::print;
 use client::Client;
-use jobs::core::Capacity;
+use jobs::core::ShareSettings;
 use jobs::shell::{JobsConfig, JobsService};
 use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
 use master::GroupHandle;
 use protocol::notation::ByteSize;
-use protocol::{AgentId, Role};
 use registry::replication::Leadership;
 
 use crate::flags::invalid;
-use crate::flags::parsers::{SecretFile, duration, ip_address, items, port};
+use crate::flags::parsers::{SecretFile, duration, ip_address, port};
 use crate::node::listen::{AddressFlags, ListenConfig};
 use crate::node::logins::{PermissionFlags, passwords};
 use crate::node::policy::{DaemonPolicy, LoginRules};
@@ -61,11 +60,11 @@ pub struct EmbeddedSchedulerFlags {
 }
 
 impl EmbeddedSchedulerFlags {
-    /// Runs the scheduler whenever the master leads, unless the flags leave it out. `roles` are its `--roles`.
+    /// Runs the scheduler whenever the master leads, unless the flags leave it out.
     ///
     /// # Errors
     /// The port for Marathon's clients cannot be used.
-    pub async fn embed(&self, node: &Node, master: &GroupHandle, roles: BTreeSet<Role>) -> Result<()> {
+    pub async fn embed(&self, node: &Node, master: &GroupHandle) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
                 return Err(
@@ -82,7 +81,6 @@ impl EmbeddedSchedulerFlags {
             node,
             config(node.address().to_string(), self.jobs_history, master.policy()),
         )?;
-        service.set_listed_roles(roles);
         let master = master.clone();
         tokio::task::spawn_local(async move {
             let mut leadership = master.leadership();
@@ -92,11 +90,11 @@ impl EmbeddedSchedulerFlags {
                     Leadership::Following { leader } => Some(leader.address()),
                     Leadership::Leading | Leadership::Leaderless => None,
                 });
-                let agents = async || agents_in_process(&master).await;
+                let changes = async |query| master.cluster_changes(query).await;
                 tokio::select! {
                     biased;
                     changed = leadership.changed() => if changed.is_err() { return },
-                    never = service.run(agents), if current == Leadership::Leading => match never {},
+                    never = service.run(changes), if current == Leadership::Leading => match never {},
                 }
             }
         });
@@ -105,33 +103,12 @@ impl EmbeddedSchedulerFlags {
 }
 
 fn config(masters: String, history: Duration, policy: SharedPolicy) -> JobsConfig {
-    JobsConfig { masters, history, policy, adapters: marathon::adapters() }
+    JobsConfig { shares: ShareSettings::default(), masters, history, policy, adapters: marathon::adapters() }
 }
 
-/// Returns what GET_AGENTS would, without the encoding.
-async fn agents_in_process(master: &GroupHandle) -> Option<BTreeMap<AgentId, Capacity>> {
-    let snapshot = master.snapshot().await?;
-    let mut agents = BTreeMap::new();
-    for agent in snapshot.agents.values() {
-        let capacity = Capacity {
-            info: agent.info.clone(),
-            free: agent.info.resources.clone() - agent.used.clone(),
-            connected: agent.connected,
-            deactivated: agent.deactivated,
-        };
-        agents.insert(agent.id.clone(), capacity);
-    }
-    Some(agents)
-}
-
-async fn roles_over_http(client: Client) -> Result<BTreeSet<Role>> {
-    let roles = tokio::task::spawn_blocking(move || client.master_flag("roles")).await??;
-    Ok(items(&roles.unwrap_or_default()).map(Role::from).collect())
-}
-
-async fn agents_over_http(client: Client) -> Result<BTreeMap<AgentId, Capacity>> {
-    let agents = tokio::task::spawn_blocking(move || client.agents()).await??;
-    Ok(Capacity::of_agents(agents)?)
+async fn changes_over_http(client: Client, query: ClusterQuery) -> Result<ClusterChanges> {
+    let page = tokio::task::spawn_blocking(move || client.get_with::<ClusterPage>(CHANGES, &query)).await??;
+    Ok(page.into())
 }
 
 async fn policy_over_http(client: Client, local_acls: Arc<Acls>) -> Result<AccessPolicy> {
@@ -266,16 +243,17 @@ impl SchedulerFlags {
         });
         let service = JobsService::install(&node, config)?;
         tracing::info!("listening on {}", node.pid("jobs"));
-        let agents = async || {
-            match roles_over_http(client.clone()).await {
-                Ok(roles) => service.set_listed_roles(roles),
-                Err(error) => tracing::warn!("cannot read the master's --roles: {error}"),
+        let mut has_failed = false;
+        let changes = async |query| {
+            let result = changes_over_http(client.clone(), query).await;
+            let had_failed = std::mem::replace(&mut has_failed, result.is_err());
+            if !had_failed && let Err(error) = &result {
+                tracing::warn!("cannot read the changes of the cluster: {error}");
             }
-            let agents = agents_over_http(client.clone()).await;
-            agents.inspect_err(|error| tracing::warn!("cannot list the agents: {error}")).ok()
+            result.ok()
         };
         tokio::select! {
-            never = service.run(agents) => match never {},
+            never = service.run(changes) => match never {},
             never = following => match never {},
             signal = signals.next() => tracing::info!(signal, "shutting down; the tasks continue"),
         }

@@ -92,19 +92,6 @@ impl Client {
         self.get(mesos::REGISTRY)
     }
 
-    /// Returns the value of a flag of the master, unless the flag has none.
-    ///
-    /// # Errors
-    /// See [`Client::send`].
-    pub fn master_flag(&self, name: &str) -> Result<Option<String>, ClientError> {
-        #[derive(Deserialize)]
-        struct FlagValues {
-            flags: std::collections::BTreeMap<String, String>,
-        }
-        let mut values: FlagValues = self.get("/flags")?;
-        Ok(values.flags.remove(name))
-    }
-
     /// Returns the roles with the use of their quotas, which the operator API lacks.
     ///
     /// # Errors

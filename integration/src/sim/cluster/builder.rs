@@ -14,6 +14,7 @@ use super::{FAULT_PERIOD, FULL_LENGTH_THOUSANDTHS, SimulatedCluster, WARM_UP};
 use crate::sim::agent::{AgentHost, AgentSetup, TerminatedProcesses};
 use crate::sim::agent_disk::AgentDisk;
 use crate::sim::framework::{Behavior, FollowedMasters, FrameworkHost, FrameworkSetup, FrameworkStore};
+use crate::sim::greedy::GreedyScheduler;
 use crate::sim::history::SharedHistory;
 use crate::sim::invariants::{
     AgentLosses, ConsistentViews, Draining, Failovers, Invariant, JobFiles, Kills, MasterAgreement,
@@ -151,6 +152,25 @@ impl SimulatedCluster {
         let mut cluster = Self::with_masters(sim, masters, history, SHORT_REREGISTER_TIMEOUT);
         cluster.master_group.start(&mut cluster.sim, None, SHORT_REREGISTER_TIMEOUT);
         cluster
+    }
+
+    /// Builds a cluster without faults that has the scheduler of jobs, and three agents with 4 CPUs.
+    pub fn calm_with_jobs(seed: u64, world: Rc<RefCell<JobsWorld>>) -> Self {
+        let mut cluster = Self::calm(seed, 1);
+        let mut random = Random::new(!seed);
+        for _ in 0..3 {
+            cluster.add_agent("cpus:4;mem:4096;disk:4096;ports:[31000-31099]", &mut random);
+        }
+        cluster.add_jobs_scheduler(world, Box::new(OneLeaderPerTerm::default()));
+        cluster
+    }
+
+    /// Adds a framework that fills every offer.
+    pub fn add_greedy_framework(&mut self) {
+        let pid: Pid = "greedy@10.0.2.9:6000".parse().expect("address must be valid");
+        let masters = MasterAddresses::Elected(self.master_group.masters());
+        self.sim
+            .add(&pid, Box::new(move |incarnation| Box::new(GreedyScheduler::new(&masters, incarnation))));
     }
 
     fn with_masters(

@@ -155,9 +155,6 @@ impl Invariant for JobFiles {
         {
             assert_ne!(job.result(), Some(JobResult::Stopped), "a lease has expired although it is renewed");
         }
-        if let Some(master) = cluster.master() {
-            self.world.borrow_mut().list_agents(master);
-        }
     }
 
     fn converged(&self, cluster: &SimulatedCluster) -> Result<(), String> {
@@ -172,7 +169,7 @@ impl Invariant for JobFiles {
         }
         let agents = cluster.master().ok_or("no master leads")?.agents();
         if agents.len() == cluster.agents().count()
-            && self.world.borrow().agents.values().all(|agent| agent.deactivated)
+            && agents.iter().all(|agent| agent.pid.is_some() && !agent.active)
         {
             cluster.excuse(Excuse::NoAgentForJobs);
             return Ok(());

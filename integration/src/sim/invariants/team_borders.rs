@@ -233,7 +233,6 @@ impl Invariant for TeamBorders {
             self.check_jobs(jobs);
         }
         if let Some(master) = cluster.master() {
-            self.jobs.borrow_mut().list_agents(master);
             self.teams.borrow_mut().targets = self.targets(master.machine());
         }
         if self.members_change_at.take_if(|at| *at <= cluster.sim().now()).is_some() {

@@ -29,6 +29,7 @@ mod waiting;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::job_file::JobId;
 use libactor::Time;
@@ -41,7 +42,7 @@ pub use placement::Obstacle;
 pub use shares::{ShareKey, ShareRecord, ShareSettings};
 
 use super::Jobs;
-use crate::limits::RESERVATION_RECOVERY;
+use crate::limits::{AGENTS_INTERVAL, RESERVATION_RECOVERY, WAITING_AGENTS_INTERVAL};
 use bookings::{Booking, BookingKey};
 use launches::ConflictPause;
 use standing::Standing;
@@ -130,6 +131,12 @@ impl Jobs {
     /// Returns an agent that is registered.
     pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
         self.queue.fleet.get(id).map(|host| &host.capacity)
+    }
+
+    /// Returns the time after which the machine needs the next update of the cluster, unless it is idle.
+    pub fn cluster_interval(&self) -> Option<Duration> {
+        let is_waiting = !self.queue.demands.is_empty() || self.queue.rivalry.has_offers();
+        self.needs_agents().then_some(if is_waiting { WAITING_AGENTS_INTERVAL } else { AGENTS_INTERVAL })
     }
 
     /// Returns the resources of a registered agent that no task uses.

@@ -203,7 +203,6 @@ async fn serve(
     cluster_check::reject_duplicate(&node, identity.id, registered).await?;
 
     let replica = ReplicaConfig { hostname, tick: flags.replication.raft_tick(), ..replica_config(&node) };
-    let roles = master.config.roles.clone();
     let handle = start_group(&node, replica, opened, master)?;
     if let Some(policy) = &policy {
         access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
@@ -212,7 +211,7 @@ async fn serve(
     if let Some(admission) = &admission {
         admission.use_registry(&handle);
     }
-    flags.scheduler.embed(&node, &handle, roles).await?;
+    flags.scheduler.embed(&node, &handle).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;
