@@ -84,7 +84,7 @@ pub use deployments::DeploymentStage;
 pub use digests::ImageDigests;
 pub use explain::Wait;
 pub use keys::{TaskKey, VersionKey, VolumeKey};
-pub use queue::{Obstacle, ShareSettings, UnfitAgent};
+pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
 pub use records::{
     AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, RecordChange, SidecarTask,
     StoredRecord, Tables,

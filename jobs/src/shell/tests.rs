@@ -132,6 +132,7 @@ fn revision_of_another_term_counts_as_a_change() {
 async fn standby() -> (Node, Arc<JobsService>) {
     let node = Node::bind(NodeConfig::default()).await.unwrap();
     let config = JobsConfig {
+        shares: crate::core::ShareSettings::default(),
         masters: String::new(),
         history: Duration::ZERO,
         policy: Default::default(),

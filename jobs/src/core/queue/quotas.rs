@@ -176,7 +176,7 @@ impl Jobs {
         maxima
     }
 
-    fn allowance(&self, key: LimitKey, max: Scalar, group: &GroupKey) -> Allowance {
+    fn allowance_within(&self, key: LimitKey, max: Scalar, group: &GroupKey) -> Allowance {
         let unused = ScopeUse::default();
         let own = self.queue.consumption.0.get(&key.scope).unwrap_or(&unused);
         let max = max.millis();
@@ -203,7 +203,11 @@ impl Jobs {
         let mut allowances = Vec::new();
         for scope in &group.standing.scopes {
             for (counted, max) in self.maxima(scope) {
-                allowances.push(self.allowance(LimitKey { scope: scope.clone(), counted }, max, group));
+                allowances.push(self.allowance_within(
+                    LimitKey { scope: scope.clone(), counted },
+                    max,
+                    group,
+                ));
             }
         }
         allowances.retain(|allowance| allowance.needed > 0);
@@ -224,7 +228,7 @@ impl Jobs {
                     scope: LimitScope::Role(role.clone()),
                     counted: Counted::Resource(name.into()),
                 };
-                let unmet = amount.millis().saturating_sub(self.allowance(key, *amount, group).used);
+                let unmet = amount.millis().saturating_sub(self.allowance_within(key, *amount, group).used);
                 if group.standing.role.is_in(role) {
                     own = unmet;
                 } else {
