@@ -22,6 +22,7 @@ use tokio::sync::{mpsc, watch};
 use crate::checkpoint::{OpenCheckpoint, Store, StoreStatus};
 use crate::core::{Agent, AgentConfig, Found, IncompatibleConfig, Input, Output};
 use crate::edge::api::Api;
+use crate::edge::consumption::UsageLabels;
 use crate::edge::libprocess::AgentWire;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS};
 use crate::edge::metrics::AgentMetrics;
@@ -173,7 +174,8 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
         requests: PendingRequests::new(feeder.clone(), MAX_PENDING_REQUESTS),
         streams: streams::streams(feeder.clone(), node),
     });
-    let pipes = Arc::new(Pipes::new(feeder.clone(), node.address()));
+    let pipes =
+        Arc::new(Pipes::new(feeder.clone(), node.address(), UsageLabels(options.containerizer.meter())));
     let volumes = Volumes::new(options.work_dir.clone(), feeder, &machine.config().info.resources);
     sandboxes.recover(&machine);
     let collector_name = format!("{name}-sandbox-gc");
@@ -292,6 +294,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
             pipes: self.pipes.clone(),
             sandbox_gc: self.sandbox_gc.clone(),
             destroy_errors: self.destroy_errors.clone(),
+            usage: UsageLabels(self.containerizer.meter()),
             recovery,
         };
         tokio::spawn(reporter.run(events));
@@ -397,8 +400,9 @@ impl<C: Containerizer> Accept<AgentEvent, Agent> for AgentEdge<C> {
 }
 
 impl<C: Containerizer> Accept<ExecutorCall, Agent> for AgentEdge<C> {
-    fn input(&mut self, from: Pid, call: ExecutorCall) -> Option<Input> {
+    fn input(&mut self, from: Pid, mut call: ExecutorCall) -> Option<Input> {
         pipes::reach_crash_point(&call);
+        UsageLabels(self.containerizer.meter()).add_to(&mut call);
         Some(Input::Executor { from, call })
     }
 
@@ -418,6 +422,7 @@ struct ContainerReporter {
     pipes: Arc<Pipes>,
     sandbox_gc: Arc<Collector>,
     destroy_errors: Counter,
+    usage: UsageLabels,
     recovery: RecoveryTime,
 }
 
@@ -455,7 +460,8 @@ impl ContainerReporter {
                 }
                 Input::ContainerLaunched { container_id, result }
             }
-            ContainerEvent::Exited { container_id, end } => {
+            ContainerEvent::Exited { container_id, mut end } => {
+                end.usage = self.usage.label(&container_id);
                 crash_points::reached("container-exited");
                 self.destroy_errors.add(u64::from(end.message.is_some()));
                 self.sandbox_gc.run_ended(&container_id);
@@ -471,6 +477,7 @@ impl ContainerReporter {
                     }
                 }
                 self.attach_sandboxes(containers.keys().cloned().collect()).await;
+                self.usage.measure(containers.keys().cloned().collect()).await;
                 Input::ContainersRecovered { containers }
             }
             ContainerEvent::Reported(container_id, report) => Input::ContainerReported(container_id, report),

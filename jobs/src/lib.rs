@@ -9,6 +9,7 @@
 //! | [`core`] | the machine, which makes all decisions |
 //! | `launch` | the Mesos tasks for an instance of a job |
 //! | [`storage`] | the machine's records in the key-value store |
+//! | `usage` | the accounting record of an ended task |
 //! | [`http`] | the routes of the API, and the permissions of its clients |
 //! | [`shell`] | runs the machine with its driver |
 //! | [`discovery`] | the DNS server and the load balancer for running tasks |
@@ -41,6 +42,7 @@ pub mod model;
 pub mod shell;
 pub mod storage;
 pub mod time;
+mod usage;
 
 pub use http::openapi;
 pub use launch::{JOB_LABEL, sidecar_id};

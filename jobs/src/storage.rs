@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
 
-use crate::core::{RecordChange, Tables};
+use crate::core::{RecordChange, StoredRecord, Tables};
 
 /// The start of all keys of the scheduler.
 pub const PREFIX: &str = "jobs/";
@@ -35,6 +35,10 @@ pub enum LoadError {
     Dangling(String),
 }
 
+fn encode(record: &impl serde::Serialize) -> Bytes {
+    serde_json::to_vec(record).expect("records must have only textual and numeric keys").into()
+}
+
 /// Converts between records and transactions.
 #[derive(Debug, Default)]
 pub struct RecordStorage {
@@ -54,6 +58,9 @@ impl RecordStorage {
         let mut storage = Self::default();
         let mut tables = Tables::default();
         for StoreEntry { key, value, version } in entries {
+            if !key.starts_with(PREFIX) {
+                continue;
+            }
             if key == FENCE {
                 storage.fence = version;
                 continue;
@@ -89,9 +96,11 @@ impl RecordStorage {
     /// Returns the first transaction for changed records.
     pub fn write(&mut self, changes: Vec<RecordChange>) -> Transaction {
         for RecordChange { key, record } in changes {
-            let value = record.map(|record| {
-                serde_json::to_vec(&record).expect("records must have only textual and numeric keys").into()
-            });
+            if let Some(StoredRecord::Accounting(task)) = &record {
+                self.unwritten.push_back((key, Some(encode(task))));
+                continue;
+            }
+            let value = record.as_ref().map(encode);
             let key = format!("{PREFIX}{key}");
             self.count(&key, value.as_ref());
             self.unwritten.push_back((key, value));

@@ -8,7 +8,7 @@ use protocol::wire::v1::ContainerStatus;
 use protocol::{ContainerId, Resources};
 
 use crate::containers::family::api::ContainerApi;
-use crate::plan::{ContainerEnd, ContainerSpec, Found, Usage};
+use crate::plan::{Consumption, ContainerEnd, ContainerSpec, Found, Usage};
 use crate::provisioner::image::store::handle::ImageStore;
 use crate::sandbox_gc::reclaim::Reclaimer;
 
@@ -67,6 +67,18 @@ pub trait Meter: Send + Sync + 'static {
     /// Returns the current usage of containers, which are given with the IDs of their main processes. Omits
     /// containers that have exited.
     fn read(&self, containers: &[(ContainerId, u32)]) -> BTreeMap<ContainerId, Usage>;
+
+    /// Updates the result of [`Self::consumption`] from the counters of the kernel.
+    fn measure_consumption(&self, container_id: &ContainerId) {
+        let _ = container_id;
+    }
+
+    /// Returns the totals of an executor's container that runs or has just ended, as of their last measurement. Does not
+    /// block.
+    fn consumption(&self, container_id: &ContainerId) -> Option<Consumption> {
+        let _ = container_id;
+        None
+    }
 
     /// Returns the running processes of a container, given its main process, without those of nested containers. `None` if the
     /// containerizer does not know them.

@@ -22,6 +22,7 @@
 
 pub(crate) mod access;
 pub(crate) mod api;
+pub(crate) mod consumption;
 pub(crate) mod containers;
 mod error_response;
 mod executor_api;

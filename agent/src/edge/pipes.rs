@@ -17,6 +17,7 @@ use protocol::ContainerId;
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use tokio::sync::Notify;
 
+use super::consumption::UsageLabels;
 use super::view::Feeder;
 use crate::core::Input;
 
@@ -25,6 +26,7 @@ use crate::core::Input;
 pub(crate) struct Pipes {
     feeder: Arc<Feeder>,
     node: SocketAddr,
+    usage: UsageLabels,
     connections: Mutex<BTreeMap<Pid, Arc<Connection>>>,
 }
 
@@ -46,8 +48,8 @@ impl Connection {
 
 impl Pipes {
     /// Creates an empty set of sockets. `node` is the listen address of the agent's node.
-    pub(crate) fn new(feeder: Arc<Feeder>, node: SocketAddr) -> Self {
-        Self { feeder, node, connections: Mutex::default() }
+    pub(crate) fn new(feeder: Arc<Feeder>, node: SocketAddr, usage: UsageLabels) -> Self {
+        Self { feeder, node, usage, connections: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Pid, Arc<Connection>>> {
@@ -133,7 +135,7 @@ impl Pipes {
                 () = &mut flushing => break,
                 () = connection.abort.notified() => break,
             };
-            let call = match call {
+            let mut call = match call {
                 Ok(Some(call)) if call.container_id == container_id => call,
                 Ok(Some(call)) => {
                     let other = call.container_id;
@@ -147,6 +149,7 @@ impl Pipes {
                 }
             };
             reach_crash_point(&call);
+            self.usage.measure_for(&mut call).await;
             if self.feeder.feed(Input::Executor { from: pid.clone(), call }).await.is_err() {
                 break;
             }
@@ -194,7 +197,8 @@ mod tests {
 
     /// Returns the open sockets, the executor's end of one of them, and the executor's pid.
     fn connect() -> (Arc<Pipes>, (PipeSender, PipeReceiver), Pid) {
-        let pipes = Arc::new(Pipes::new(Arc::default(), "127.0.0.1:5051".parse().unwrap()));
+        let pipes =
+            Arc::new(Pipes::new(Arc::default(), "127.0.0.1:5051".parse().unwrap(), UsageLabels::default()));
         let (agent_end, executor_end) = UnixStream::pair().unwrap();
         pipes.open("c".into(), agent_end);
         (pipes, pipe::pipe(executor_end).unwrap(), "executor-c@127.0.0.1:5051".parse().unwrap())

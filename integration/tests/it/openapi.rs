@@ -45,7 +45,10 @@ fn failure() -> Response {
 }
 
 fn document() -> String {
-    let mut document = WholeApi::openapi().merge_from(master::openapi()).merge_from(jobs::openapi());
+    let mut document = WholeApi::openapi()
+        .merge_from(master::openapi())
+        .merge_from(jobs::openapi())
+        .merge_from(accounting::openapi());
     for path in document.paths.paths.values_mut() {
         for operation in path.get.iter_mut().chain(&mut path.post) {
             operation.responses.responses.entry("default".to_owned()).or_insert_with(|| failure().into());

@@ -4,14 +4,30 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
+use api::usage::MeasuredUse;
 use libactor::Time;
-use protocol::TeamName;
+use protocol::{TaskStatus, TeamName};
 
+use super::updates::{has_ended, is_repeated_later};
 use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
 use crate::limits::{MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
+
+impl Instance {
+    /// Retains the time and the measurements of a terminal update for the accounting record.
+    pub(super) fn note_end(&mut self, status: &TaskStatus) {
+        if !has_ended(status.state) || is_repeated_later(status) {
+            return;
+        }
+        let report = self.final_report.get_or_insert_default();
+        report.at = status.timestamp.map(|time| Time::from_nanos(time.0).max(report.at.unwrap_or_default()));
+        if let Some(used) = MeasuredUse::of(status).filter(|used| used.cpu_ms >= report.used.cpu_ms) {
+            report.used = used;
+        }
+    }
+}
 
 impl Jobs {
     /// Returns the most recently launched task of a job that has failed, or whose launch has.
@@ -19,8 +35,12 @@ impl Jobs {
         self.tables.ended.of(name).rev().map(|(_, task)| task).find(|task| task.failed || task.launch_failed)
     }
 
-    /// Adds a task to the history. Failed tasks stay longer than others.
-    pub(super) fn archive(&mut self, key: &TaskKey, task: Instance) {
+    /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others.
+    pub(super) fn archive(&mut self, key: &TaskKey, mut task: Instance) {
+        let version = self.find_version(&key.job, task.version).unwrap_or_else(|| self.current(&key.job));
+        let record = crate::usage::record(&self.tables.jobs[&key.job], version, &task, self.now);
+        self.tables.outbox.push(record);
+        task.final_report = None;
         self.tables.ended.insert(key.clone(), task);
         if !key.serial.is_multiple_of(TRIM_INTERVAL) {
             return;

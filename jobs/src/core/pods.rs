@@ -15,10 +15,10 @@ use crate::launch::sidecar_id;
 
 /// The end of the container that decides the result of a task.
 #[derive(Clone, Debug)]
-pub(super) struct DecidingEnd {
-    pub(super) state: TaskState,
-    pub(super) reason: Option<Reason>,
-    pub(super) exit_status: Option<i32>,
+pub(crate) struct DecidingEnd {
+    pub(crate) state: TaskState,
+    pub(crate) reason: Option<Reason>,
+    pub(crate) exit_status: Option<i32>,
     pub(super) message: String,
 }
 
@@ -51,7 +51,7 @@ impl Instance {
 
     /// Returns the end of the first sidecar that has spoiled the task, or else that of the job's own
     /// container.
-    pub(super) fn verdict(&self, spec: &JobSpec) -> DecidingEnd {
+    pub(crate) fn verdict(&self, spec: &JobSpec) -> DecidingEnd {
         let culprit = self.sidecars.iter().zip(&spec.sidecars).find(|(sidecar, described)| {
             let is_incomplete =
                 described.main && self.state == TaskState::Finished && sidecar.state != TaskState::Finished;

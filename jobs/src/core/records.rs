@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec};
+use api::usage::{EndedTask, MeasuredUse, OUTBOX};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
@@ -16,10 +17,19 @@ use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
 /// A record to write or to remove.
 #[derive(Clone, Debug)]
 pub struct RecordChange {
-    /// The name of the table, a slash, and the key within the table.
+    /// The name of the table, a slash, and the key within the table. For an accounting record, it is the outbox
+    /// and a name that no other record has.
     pub key: String,
     /// The new content; absent if the record is removed.
     pub record: Option<StoredRecord>,
+}
+
+impl From<EndedTask> for RecordChange {
+    fn from(task: EndedTask) -> Self {
+        // A late result must not get the key of the task's earlier record, whose removal may be under way.
+        let key = format!("{OUTBOX}{}/{}/{}", task.launched_at, task.id, task.state.name());
+        Self { key, record: Some(StoredRecord::Accounting(Box::new(task))) }
+    }
 }
 
 /// Declares the tables, in the order in which their records are written: a record refers only to earlier
@@ -30,12 +40,17 @@ macro_rules! tables {
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum StoredRecord {
             $(#[doc = concat!("A record of the table `", stringify!($table), "`.")] $variant($value),)*
+            /// A record for the masters' accounting. The scheduler never reads it again.
+            #[serde(skip)]
+            Accounting(Box<EndedTask>),
         }
 
         /// All durable state.
         #[derive(Debug, Default)]
         pub struct Tables {
             $($(#[$doc])* pub $table: Table<$key, $value>,)*
+            /// The accounting records for the next write.
+            pub(super) outbox: Vec<EndedTask>,
         }
 
         impl Tables {
@@ -46,6 +61,7 @@ macro_rules! tables {
                 let Some((_, key)) = key.split_once('/') else { return false };
                 match record {
                     $(StoredRecord::$variant(value) => self.$table.restore(key, value),)*
+                    StoredRecord::Accounting(_) => false,
                 }
             }
 
@@ -55,13 +71,13 @@ macro_rules! tables {
             }
 
             pub(super) fn have_changed(&self) -> bool {
-                $(self.$table.has_changed())||*
+                !self.outbox.is_empty() $(|| self.$table.has_changed())*
             }
 
             /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the
             /// list is consistent.
             pub(super) fn take_changes(&mut self) -> Vec<RecordChange> {
-                let mut written = Vec::new();
+                let mut written: Vec<_> = std::mem::take(&mut self.outbox).into_iter().map(RecordChange::from).collect();
                 let mut removed = Vec::new();
                 $(for key in self.$table.take_changed_keys() {
                     let record = self.$table.get(&key).cloned().map(StoredRecord::$variant);
@@ -451,9 +467,21 @@ pub struct Instance {
     /// Batch jobs: the further containers, in the order of the job file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<SidecarTask>,
+    /// Present from the first end of a container until the task has its accounting record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_report: Option<Box<FinalReport>>,
     /// The number of the last change.
     #[serde(skip)]
     pub(super) revision: u64,
+}
+
+/// The facts for accounting in the terminal updates of a task's containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FinalReport {
+    /// The last end, by the clock of its reporter.
+    pub(crate) at: Option<Time>,
+    /// The last measurement of all containers together.
+    pub(crate) used: MeasuredUse,
 }
 
 /// A further container of a batch task.
@@ -522,6 +550,7 @@ impl Instance {
             confirmed_limit: 0,
             reason: None,
             agent_address: None,
+            final_report: None,
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
             revision: 0,
         }

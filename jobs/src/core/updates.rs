@@ -92,6 +92,7 @@ impl Jobs {
         {
             tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
         } else if let Some(key) = key {
+            self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
             match sidecar {
                 Some(name) => self.update_sidecar(&key, name, &status),

@@ -18,13 +18,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{RequestSlots, SharedPolicy};
-use libactor::{Machine, Node, ShellHandle, SpawnError, Time};
+use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
 use protocol::{AgentId, Role};
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, mpsc, watch};
 
 pub use agents::InvalidAgent;
+pub use requests::RouteActor;
 
 use self::actor::Chore;
 use self::server::ServerInput;
@@ -105,11 +106,16 @@ impl Drop for TermGuard {
 }
 
 impl JobsService {
-    /// Installs the endpoints. Call it, and [`Self::run`], on the node's thread.
+    /// Installs the endpoints. Call it, and [`Self::run`], on the node's thread. `further_routes` adds other
+    /// paths of Meseta's own API, which share one actor.
     ///
     /// # Errors
     /// The node has a scheduler already, or is shut down.
-    pub fn install(node: &Node, config: JobsConfig) -> Result<Arc<Self>, SpawnError> {
+    pub fn install(
+        node: &Node,
+        config: JobsConfig,
+        further_routes: impl FnOnce(&mut Install<RouteActor>),
+    ) -> Result<Arc<Self>, SpawnError> {
         let service = Arc::new(Self {
             node: node.clone(),
             config,
@@ -125,7 +131,7 @@ impl JobsService {
             Destination::Nowhere(reason) => Some(format!("no scheduler is active: {reason}")),
             Destination::Machine(_) | Destination::Elsewhere(_) => None,
         });
-        service.install_routes()?;
+        service.install_routes(further_routes)?;
         Ok(service)
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use access::messages::MASTER;
 use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode, forward};
-use libactor::{Context, Install, SpawnError};
+use libactor::{Context, Install, Node, SpawnError};
 use tokio::sync::oneshot;
 
 use super::server::ServerInput;
@@ -18,7 +18,19 @@ use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
 /// The actor of the paths that the API had before it got versions.
 const OLD_ACTOR: &str = "jobs";
 
-struct RouteActor;
+/// An actor that only has HTTP routes.
+#[derive(Debug)]
+pub struct RouteActor;
+
+impl RouteActor {
+    /// Starts the actor for the paths of Meseta's own API that the master does not serve itself.
+    ///
+    /// # Errors
+    /// The node has this actor already, or is shut down.
+    pub fn spawn(node: &Node, routes: impl FnOnce(&mut Install<Self>)) -> Result<(), SpawnError> {
+        node.spawn_with(router::ACTOR, |_| Self, routes).map(drop)
+    }
+}
 
 impl actix::Actor for RouteActor {
     type Context = Context<Self>;
@@ -50,15 +62,19 @@ impl Unavailable {
 }
 
 impl JobsService {
-    pub(super) fn install_routes(self: &Arc<Self>) -> Result<(), SpawnError> {
+    pub(super) fn install_routes(
+        self: &Arc<Self>,
+        further_routes: impl FnOnce(&mut Install<RouteActor>),
+    ) -> Result<(), SpawnError> {
         let routes = http::router(self.clone());
         let service = self.clone();
         let native = move |install: &mut Install<RouteActor>| {
+            further_routes(install);
             install.route("/v1/jobs", "services and jobs; see docs/openapi.json", move |request| {
                 service.clone().serve_native(routes.clone(), request)
             });
         };
-        self.node.spawn_with(router::ACTOR, |_| RouteActor, native)?;
+        RouteActor::spawn(&self.node, native)?;
         let moved = |install: &mut Install<RouteActor>| {
             install.route("/", "moved to /meseta/v1/jobs", |_| {
                 std::future::ready(router::moved(api::jobs::LIST))

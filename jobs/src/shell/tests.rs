@@ -132,7 +132,7 @@ async fn standby() -> (Node, Arc<JobsService>) {
         policy: Default::default(),
         adapters: Vec::new(),
     };
-    let service = JobsService::install(&node, config).unwrap();
+    let service = JobsService::install(&node, config, |_| {}).unwrap();
     (node, service)
 }
 

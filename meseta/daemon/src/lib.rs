@@ -33,6 +33,7 @@ mod node;
 mod process;
 mod program;
 mod scheduler;
+mod usage;
 
 pub use self::agent::configured_masters;
 pub use self::commands::{add_commands, run};

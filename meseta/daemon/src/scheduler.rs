@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use cli::exit::usage;
 use cli::output::print;
 use client::Client;
 use jobs::core::Capacity;
-use jobs::shell::{JobsConfig, JobsService};
+use jobs::shell::{JobsConfig, JobsService, RouteActor};
 use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
@@ -34,6 +35,7 @@ use crate::process;
 use crate::process::logging::LogFlags;
 use crate::process::signals::TerminationSignals;
 use crate::program::Program;
+use crate::usage::AccountingFlags;
 
 /// Port of a scheduler that runs apart. Source: Marathon.
 const DEFAULT_PORT: u16 = 8080;
@@ -58,14 +60,23 @@ pub struct EmbeddedSchedulerFlags {
     /// Maximum size of each principal's keys in the store for frameworks.
     #[arg(long, value_name = "SIZE", default_value = "8MB")]
     pub store_quota: ByteSize,
+    #[command(flatten)]
+    accounting: AccountingFlags,
 }
 
 impl EmbeddedSchedulerFlags {
-    /// Runs the scheduler whenever the master leads, unless the flags leave it out. `roles` are its `--roles`.
+    /// Starts accounting, and runs the scheduler whenever the master leads, unless the flags leave it out.
+    /// `roles` are its `--roles`.
     ///
     /// # Errors
     /// The port for Marathon's clients cannot be used.
-    pub async fn embed(&self, node: &Node, master: &GroupHandle, roles: BTreeSet<Role>) -> Result<()> {
+    pub async fn embed(
+        &self,
+        node: &Node,
+        master: &GroupHandle,
+        roles: BTreeSet<Role>,
+        work_dir: &Path,
+    ) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
                 return Err(
@@ -75,12 +86,15 @@ impl EmbeddedSchedulerFlags {
             let address = SocketAddr::new(node.bound_address().ip(), port);
             node.listen_also(address).await.map_err(|error| invalid("marathon_port", error))?;
         }
+        let accounting = self.accounting.start(node, master, work_dir)?;
         if !self.jobs {
+            RouteActor::spawn(node, |install| accounting.install_routes(install))?;
             return Ok(());
         }
         let service = JobsService::install(
             node,
             config(node.address().to_string(), self.jobs_history, master.policy()),
+            |install| accounting.install_routes(install),
         )?;
         service.set_listed_roles(roles);
         let master = master.clone();
@@ -264,7 +278,7 @@ impl SchedulerFlags {
                 requirement.check(&policy.current(), &subject).err()?,
             ))
         });
-        let service = JobsService::install(&node, config)?;
+        let service = JobsService::install(&node, config, |_| {})?;
         tracing::info!("listening on {}", node.pid("jobs"));
         let agents = async || {
             match roles_over_http(client.clone()).await {

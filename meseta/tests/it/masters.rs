@@ -1,7 +1,7 @@
 //! `meseta masters`, with several masters as processes.
 
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
@@ -40,7 +40,17 @@ impl Masters {
     }
 
     fn work_dir(&self, id: usize) -> String {
-        format!("--work_dir={}", self.directory.path().join(id.to_string()).display())
+        format!("--work_dir={}", self.directory(id).display())
+    }
+
+    pub(crate) fn directory(&self, id: usize) -> PathBuf {
+        self.directory.path().join(id.to_string())
+    }
+
+    /// Starts a master again that was killed.
+    pub(crate) fn restart(&mut self, id: usize) {
+        self.launch(id, &[&self.peers()]);
+        self.wait_until_connected(id);
     }
 
     fn launch(&mut self, id: usize, flags: &[&str]) {

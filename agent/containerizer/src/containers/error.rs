@@ -71,6 +71,8 @@ pub enum ContainerizerError {
     ImageStore(io::Error),
     #[error("cannot watch the free disk space: {0}")]
     DiskGuard(StepError),
+    #[error("cannot measure the usage of containers: {0}")]
+    Sampler(StepError),
     #[error(transparent)]
     Provisioner(StepError),
 }

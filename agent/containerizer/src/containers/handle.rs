@@ -13,6 +13,7 @@ use super::family::api::ContainerApi;
 use super::family::lifecycle;
 use super::family::table::Family;
 use super::full_disk::DiskGuard;
+use super::ledger::{self, UsageLedger};
 use super::message::ContainerMessage;
 use super::meter::ContainerMeter;
 use super::records::ContainerRecords;
@@ -55,6 +56,7 @@ pub struct ProcessContainerizer {
     /// Absent once they are spawned.
     unspawned: Option<SupportingActors>,
     _disk_guard: Watcher,
+    _sampler: Watcher,
 }
 
 /// The actors that work for the containerizer.
@@ -120,6 +122,7 @@ impl ProcessContainerizer {
             records,
             reclaimer,
             family: Family::default(),
+            ledger: UsageLedger::default(),
             zygote,
             fetcher: actors.fetcher.fetcher(),
             starting: Semaphore::new(concurrent_starts),
@@ -131,7 +134,8 @@ impl ProcessContainerizer {
         tokio::spawn(forward_limitations(inner.actor.clone(), exceeded));
         tokio::spawn(forward_resources(inner.events.downgrade(), totals));
         let disk_guard = DiskGuard::start(Arc::downgrade(&inner)).map_err(ContainerizerError::DiskGuard)?;
-        Ok((Self { inner, unspawned: Some(actors), _disk_guard: disk_guard }, receiver))
+        let sampler = ledger::start_sampling(Arc::downgrade(&inner)).map_err(ContainerizerError::Sampler)?;
+        Ok((Self { inner, unspawned: Some(actors), _disk_guard: disk_guard, _sampler: sampler }, receiver))
     }
 }
 

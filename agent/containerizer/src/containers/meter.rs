@@ -8,7 +8,7 @@ use protocol::wire::v1::ContainerStatus;
 
 use super::shared::Inner;
 use crate::interface::Meter;
-use crate::plan::Usage;
+use crate::plan::{Consumption, Usage};
 use crate::provisioner::image::store::handle::ImageStore;
 
 /// Holds a weak reference, so that readers of statistics do not keep the containerizer alive.
@@ -29,6 +29,16 @@ impl Meter for ContainerMeter {
             }
         }
         all
+    }
+
+    fn measure_consumption(&self, container_id: &ContainerId) {
+        if let Some(inner) = self.0.upgrade() {
+            inner.measure_consumption(container_id);
+        }
+    }
+
+    fn consumption(&self, container_id: &ContainerId) -> Option<Consumption> {
+        self.0.upgrade()?.ledger.total(container_id)
     }
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {

@@ -19,6 +19,7 @@ pub(crate) mod error;
 pub(crate) mod family;
 pub(crate) mod full_disk;
 pub(crate) mod handle;
+mod ledger;
 mod leftover;
 mod logger_process;
 mod main_process;

@@ -6,6 +6,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::config::ProcessConfig;
 use super::family::table::Family;
+use super::ledger::UsageLedger;
 use super::message::ContainerMessage;
 use super::records::ContainerRecords;
 use crate::event::ContainerEvent;
@@ -28,6 +29,7 @@ pub(crate) struct Inner {
     pub(super) provisioner: Arc<Provisioner>,
     pub(super) reclaimer: Reclaimer,
     pub(super) family: Family,
+    pub(super) ledger: UsageLedger,
     pub(super) zygote: Arc<Zygote>,
     pub(super) fetcher: Fetcher,
     /// Limits the number of concurrent starts.

@@ -41,6 +41,7 @@ pub(super) async fn launch(inner: Arc<Inner>, spec: ContainerSpec, control: Arc<
         }
     };
     inner.family.set_running(&process.record);
+    inner.count_consumption(&container_id);
     if kind == ContainerKind::Executor {
         if let Some(stream) = pipe {
             inner

@@ -82,7 +82,7 @@ pub(super) struct TornDown {
 impl TornDown {
     pub(super) fn into_end(self) -> ContainerEnd {
         let message = (!self.problems.is_empty()).then(|| self.problems.join("; "));
-        ContainerEnd { status: self.status, message, limitation: self.limitation }
+        ContainerEnd { status: self.status, message, limitation: self.limitation, usage: None }
     }
 }
 
@@ -129,6 +129,7 @@ async fn remove(inner: &Arc<Inner>, container_id: &ContainerId, main: Option<i32
         let inner = inner.clone();
         let container_id = container_id.clone();
         run_blocking(move || {
+            inner.finish_consumption(&container_id);
             let exceeded = inner.isolators.limitation(&container_id);
             let removed = inner.tree.remove(&container_id);
             let failures = inner.isolators.cleanup(&container_id);

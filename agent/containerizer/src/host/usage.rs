@@ -77,6 +77,11 @@ pub(crate) fn of_cgroup(path: &Path) -> Option<Usage> {
     Some(usage)
 }
 
+/// Returns the CPU time of a cgroup v2 and its descendants, also after their processes have exited.
+pub(crate) fn cpu_time_of_cgroup(path: &Path) -> Option<Duration> {
+    field(&fs::read_to_string(path.join("cpu.stat")).ok()?, "usage_usec").map(Duration::from_micros)
+}
+
 /// Returns the processes of a cgroup and its descendants.
 pub(crate) fn processes_in(cgroup: &Path) -> Vec<i32> {
     let mut pids = Vec::new();

@@ -147,6 +147,12 @@ pub trait Isolator: Send + Sync + 'static {
         let _ = (container_id, usage);
     }
 
+    /// Returns the highest use of memory since the start of a container, in bytes, if this isolator counts it.
+    fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
+        let _ = container_id;
+        None
+    }
+
     /// Adds what this isolator knows to the status of a container.
     fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
         let _ = (container_id, status);

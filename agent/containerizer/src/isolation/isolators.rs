@@ -301,6 +301,11 @@ impl Isolators {
         self.of(container_id).for_each(|isolator| isolator.usage(container_id, usage));
     }
 
+    /// See [`Isolator::peak_memory`].
+    pub fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
+        self.of(container_id).find_map(|isolator| isolator.peak_memory(container_id))
+    }
+
     /// Adds the status information of all isolators.
     pub fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
         self.of(container_id).for_each(|isolator| isolator.status(container_id, status));

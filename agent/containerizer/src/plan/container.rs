@@ -69,6 +69,8 @@ pub struct ContainerEnd {
     pub message: Option<String>,
     /// The limit that the container exceeded, if it was killed for that.
     pub limitation: Option<Limitation>,
+    /// The consumption of the container, for the updates of its remaining tasks. The agent's shell sets it.
+    pub usage: Option<protocol::Label>,
 }
 
 impl ContainerEnd {

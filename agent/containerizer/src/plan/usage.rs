@@ -70,6 +70,47 @@ impl Usage {
     }
 }
 
+/// The resources that a container has consumed since its start. An absent value was never measured.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Consumption {
+    /// CPU time in user and kernel mode.
+    pub cpu_time: Option<Duration>,
+    pub peak_mem_bytes: Option<u64>,
+    pub peak_gpu_mem_bytes: Option<u64>,
+    /// Number of samples of the utilization of any GPU.
+    pub(crate) gpu_samples: u64,
+    pub(crate) gpu_percent_sum: u64,
+}
+
+impl Consumption {
+    /// Returns the mean utilization of the GPUs.
+    pub fn gpu_percent(&self) -> Option<u32> {
+        self.gpu_percent_sum.checked_div(self.gpu_samples)?.try_into().ok()
+    }
+
+    /// Includes another reading of the same container.
+    pub(crate) fn advance(&mut self, reading: Self) {
+        self.cpu_time = self.cpu_time.max(reading.cpu_time);
+        self.peak_mem_bytes = self.peak_mem_bytes.max(reading.peak_mem_bytes);
+        self.peak_gpu_mem_bytes = self.peak_gpu_mem_bytes.max(reading.peak_gpu_mem_bytes);
+        self.gpu_samples += reading.gpu_samples;
+        self.gpu_percent_sum += reading.gpu_percent_sum;
+    }
+
+    /// Returns the sum with another container.
+    pub(crate) fn plus(self, other: Self) -> Self {
+        let sum =
+            |own: Option<u64>, other: Option<u64>| own.into_iter().chain(other).reduce(u64::saturating_add);
+        Self {
+            cpu_time: self.cpu_time.into_iter().chain(other.cpu_time).reduce(Duration::saturating_add),
+            peak_mem_bytes: sum(self.peak_mem_bytes, other.peak_mem_bytes),
+            peak_gpu_mem_bytes: sum(self.peak_gpu_mem_bytes, other.peak_gpu_mem_bytes),
+            gpu_samples: self.gpu_samples + other.gpu_samples,
+            gpu_percent_sum: self.gpu_percent_sum + other.gpu_percent_sum,
+        }
+    }
+}
+
 /// Statistics of the CFS quota of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Throttling {

@@ -211,6 +211,10 @@ impl Provisioner {
         self.containers().get(container_id)?.docker.clone()
     }
 
+    pub(crate) fn is_in_docker(&self, container_id: &ContainerId) -> bool {
+        self.daemon_of(container_id).is_some()
+    }
+
     /// Returns the first process of a running Docker container.
     pub(crate) fn docker_pid(&self, container_id: &ContainerId) -> Option<i32> {
         self.daemon_of(container_id).and_then(|_| first_process(&self.directory(container_id)))

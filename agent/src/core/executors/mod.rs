@@ -172,7 +172,8 @@ impl Agent {
             None => text,
         };
         let state = if was_killed { TaskState::Killed } else { self.state_after(container_id, reason) };
-        let termination = TaskTermination { state, reason, message: &text, limitation };
+        let termination =
+            TaskTermination { state, reason, message: &text, limitation, usage: end.usage.as_ref() };
         self.remove_executor(now, container_id, status, termination, out);
     }
 

@@ -59,7 +59,7 @@ pub(super) fn command(runner: &mut ScriptRunner, line: &str) {
         ["container-exited", container, status, rest @ ..] => {
             let container_id = container_id(runner, container);
             let message = (!rest.is_empty()).then(|| rest.join(" "));
-            let end = ContainerEnd { status: Some(status.parse().unwrap()), message, limitation: None };
+            let end = ContainerEnd { message, ..ContainerEnd::with_status(status.parse().unwrap()) };
             runner.feed(Input::ContainerExited { container_id, end });
         }
         ["call", request_id, framework, executor, stream, kind, rest @ ..] => {

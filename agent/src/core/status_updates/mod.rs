@@ -8,8 +8,8 @@ use libactor::Time;
 use protocol::container::ResolvedImage;
 use protocol::messages::{AgentCall, ExecutorEvent};
 use protocol::{
-    AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, StatusUpdate, Task, TaskId, TaskState,
-    TaskStatus, UnixTime, Uuid,
+    AgentId, ContainerId, FrameworkId, FrameworkInfo, Label, Reason, Source, StatusUpdate, Task, TaskId,
+    TaskState, TaskStatus, UnixTime, Uuid,
 };
 
 use super::Output;
@@ -30,11 +30,13 @@ pub(in crate::core) struct TaskTermination<'a> {
     pub(in crate::core) message: &'a str,
     /// The limit that the task's container exceeded.
     pub(in crate::core) limitation: Option<&'a Limitation>,
+    /// The consumption of the task's container.
+    pub(in crate::core) usage: Option<&'a Label>,
 }
 
 impl<'a> TaskTermination<'a> {
     pub(in crate::core) fn new(state: TaskState, reason: Reason, message: &'a str) -> Self {
-        Self { state, reason, message, limitation: None }
+        Self { state, reason, message, limitation: None, usage: None }
     }
 }
 
@@ -164,6 +166,7 @@ impl Agent {
         let status = TaskStatus::new(task_id.clone(), termination.state, Source::Agent);
         let mut status = status.because(termination.reason, termination.message);
         status.uuid = Some(Uuid::from_random(self.random.next_u128()));
+        status.labels.extend(termination.usage.cloned());
         if let Some(limitation) = termination.limitation {
             add_limitation(&mut status, limitation);
         }

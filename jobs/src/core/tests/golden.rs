@@ -44,7 +44,8 @@ fn describe_input(input: &Input) -> Vec<String> {
 fn describe_output(output: &Output) -> Vec<String> {
     match output {
         Output::Persist(changes) => {
-            let keys = changes.iter().map(|change| {
+            let own = changes.iter().filter(|change| !change.key.starts_with(api::usage::OUTBOX));
+            let keys = own.map(|change| {
                 let key = change.key.replace("@00000000000", "@").replace("@0000000000", "@");
                 let is_random = key.starts_with("frameworks/") || key.starts_with("abandoned/");
                 let key = if is_random { key.split('/').next().unwrap() } else { &key };

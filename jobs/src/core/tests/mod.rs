@@ -8,6 +8,7 @@ mod clocks;
 mod digests;
 mod framework;
 mod golden;
+mod history;
 mod pods;
 mod scheduled;
 mod services;

@@ -51,6 +51,7 @@ pub const SECTIONS: &[Section] = &[
         entry("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
         entry("queue", ["queue", "queue --team=ml --watch"]),
         entry("job", ["status web", "scale web 5 --wait"]),
+        entry("usage", ["usage --by=team,month --since=365d -o csv", "usage --tasks --job=train"]),
         entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
         entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
     ] },

@@ -36,6 +36,7 @@ pub enum Format {
     Json,
     Yaml,
     Name,
+    Csv,
 }
 
 impl Format {
@@ -49,7 +50,7 @@ impl Format {
         match self {
             Self::Json => Some(format!("{:#}\n", to_json(value))),
             Self::Yaml => Some(yaml::document(&to_json(value))),
-            Self::Table | Self::Wide | Self::Name => None,
+            Self::Table | Self::Wide | Self::Name | Self::Csv => None,
         }
     }
 }
@@ -121,6 +122,7 @@ impl ListArgs {
         let table = || listing.lines(format == Format::Wide, has_colors());
         let lines = match format {
             Format::Json | Format::Yaml => return format.structured(&listing.json()).unwrap_or_default(),
+            Format::Csv => listing.csv_lines().split_off(usize::from(!self.headers)),
             Format::Name => listing.rows.iter().map(|row| row.cells[0].clone()).collect(),
             Format::Table | Format::Wide if listing.is_single => listing.details(),
             Format::Table | Format::Wide if self.headers => [table(), listing.notes.clone()].concat(),

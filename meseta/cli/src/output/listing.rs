@@ -186,6 +186,14 @@ impl Listing {
         table.lines().map(|line| line.trim_end().to_owned()).collect()
     }
 
+    /// Returns the names of all columns and a line for each row, with commas between the cells.
+    pub fn csv_lines(&self) -> Vec<String> {
+        let names = self.columns.join(",").to_lowercase().replace(' ', "_");
+        let line =
+            |row: &ListedObject| row.cells.iter().map(|cell| csv_cell(cell)).collect::<Vec<_>>().join(",");
+        [names].into_iter().chain(self.rows.iter().map(line)).collect()
+    }
+
     /// Returns a line for each column of each row, and the notes.
     pub fn details(&self) -> Vec<String> {
         let width = self.columns.iter().map(|column| column.len()).max().unwrap_or_default();
@@ -197,6 +205,16 @@ impl Listing {
     pub fn text(&self) -> String {
         [self.lines(false, false), self.notes.clone()].concat().join("\n") + "\n"
     }
+}
+
+/// Quotes a cell as in RFC 4180. An apostrophe prevents spreadsheets from running a text of another user as a formula.
+fn csv_cell(text: &str) -> String {
+    if text == "-" {
+        return String::new();
+    }
+    let is_formula = text.starts_with(['=', '+', '-', '@']) && text.parse::<f64>().is_err();
+    let text = if is_formula { format!("'{text}") } else { text.to_owned() };
+    if text.contains([',', ';', '"']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }
 
 fn table_cell(column: &str, text: &str) -> Cell {
@@ -238,6 +256,13 @@ mod tests {
         let mut listing = listing();
         change(&mut listing)
             .map_or_else(|problem| problem.to_string(), |()| listing.json().to_string().replace('"', ""))
+    }
+
+    #[test]
+    fn csv_quotes_cells_and_disarms_formulas() {
+        let mut listing = Listing::new(&["A B", "C"], &["D", "E"]);
+        listing.push(["x,\"y\"", "", "=1+1", "-3"].map(str::to_owned), &());
+        assert_eq!(listing.csv_lines(), ["a_b,c,d,e", r#""x,""y""",,'=1+1,-3"#]);
     }
 
     #[test]

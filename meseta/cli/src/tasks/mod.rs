@@ -23,6 +23,7 @@ mod run;
 mod scheduler;
 mod submit;
 mod task;
+mod usage;
 mod why;
 
 use std::process::ExitCode;
@@ -65,6 +66,8 @@ pub enum TaskCommand {
     Kill(kill::KillArgs),
     /// Explain why a task, a job or a framework waits
     Why(why::WhyArgs),
+    /// Report the resources that teams, users and jobs have used
+    Usage(usage::UsageArgs),
 }
 
 /// The verbs of `meseta job`, some of which are also commands of their own.
@@ -100,6 +103,7 @@ impl TaskCommand {
             Self::Attach(arguments) => arguments.run(),
             Self::Kill(arguments) => arguments.run(),
             Self::Why(arguments) => arguments.run(),
+            Self::Usage(arguments) => arguments.run(),
         }
     }
 }

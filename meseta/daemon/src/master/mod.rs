@@ -212,7 +212,7 @@ async fn serve(
     if let Some(admission) = &admission {
         admission.use_registry(&handle);
     }
-    flags.scheduler.embed(&node, &handle, roles).await?;
+    flags.scheduler.embed(&node, &handle, roles, work_dir.path()).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;

@@ -4,6 +4,7 @@ mod controls;
 mod services;
 mod standby;
 mod store;
+mod usage;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -109,6 +109,7 @@ pub(crate) async fn recovered(
             Some(Found::Ended(end)) => finish(inner, record, end),
             Some(Found::Running(_)) => {
                 inner.family.set_running(&record);
+                inner.count_consumption(&record.container_id);
                 in_use.insert(status_link(inner, &record));
             }
             None => {}

@@ -59,6 +59,14 @@ impl Family {
         self.find(id).map_or(ContainerKind::Executor, |relative| relative.origin.kind)
     }
 
+    pub(crate) fn running_record(&self, id: &ContainerId) -> Option<Arc<ContainerRecord>> {
+        self.find(id)?.record()
+    }
+
+    pub(crate) fn resources(&self, id: &ContainerId) -> Resources {
+        self.find(id).map(|relative| relative.resources()).unwrap_or_default()
+    }
+
     pub(crate) fn add_executor(&self, spec: &ContainerSpec, sandbox: PathBuf) {
         let executor = Some((spec.framework_id.clone(), spec.executor.executor_id.clone()));
         let origin = ContainerOrigin {

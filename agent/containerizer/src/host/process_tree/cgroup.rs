@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use libactor::sync::lock;
 use linux::procfs::Stat;
@@ -159,6 +160,10 @@ impl ContainerCgroups {
 
     pub(crate) fn usage(&self, container_id: &ContainerId) -> Option<Usage> {
         usage::of_cgroup(&self.path(container_id))
+    }
+
+    pub(crate) fn cpu_time(&self, container_id: &ContainerId) -> Option<Duration> {
+        usage::cpu_time_of_cgroup(&self.path(container_id))
     }
 
     /// Sends SIGKILL to all processes in a container's cgroup, without waiting for their exit.

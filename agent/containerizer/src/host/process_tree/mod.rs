@@ -9,6 +9,7 @@ pub(crate) mod session;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use protocol::ContainerId;
 
@@ -120,6 +121,14 @@ impl ProcessTree {
                 .filter_map(|(container_id, _)| Some((container_id.clone(), cgroups.usage(container_id)?)))
                 .collect(),
             ProcessTree::Posix(_) => usage::of_sessions(containers),
+        }
+    }
+
+    /// Returns the CPU time of all processes that a container has had, if it has a cgroup.
+    pub(crate) fn cpu_time(&self, container_id: &ContainerId) -> Option<Duration> {
+        match self {
+            ProcessTree::Cgroup(cgroups) => cgroups.cpu_time(container_id),
+            ProcessTree::Posix(_) => None,
         }
     }
 

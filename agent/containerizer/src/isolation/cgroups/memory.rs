@@ -237,6 +237,11 @@ impl Isolator for MemoryIsolator {
             .or_else(|| self.inner.was_oom_killed(container_id).then(|| self.inner.limitation(container_id)))
     }
 
+    fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
+        let path = self.inner.cgroups.path(container_id);
+        PEAKS.iter().find_map(|name| read_number(&path.join(name)))
+    }
+
     fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
         let path = self.inner.cgroups.path(container_id);
         self.inner.cgroups.driver.add_memory_usage(&path, usage);

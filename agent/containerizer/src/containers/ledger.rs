@@ -1,0 +1,201 @@
+//! The resources that the container of each executor has consumed, together with the containers in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use libactor::sync::lock;
+use protocol::ContainerId;
+
+use super::family::origin::ContainerKind;
+use super::records::ContainerRecord;
+use super::shared::Inner;
+use crate::host::context::StepError;
+use crate::host::usage;
+use crate::host::watcher::Watcher;
+use crate::plan::{Consumption, Usage};
+
+/// Interval between two samples. Not in Mesos.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of intervals for which the agent can read the totals of an ended container. Not in Mesos.
+const RETAINED_INTERVALS: u32 = 12;
+
+/// The consumption of an executor's container.
+#[derive(Debug, Default)]
+struct LedgerEntry {
+    /// The running containers that are measured apart.
+    parts: BTreeMap<ContainerId, Consumption>,
+    /// The sum of the parts that have ended.
+    ended: Consumption,
+    /// Number of intervals since a part was running.
+    idle_intervals: u32,
+}
+
+/// The consumption of all executors' containers.
+#[derive(Debug, Default)]
+pub(super) struct UsageLedger(Mutex<BTreeMap<ContainerId, LedgerEntry>>);
+
+impl UsageLedger {
+    /// Starts to count a container. A sample that arrives after its end is thus ignored.
+    pub(super) fn open(&self, id: &ContainerId) {
+        lock(&self.0).entry(id.root()).or_default().parts.entry(id.clone()).or_default();
+    }
+
+    fn record(&self, id: &ContainerId, reading: Consumption) {
+        if let Some(part) = lock(&self.0).get_mut(&id.root()).and_then(|entry| entry.parts.get_mut(id)) {
+            part.advance(reading);
+        }
+    }
+
+    fn close(&self, id: &ContainerId) {
+        if let Some(entry) = lock(&self.0).get_mut(&id.root())
+            && let Some(part) = entry.parts.remove(id)
+        {
+            entry.ended = entry.ended.plus(part);
+        }
+    }
+
+    pub(super) fn total(&self, root: &ContainerId) -> Option<Consumption> {
+        lock(&self.0)
+            .get(root)
+            .map(|entry| entry.parts.values().copied().fold(entry.ended, Consumption::plus))
+    }
+
+    fn parts_of(&self, root: &ContainerId) -> Vec<ContainerId> {
+        lock(&self.0).get(root).map(|entry| entry.parts.keys().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Removes the entries that ended long ago, and returns all running parts.
+    fn next_interval(&self) -> Vec<ContainerId> {
+        let mut entries = lock(&self.0);
+        entries.retain(|_, entry| {
+            entry.idle_intervals += u32::from(entry.parts.is_empty());
+            entry.idle_intervals <= RETAINED_INTERVALS
+        });
+        entries.values().flat_map(|entry| entry.parts.keys().cloned()).collect()
+    }
+}
+
+/// Starts the thread that takes samples.
+pub(super) fn start_sampling(inner: Weak<Inner>) -> Result<Watcher, StepError> {
+    Watcher::start("usage", SAMPLE_INTERVAL, Arc::new(inner), |inner, _| {
+        if let Some(inner) = inner.upgrade() {
+            inner.sample_consumption();
+        }
+    })
+}
+
+impl Inner {
+    /// Starts to count a running container, unless the cgroups of its parent include it.
+    pub(super) fn count_consumption(&self, id: &ContainerId) {
+        let is_apart = match self.family.kind(id) {
+            ContainerKind::Executor | ContainerKind::Limited => true,
+            ContainerKind::Nested => self.tree.directory().is_none(),
+            ContainerKind::Standalone | ContainerKind::Session => false,
+        };
+        if is_apart {
+            self.ledger.open(id);
+        }
+    }
+
+    /// Records the kernel's counters for an executor's container and the containers in it. May block.
+    pub(super) fn measure_consumption(&self, root: &ContainerId) {
+        for id in self.ledger.parts_of(root) {
+            self.ledger.record(&id, self.counters(&id));
+        }
+    }
+
+    /// Records the last counters of a container whose cgroups are about to be removed. May block.
+    pub(super) fn finish_consumption(&self, id: &ContainerId) {
+        self.ledger.record(id, self.counters(id));
+        self.ledger.close(id);
+    }
+
+    fn counters(&self, id: &ContainerId) -> Consumption {
+        // The cgroups of a Docker container contain only its executor.
+        if self.provisioner.is_in_docker(id) {
+            return Consumption::default();
+        }
+        let cpu_time = self.tree.cpu_time(id).or_else(|| reaped_cpu_time(&*self.family.running_record(id)?));
+        Consumption { cpu_time, peak_mem_bytes: self.isolators.peak_memory(id), ..Consumption::default() }
+    }
+
+    fn sample_consumption(&self) {
+        let mut sampled = Vec::new();
+        for id in self.ledger.next_interval() {
+            let Some(record) = self.family.running_record(&id) else { continue };
+            let counters = self.counters(&id);
+            self.ledger.record(&id, counters);
+            let has_gpus = self.family.resources(&id).scalar("gpus").millis() > 0;
+            if has_gpus || counters.peak_mem_bytes.is_none() || self.tree.directory().is_none() {
+                sampled.push((id, record.pid.cast_unsigned()));
+            }
+        }
+        if sampled.is_empty() {
+            return;
+        }
+        for (id, mut usage) in self.tree.usage(&sampled) {
+            self.isolators.usage(&id, &mut usage);
+            self.provisioner.usage(&id, &mut usage);
+            self.ledger.record(&id, sample(&usage));
+        }
+    }
+}
+
+/// Returns the CPU time of a container's first processes, which includes that of the children that they have reaped.
+fn reaped_cpu_time(record: &ContainerRecord) -> Option<Duration> {
+    let usage = usage::of_processes(BTreeSet::from([record.pid, record.first_process()]))?;
+    Some(usage.cpus_user + usage.cpus_system)
+}
+
+fn sample(usage: &Usage) -> Consumption {
+    let percentages = usage.gpus.iter().filter_map(|gpu| gpu.utilization_percent);
+    Consumption {
+        cpu_time: Some(usage.cpus_user + usage.cpus_system),
+        peak_mem_bytes: Some(usage.mem_rss_bytes),
+        peak_gpu_mem_bytes: usage
+            .gpus
+            .iter()
+            .filter_map(|gpu| gpu.memory_used_bytes)
+            .reduce(u64::saturating_add),
+        gpu_samples: percentages.clone().count() as u64,
+        gpu_percent_sum: percentages.map(u64::from).sum(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::GpuUsage;
+
+    fn reading(cpu_secs: u64, bytes: u64, percent: u32) -> Consumption {
+        let gpu = GpuUsage {
+            utilization_percent: Some(percent),
+            memory_used_bytes: Some(bytes),
+            ..GpuUsage::default()
+        };
+        let cpus_user = Duration::from_secs(cpu_secs);
+        sample(&Usage { cpus_user, mem_rss_bytes: bytes, gpus: vec![gpu; 2], ..Usage::default() })
+    }
+
+    #[test]
+    fn pod_has_the_sum_of_its_containers_until_a_while_after_its_end() {
+        let ledger = UsageLedger::default();
+        let root = ContainerId::from("pod");
+        let child = root.child("main");
+        for id in [&root, &child] {
+            ledger.open(id);
+            ledger.record(id, reading(1, 500, 100));
+            ledger.record(id, reading(3, 100, 20));
+            ledger.close(id);
+            ledger.record(id, reading(9, 900, 0));
+        }
+        let total = ledger.total(&root).unwrap();
+        assert_eq!((total.cpu_time, total.peak_mem_bytes), (Some(Duration::from_secs(6)), Some(1000)));
+        assert_eq!((total.gpu_percent(), total.peak_gpu_mem_bytes), (Some(60), Some(2000)));
+        for _ in 0..=RETAINED_INTERVALS {
+            assert!(ledger.next_interval().is_empty());
+        }
+        assert_eq!(ledger.total(&root), None);
+    }
+}

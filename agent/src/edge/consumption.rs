@@ -1,0 +1,75 @@
+//! Adds the consumption of a container to the terminal updates of its tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::usage::MeasuredUse;
+use containerizer::Meter;
+use protocol::messages::{ExecutorCall, ExecutorCallKind};
+use protocol::{ContainerId, Label, TaskStatus};
+
+/// Time that an update waits for a measurement. An executor waits at least one second for the acknowledgement.
+const FINAL_MEASUREMENT_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The source of the label [`MeasuredUse::LABEL`]. Without a meter, it adds none.
+#[derive(Clone, Default)]
+pub(crate) struct UsageLabels(pub(crate) Option<Arc<dyn Meter>>);
+
+impl std::fmt::Debug for UsageLabels {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UsageLabels").finish_non_exhaustive()
+    }
+}
+
+fn terminal_updates(call: &mut ExecutorCallKind) -> Vec<&mut TaskStatus> {
+    let mut statuses = match call {
+        ExecutorCallKind::Update(status) => vec![status],
+        ExecutorCallKind::Subscribe { updates, .. } => {
+            updates.iter_mut().map(|update| &mut update.status).collect()
+        }
+        ExecutorCallKind::Message(_) | ExecutorCallKind::Heartbeat => Vec::new(),
+    };
+    statuses.retain(|status| status.state.is_terminal());
+    statuses
+}
+
+impl UsageLabels {
+    /// Returns the label for the last measurement of a container.
+    pub(crate) fn label(&self, container_id: &ContainerId) -> Option<Label> {
+        let total = self.0.as_ref()?.consumption(container_id)?;
+        let used = MeasuredUse {
+            cpu_ms: total.cpu_time.and_then(|time| time.as_millis().try_into().ok()),
+            peak_mem_bytes: total.peak_mem_bytes,
+            gpu_percent: total.gpu_percent(),
+            peak_gpu_mem_bytes: total.peak_gpu_mem_bytes,
+        };
+        Some(used.to_label())
+    }
+
+    /// Measures containers now. If that takes too long, their last samples count.
+    pub(crate) async fn measure(&self, containers: Vec<ContainerId>) {
+        let Some(meter) = self.0.clone() else { return };
+        let thread = tokio::task::spawn_blocking(move || {
+            containers.iter().for_each(|id| meter.measure_consumption(id))
+        });
+        if tokio::time::timeout(FINAL_MEASUREMENT_TIMEOUT, thread).await.is_err() {
+            tracing::debug!("measurement of containers is late; using their last samples");
+        }
+    }
+
+    /// Adds the last measurement to the terminal updates in a call, in place of any claim of the executor.
+    pub(crate) fn add_to(&self, call: &mut ExecutorCall) {
+        for status in terminal_updates(&mut call.call) {
+            status.labels.retain(|label| label.key != MeasuredUse::LABEL);
+            status.labels.extend(self.label(&call.container_id));
+        }
+    }
+
+    /// Adds a new measurement to the terminal updates in a call.
+    pub(crate) async fn measure_for(&self, call: &mut ExecutorCall) {
+        if !terminal_updates(&mut call.call).is_empty() {
+            self.measure(vec![call.container_id.clone()]).await;
+            self.add_to(call);
+        }
+    }
+}

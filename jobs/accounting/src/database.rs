@@ -1,0 +1,355 @@
+//! The records in SQLite. All functions block.
+
+use std::fs::OpenOptions;
+use std::io;
+use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use api::job_file::{JobId, JobKind};
+use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
+use rusqlite::types::FromSql;
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, Statement, params};
+use serde::de::{DeserializeOwned, IntoDeserializer, value};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{MAX_EXPIRY_STEP, PAGE_RECORDS};
+
+/// Readers do not block the writer, and a commit is durable before the master reports it.
+const SETTINGS: &str =
+    "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8000000;";
+
+/// Inserts a record, unless the task has a newer one.
+const INSERT: &str = "INSERT OR REPLACE INTO tasks
+    SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24,
+        ?25, ?26, ?27, ?28, ?29, ?30, ?31
+    WHERE NOT EXISTS (SELECT * FROM tasks WHERE launched_at = ?21 AND id = ?2 AND revision > ?1)";
+
+const SELECT: &str = "SELECT * FROM tasks INDEXED BY tasks_by_end
+    WHERE (ended_at, id) > (?1, ?2) AND launched_at < ?3 AND (?4 IS NULL OR team = ?4)
+        AND (?5 IS NULL OR coalesce(submitter, account) = ?5) AND (?6 IS NULL OR instr(job, ?6) = 1)
+    ORDER BY ended_at, id";
+
+/// A failure of the database.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DatabaseError {
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error("a record has an invalid value: {0}")]
+    Value(#[from] value::Error),
+}
+
+impl DatabaseError {
+    pub(crate) fn is_damage(&self) -> bool {
+        let Self::Sqlite(error) = self else { return false };
+        matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase))
+    }
+}
+
+/// The records that a database has, and those that it lacks. Times are seconds since 1970, or 0 for never.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Coverage {
+    /// The revision of the store up to which the database needs no further record.
+    pub(crate) complete: u64,
+    /// The last time at which records were found to be lost.
+    pub(crate) lost_before: f64,
+    /// The end of the last task that was removed for lack of space.
+    pub(crate) trimmed_before: f64,
+}
+
+/// A record with the revision at which it entered the outbox.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NumberedTask {
+    pub(crate) revision: u64,
+    pub(crate) task: EndedTask,
+}
+
+/// Records, and the coverage that a database has at least after their insertion.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RecordBatch {
+    pub(crate) records: Vec<NumberedTask>,
+    pub(crate) coverage: Coverage,
+}
+
+/// A place in the order of the records' ends.
+#[derive(Clone, Debug)]
+pub(crate) struct ScanPosition {
+    pub(crate) ended_at: f64,
+    pub(crate) id: String,
+}
+
+/// A connection to the database.
+#[derive(Debug)]
+pub(crate) struct Database(Connection);
+
+impl Database {
+    /// Opens the database for writing, or creates it.
+    pub(crate) fn open(path: &Path) -> Result<Self, DatabaseError> {
+        // SQLite would let everybody read the file. An existing file is not opened here, because closing it would
+        // release the locks of all connections in this process.
+        if !path.try_exists()? {
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        }
+        let connection = Connection::open(path)?;
+        connection.execute_batch(SETTINGS)?;
+        connection.execute_batch(concat!("BEGIN;", include_str!("schema.sql"), "COMMIT;"))?;
+        Ok(Self(connection))
+    }
+
+    /// Opens a snapshot of an existing database.
+    pub(crate) fn read(path: &Path) -> Result<Self, DatabaseError> {
+        let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+        connection.execute_batch("BEGIN")?;
+        Ok(Self(connection))
+    }
+
+    /// Renames the files of a damaged database, in place of those of an earlier one.
+    pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
+        let with_suffix = |suffix: &str| {
+            let mut name = path.as_os_str().to_owned();
+            name.push(suffix);
+            PathBuf::from(name)
+        };
+        for suffix in ["-wal", "-shm", ""] {
+            if with_suffix(suffix).try_exists()? {
+                std::fs::rename(with_suffix(suffix), with_suffix(&format!(".damaged{suffix}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn coverage(&self) -> Result<Coverage, DatabaseError> {
+        let read = |row: &Row<'_>| {
+            Ok(Coverage {
+                complete: unsigned(row.get(0)?),
+                lost_before: row.get(1)?,
+                trimmed_before: row.get(2)?,
+            })
+        };
+        Ok(self.0.query_row("SELECT * FROM coverage", [], read)?)
+    }
+
+    /// Continues at an earlier revision, because the registry was replaced.
+    pub(crate) fn rewind(&self, revision: u64) -> Result<(), DatabaseError> {
+        self.0.execute("UPDATE coverage SET complete = ?1", [signed(revision)])?;
+        Ok(())
+    }
+
+    /// Inserts all records of a batch, or none.
+    pub(crate) fn insert(&mut self, batch: &RecordBatch) -> Result<(), DatabaseError> {
+        let transaction = self.0.transaction()?;
+        let mut statement = transaction.prepare(INSERT)?;
+        for record in &batch.records {
+            write_row(&mut statement, record)?;
+        }
+        drop(statement);
+        let Coverage { complete, lost_before, trimmed_before } = batch.coverage;
+        transaction.execute(
+            "UPDATE coverage SET complete = max(complete, ?1), lost_before = max(lost_before, ?2),
+                trimmed_before = max(trimmed_before, ?3)",
+            params![signed(complete), lost_before, trimmed_before],
+        )?;
+        Ok(transaction.commit()?)
+    }
+
+    /// Returns the next records for a master that is complete up to a revision. A batch has only whole revisions.
+    pub(crate) fn batch_after(&self, revision: u64) -> Result<RecordBatch, DatabaseError> {
+        let mut batch = RecordBatch { records: Vec::new(), coverage: self.coverage()? };
+        let mut statement =
+            self.0.prepare("SELECT * FROM tasks WHERE revision > ?1 AND revision <= ?2 ORDER BY revision")?;
+        let mut rows = statement.query([signed(revision), signed(batch.coverage.complete)])?;
+        let mut last = revision;
+        while let Some(row) = rows.next()? {
+            let record = read_row(row)?;
+            if batch.records.len() >= PAGE_RECORDS && record.revision > last {
+                batch.coverage.complete = last;
+                break;
+            }
+            last = record.revision;
+            batch.records.push(record);
+        }
+        Ok(batch)
+    }
+
+    /// Visits the records that match a filter, in the order of their ends.
+    pub(crate) fn scan(
+        &self,
+        filter: &UsageFilter,
+        after: Option<ScanPosition>,
+        mut visit: impl FnMut(EndedTask) -> ControlFlow<()>,
+    ) -> Result<(), DatabaseError> {
+        let start = ScanPosition { ended_at: filter.since.unwrap_or(0.0), id: String::new() };
+        let start = after.filter(|after| after.ended_at >= start.ended_at).unwrap_or(start);
+        let until = filter.until.unwrap_or(f64::MAX);
+        let team = filter.team.as_ref().map(|team| team.as_str());
+        let job = filter.job.as_ref().map(JobId::base);
+        let mut statement = self.0.prepare(SELECT)?;
+        let mut rows = statement.query(params![start.ended_at, start.id, until, team, filter.user, job])?;
+        while let Some(row) = rows.next()? {
+            let task = read_row(row)?.task;
+            let wanted = filter.job.as_ref().map(|job| job.or_team(&task.team).canonical());
+            let is_wanted = wanted.is_none_or(|job| task.job == job || task.job.parent() == Some(job));
+            if is_wanted && visit(task).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest records that ended before a time, in seconds since 1970.
+    pub(crate) fn expire(&self, before: f64) -> Result<(), DatabaseError> {
+        self.0.execute(
+            "DELETE FROM tasks WHERE ended_at < min(?1, (SELECT min(ended_at) FROM tasks) + ?2)",
+            [before, MAX_EXPIRY_STEP.as_secs_f64()],
+        )?;
+        Ok(())
+    }
+
+    /// Returns the size of the pages that are in use, in bytes. New records reuse the other pages of the file.
+    pub(crate) fn bytes(&self) -> Result<u64, DatabaseError> {
+        let query = "SELECT (page_count - freelist_count) * page_size
+            FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
+        Ok(unsigned(self.0.query_row(query, [], |row| row.get(0))?))
+    }
+
+    /// Removes the oldest records until the database has at most this size. Returns their number.
+    pub(crate) fn trim(&mut self, max_bytes: u64) -> Result<usize, DatabaseError> {
+        let mut removed = 0;
+        while self.bytes()? > max_bytes {
+            let query = "SELECT ended_at FROM tasks ORDER BY ended_at LIMIT 1 OFFSET ?1";
+            let last: Option<f64> =
+                self.0.query_row(query, [PAGE_RECORDS as i64], |row| row.get(0)).optional()?;
+            let Some(last) = last else { break };
+            let transaction = self.0.transaction()?;
+            removed += transaction.execute("DELETE FROM tasks WHERE ended_at <= ?1", [last])?;
+            transaction.execute("UPDATE coverage SET trimmed_before = max(trimmed_before, ?1)", [last])?;
+            transaction.commit()?;
+        }
+        Ok(removed)
+    }
+
+    /// Lets the database behave as on a disk with this many pages.
+    #[cfg(test)]
+    pub(crate) fn limit_pages(&self, pages: u32) -> Result<(), DatabaseError> {
+        Ok(self.0.pragma_update(None, "max_page_count", pages)?)
+    }
+}
+
+fn signed(number: u64) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
+fn unsigned(number: i64) -> u64 {
+    number.try_into().unwrap_or(0)
+}
+
+fn write_row(statement: &mut Statement<'_>, record: &NumberedTask) -> rusqlite::Result<usize> {
+    let task = &record.task;
+    let kind = match task.kind {
+        JobKind::Service => "service",
+        JobKind::Batch => "batch",
+        JobKind::Scheduled => "scheduled",
+    };
+    statement.execute(params![
+        signed(record.revision),
+        task.id.as_str(),
+        task.job.as_str(),
+        task.index,
+        task.team.as_str(),
+        task.submitter,
+        task.account,
+        kind,
+        task.class.to_string(),
+        task.priority,
+        task.role.as_str(),
+        task.nodes,
+        task.time_limit_secs,
+        task.resources.cpus,
+        task.resources.mem,
+        task.resources.gpus,
+        task.resources.all,
+        task.agent_id.as_str(),
+        task.host,
+        task.submitted_at,
+        task.launched_at,
+        task.started_at,
+        task.ended_at,
+        task.state.name(),
+        task.reason,
+        task.exit_status,
+        task.failed,
+        task.used.cpu_ms.map(signed),
+        task.used.peak_mem_bytes.map(signed),
+        task.used.gpu_percent,
+        task.used.peak_gpu_mem_bytes.map(signed),
+    ])
+}
+
+/// Reads the columns of a row from left to right. A search by their names would take most of a report's time.
+struct ColumnReader<'a> {
+    row: &'a Row<'a>,
+    position: usize,
+}
+
+impl ColumnReader<'_> {
+    fn value<T: FromSql>(&mut self) -> rusqlite::Result<T> {
+        self.position += 1;
+        self.row.get(self.position - 1)
+    }
+
+    fn text(&mut self) -> rusqlite::Result<value::StringDeserializer<value::Error>> {
+        Ok(self.value::<String>()?.into_deserializer())
+    }
+
+    fn parsed<T: DeserializeOwned>(&mut self) -> Result<T, DatabaseError> {
+        Ok(T::deserialize(self.text()?)?)
+    }
+
+    fn amount(&mut self) -> rusqlite::Result<Option<u64>> {
+        Ok(self.value::<Option<i64>>()?.map(unsigned))
+    }
+}
+
+fn read_row(row: &Row<'_>) -> Result<NumberedTask, DatabaseError> {
+    let mut next = ColumnReader { row, position: 0 };
+    let revision = unsigned(next.value()?);
+    let task = EndedTask {
+        id: next.parsed()?,
+        job: next.parsed()?,
+        index: next.value()?,
+        team: next.parsed()?,
+        submitter: next.value()?,
+        account: next.value()?,
+        kind: next.parsed()?,
+        class: next.parsed()?,
+        priority: next.value()?,
+        role: next.parsed()?,
+        nodes: next.value()?,
+        time_limit_secs: next.value()?,
+        resources: RequestedResources {
+            cpus: next.value()?,
+            mem: next.value()?,
+            gpus: next.value()?,
+            all: next.value()?,
+        },
+        agent_id: next.parsed()?,
+        host: next.value()?,
+        submitted_at: next.value()?,
+        launched_at: next.value()?,
+        started_at: next.value()?,
+        ended_at: next.value()?,
+        state: api::text::task_state::deserialize(next.text()?)?,
+        reason: next.value()?,
+        exit_status: next.value()?,
+        failed: next.value()?,
+        used: MeasuredUse {
+            cpu_ms: next.amount()?,
+            peak_mem_bytes: next.amount()?,
+            gpu_percent: next.value()?,
+            peak_gpu_mem_bytes: next.amount()?,
+        },
+    };
+    Ok(NumberedTask { revision, task })
+}

@@ -1,0 +1,187 @@
+//! The paths of accounting. The docstrings of the handlers are the descriptions in the OpenAPI document.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use access::{AccessPolicy, Action, ActionKind, Subject, decide};
+use api::job_file::format_time;
+use api::usage::{self, EndedTask, EndedTaskPage, TaskCursor, UsageFilter, UsageGrouping, UsageReport};
+use api::{ApiError, ErrorCode};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use libactor::http::HttpRequest;
+use libactor::{Context, Install};
+use protocol::{TeamName, UnixTime};
+use router::{Failure, Json, Original, Query};
+use utoipa::{IntoParams, OpenApi};
+
+use crate::Accounting;
+use crate::database::{Database, DatabaseError, ScanPosition};
+use crate::limits::{PAGE_RECORDS, READER_WAIT};
+use crate::report::ReportBuilder;
+
+#[derive(OpenApi)]
+#[openapi(paths(report, tasks))]
+struct UsageApi;
+
+/// Returns the part of the OpenAPI document that describes accounting.
+pub fn openapi() -> utoipa::openapi::OpenApi {
+    UsageApi::openapi()
+}
+
+/// The records that one client asks for, and may see.
+#[derive(Debug)]
+pub(crate) struct RecordSelection {
+    pub(crate) filter: UsageFilter,
+    pub(crate) policy: AccessPolicy,
+    pub(crate) subject: Subject,
+    /// The reason why this master is not up to date.
+    pub(crate) problem: Option<String>,
+}
+
+impl RecordSelection {
+    /// Applies the rule by which the scheduler shows jobs.
+    fn is_visible(&self, task: &EndedTask) -> bool {
+        let personal = task.submitter.as_deref().filter(|_| task.team.is_default()).map(TeamName::personal);
+        let team = personal.as_ref().unwrap_or(&task.team);
+        [ActionKind::ViewFramework, ActionKind::ViewTask].into_iter().all(|kind| {
+            decide(&self.policy, &self.subject, &Action::on(kind, &task.account).in_team(team)).allowed
+        })
+    }
+
+    fn warnings(&self, database: &Database) -> Result<Vec<String>, DatabaseError> {
+        let coverage = database.coverage()?;
+        let since = self.filter.since.unwrap_or(0.0).max(0.0);
+        let date = |seconds: f64| format_time(UnixTime((seconds * 1e9) as u64));
+        let mut warnings = Vec::new();
+        if let Some(problem) = &self.problem {
+            warnings.push(format!("this master may lack records: {problem}"));
+        }
+        if since < coverage.lost_before {
+            warnings.push(format!("some records from before {} are lost", date(coverage.lost_before)));
+        }
+        if since < coverage.trimmed_before {
+            let end = date(coverage.trimmed_before);
+            warnings
+                .push(format!("the records up to {end} were removed to stay within --accounting_max_size"));
+        }
+        Ok(warnings)
+    }
+
+    pub(crate) fn report(
+        &self,
+        database: &Database,
+        grouping: UsageGrouping,
+    ) -> Result<UsageReport, ApiError> {
+        let mut builder = ReportBuilder::new(&self.filter, grouping);
+        database.scan(&self.filter, None, |task| {
+            if self.is_visible(&task) { builder.add(&task) } else { ControlFlow::Continue(()) }
+        })?;
+        builder.finish(self.warnings(database)?)
+    }
+
+    pub(crate) fn page(&self, database: &Database, after: Option<&str>) -> Result<EndedTaskPage, ApiError> {
+        let invalid = || ApiError::invalid("'after' must be the field 'next' of the previous page");
+        let after = after.map(|text| parse_position(text).ok_or_else(invalid)).transpose()?;
+        let mut page = EndedTaskPage { warnings: self.warnings(database)?, ..EndedTaskPage::default() };
+        database.scan(&self.filter, after, |task| {
+            if self.is_visible(&task) {
+                page.next =
+                    (page.tasks.len() + 1 == PAGE_RECORDS).then(|| format!("{}/{}", task.ended_at, task.id));
+                page.tasks.push(task);
+            }
+            if page.next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(page)
+    }
+}
+
+fn parse_position(text: &str) -> Option<ScanPosition> {
+    let (time, id) = text.split_once('/')?;
+    Some(ScanPosition { ended_at: time.parse().ok()?, id: id.to_owned() })
+}
+
+impl From<DatabaseError> for ApiError {
+    fn from(error: DatabaseError) -> Self {
+        Self::new(ErrorCode::Internal, format_args!("this master cannot read accounting.db: {error}"))
+    }
+}
+
+/// Rejects an impossible time, and parameters that belong neither to the filter nor to `P`.
+fn check_parameters<P: IntoParams>(request: &HttpRequest, filter: &UsageFilter) -> Result<(), ApiError> {
+    let known = [UsageFilter::into_params(|| None), P::into_params(|| None)].concat();
+    if let Some(name) = request.query.keys().find(|name| known.iter().all(|other| other.name != **name)) {
+        return Err(ApiError::invalid(format_args!("unknown parameter '{name:.100}'")));
+    }
+    if (filter.since.unwrap_or(0.0)..filter.until.unwrap_or(f64::MAX)).is_empty() {
+        return Err(ApiError::invalid("'since' must be earlier than 'until'"));
+    }
+    Ok(())
+}
+
+impl Accounting {
+    /// Adds the paths of accounting to the actor [`router::ACTOR`].
+    pub fn install_routes<A: actix::Actor<Context = Context<A>>>(self: Arc<Self>, install: &mut Install<A>) {
+        let routes =
+            Router::new().route(usage::REPORT, get(report)).route(usage::TASKS, get(tasks)).with_state(self);
+        install.route(
+            "/v1/usage",
+            "the resources that ended tasks have used; see docs/openapi.json",
+            move |request| router::serve(routes.clone(), request),
+        );
+    }
+
+    async fn respond<T: Send + 'static>(
+        &self,
+        request: &HttpRequest,
+        filter: UsageFilter,
+        work: impl FnOnce(&RecordSelection, &Database) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<Json<T>, ApiError> {
+        let problem = self.refresh().await;
+        let permit = tokio::select! {
+            permit = self.readers.clone().acquire_owned() => permit.expect("the semaphore is never closed"),
+            () = self.node.clock().sleep(READER_WAIT) => {
+                return Err(ApiError::new(ErrorCode::TooManyRequests, "too many reports are running; try again later"));
+            }
+        };
+        let subject = Subject::new(request.identity.role(), request.identity.principal());
+        let selection = RecordSelection { filter, policy: self.config.policy.current(), subject, problem };
+        let result = self.read(move |database| {
+            // The thread continues after its client has left, so it must hold the permit.
+            let _permit = permit;
+            Ok(work(&selection, database))
+        });
+        result.await?.map(Json)
+    }
+}
+
+/// Adds up the resources of ended tasks, and names the jobs that asked for much more than they used.
+#[utoipa::path(get, path = usage::REPORT, tag = "jobs", operation_id = "report_usage", params(UsageFilter, UsageGrouping),
+    responses((status = OK, body = UsageReport), (status = "default", body = ApiError)))]
+async fn report(
+    State(accounting): State<Arc<Accounting>>,
+    Original(request): Original,
+    Query(filter): Query<UsageFilter>,
+    Query(grouping): Query<UsageGrouping>,
+) -> Result<Json<UsageReport>, Failure> {
+    check_parameters::<UsageGrouping>(&request, &filter)?;
+    Ok(accounting
+        .respond(&request, filter, move |selection, database| selection.report(database, grouping))
+        .await?)
+}
+
+/// Lists the records of ended tasks, in pages.
+#[utoipa::path(get, path = usage::TASKS, tag = "jobs", operation_id = "list_ended_tasks", params(UsageFilter, TaskCursor),
+    responses((status = OK, body = EndedTaskPage), (status = "default", body = ApiError)))]
+async fn tasks(
+    State(accounting): State<Arc<Accounting>>,
+    Original(request): Original,
+    Query(filter): Query<UsageFilter>,
+    Query(TaskCursor { after }): Query<TaskCursor>,
+) -> Result<Json<EndedTaskPage>, Failure> {
+    check_parameters::<TaskCursor>(&request, &filter)?;
+    Ok(accounting
+        .respond(&request, filter, move |selection, database| selection.page(database, after.as_deref()))
+        .await?)
+}

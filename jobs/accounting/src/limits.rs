@@ -1,0 +1,28 @@
+//! Bounds and timeouts of accounting.
+
+use std::time::Duration;
+
+/// Interval in which a master reads the outbox.
+pub(crate) const ARCHIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time that a report waits for the newest records.
+pub(crate) const REFRESH_WAIT: Duration = Duration::from_secs(10);
+/// Time for another master to report its progress.
+pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for another master to send a page of records.
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Size of the outbox above which its oldest records are dropped, in bytes. The scheduler leaves this much of the store free.
+pub(crate) const MAX_OUTBOX_BYTES: usize = 48 << 20;
+/// Number of records in a page, or in one removal.
+pub(crate) const PAGE_RECORDS: usize = 2000;
+/// Interval in which old records expire.
+pub(crate) const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
+/// Maximum time span of the records that expire at once. A wrong clock would otherwise remove all of them.
+pub(crate) const MAX_EXPIRY_STEP: Duration = Duration::from_secs(86_400);
+/// Maximum number of rows in a report, and of the jobs that it examines for unused resources.
+pub(crate) const MAX_GROUPS: usize = 100_000;
+/// Number of oversized jobs in a report.
+pub(crate) const MAX_OVERSIZED: usize = 20;
+/// Maximum number of clients that read the database at once.
+pub(crate) const MAX_READERS: usize = 4;
+/// Time that a client waits for its turn to read.
+pub(crate) const READER_WAIT: Duration = Duration::from_secs(30);

@@ -1,0 +1,42 @@
+//! Accounting records, and the removal of ended work.
+
+use std::time::Duration;
+
+use api::usage::{EndedTask, MeasuredUse, OUTBOX};
+use protocol::{TaskState, UnixTime};
+
+use super::ModelCluster;
+
+fn outbox(cluster: &ModelCluster) -> Vec<EndedTask> {
+    let entries = cluster.store.values().filter(|entry| entry.key.starts_with(OUTBOX));
+    entries.map(|entry| serde_json::from_slice(&entry.value).unwrap()).collect()
+}
+
+#[test]
+fn each_attempt_leaves_one_record_through_failovers() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='exit $MESETA_INDEX';array='0-1';retries=2", 0);
+    for _ in 0..15 {
+        cluster.run(2);
+        cluster.fail_over();
+    }
+    let mut results: Vec<_> = outbox(&cluster).iter().map(|task| (task.exit_status, task.failed)).collect();
+    results.sort_unstable();
+    assert_eq!(results, [(Some(0), false), (Some(1), true), (Some(1), true), (Some(1), true)]);
+}
+
+#[test]
+fn record_has_the_measurements_and_the_time_of_the_agent() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='x';resources.cpus=2;time_limit='1h';priority=7", 100);
+    let used = MeasuredUse { cpu_ms: Some(1500), ..MeasuredUse::default() };
+    let exited_at = UnixTime((cluster.now - Duration::from_secs(60)).as_nanos());
+    cluster.report(&cluster.first_task(), TaskState::Finished, |status| {
+        status.labels.push(used.to_label());
+        status.timestamp = Some(exited_at);
+    });
+    cluster.run(1);
+    let task = outbox(&cluster).remove(0);
+    assert_eq!((task.used, task.ended_at), (used, exited_at.as_secs_f64()));
+    assert_eq!((task.resources.cpus, task.time_limit_secs, task.priority), (2.0, Some(3600.0), 7));
+}

@@ -1,0 +1,59 @@
+//! The accounting record of an ended task.
+
+use api::usage::{EndedTask, RequestedResources};
+use libactor::Time;
+use protocol::Resources;
+use protocol::user::user_of;
+
+use crate::core::{Instance, JobRecord, JobVersion};
+use crate::launch;
+
+/// Returns seconds since 1970 with whole milliseconds, which pass through JSON unchanged.
+fn seconds(time: Time) -> f64 {
+    (time.as_nanos() / 1_000_000) as f64 / 1000.0
+}
+
+/// Returns the record of a task whose end the scheduler learns `now`.
+pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Instance, now: Time) -> EndedTask {
+    let spec = &version.spec;
+    let size: Resources = launch::sizes(spec).iter().sum();
+    let amount = |name| size.scalar(name).millis() as f64 / 1000.0;
+    let report = task.final_report.as_deref().copied().unwrap_or_default();
+    // The agent's time excludes an outage of the masters, but its clock may be wrong.
+    let reported_at = report.at.filter(|at| task.state.is_terminal() && (task.launched_at..now).contains(at));
+    let ended_at = reported_at.unwrap_or(now.max(task.launched_at));
+    // A new leader may learn of the exit without having seen the start.
+    let started_at = task.started_at.or(task.exit_status.map(|_| task.launched_at));
+    let verdict = task.verdict(spec);
+    EndedTask {
+        id: task.id.clone(),
+        job: spec.name.clone(),
+        index: spec.index(task.position),
+        team: spec.name.team(),
+        submitter: version.principal.clone(),
+        account: user_of(None, &spec.user).to_owned(),
+        kind: spec.kind(),
+        class: spec.class(),
+        priority: spec.priority,
+        role: spec.role(),
+        nodes: spec.nodes,
+        time_limit_secs: spec.time_limit.as_ref().map(|limit| limit.0.as_secs_f64()),
+        resources: RequestedResources {
+            cpus: amount("cpus"),
+            mem: amount("mem"),
+            gpus: amount("gpus"),
+            all: size.to_string(),
+        },
+        agent_id: task.agent_id.clone(),
+        host: task.host.clone(),
+        submitted_at: seconds(job.submitted_at.min(task.launched_at)),
+        launched_at: seconds(task.launched_at),
+        started_at: started_at.map(|at| seconds(at.min(ended_at))),
+        ended_at: seconds(ended_at),
+        state: verdict.state,
+        reason: verdict.reason.map(|reason| reason.name().to_owned()),
+        exit_status: verdict.exit_status,
+        failed: task.failed,
+        used: report.used,
+    }
+}

@@ -1,0 +1,91 @@
+//! The flags of accounting, and its access to the registry of a master.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use accounting::{Accounting, AccountingConfig, PREFIX, RegistryView, ReplicatedStore};
+use anyhow::Result;
+use clap::Args;
+use libactor::Node;
+use master::GroupHandle;
+use protocol::notation::ByteSize;
+use protocol::store::{StoreError, Transaction};
+use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, StoreWrite};
+
+use crate::flags::parsers::positive_duration;
+
+/// Flags for the records of ended tasks.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Jobs")]
+pub struct AccountingFlags {
+    /// Time for which 'meseta usage' has the records of ended tasks.
+    #[arg(long, value_name = "DURATION", default_value = "366days", value_parser = positive_duration)]
+    accounting_history: Duration,
+    /// Size of these records above which the oldest are removed early; a million tasks need about 350MB.
+    #[arg(long, value_name = "SIZE", default_value = "8GB")]
+    accounting_max_size: ByteSize,
+}
+
+impl AccountingFlags {
+    /// Starts to archive records in the work directory of a master.
+    ///
+    /// # Errors
+    /// The node is shut down.
+    pub fn start(&self, node: &Node, master: &GroupHandle, work_dir: &Path) -> Result<Arc<Accounting>> {
+        let config = AccountingConfig {
+            path: work_dir.join("accounting.db"),
+            history: self.accounting_history,
+            max_bytes: self.accounting_max_size.bytes(),
+            policy: master.policy(),
+        };
+        Ok(Accounting::start(node, config, OwnRegistry(master.clone()))?)
+    }
+}
+
+struct OwnRegistry(GroupHandle);
+
+fn unavailable(response: ReplicaResponse) -> StoreError {
+    StoreError::Unavailable(match response {
+        ReplicaResponse::Rejected(reason) => reason,
+        _ => "this master does not lead".to_owned(),
+    })
+}
+
+impl ReplicatedStore for OwnRegistry {
+    async fn read(&self) -> Result<RegistryView, StoreError> {
+        let own_id = match self.0.request(MembersRequest::Status).await {
+            ReplicaResponse::Status(status) => status.id,
+            other => return Err(unavailable(other)),
+        };
+        // The replica copies a state that is shared when it changes it, so nothing waits while this one is held.
+        let state = match self.0.request(MembersRequest::Registry).await {
+            ReplicaResponse::Registry(state) => state,
+            other => return Err(unavailable(other)),
+        };
+        let keys = state.store.get(ADMINISTRATORS).cloned().unwrap_or_default();
+        let mut all = keys.list(PREFIX, "");
+        while let Some(last) = all.entries.last().filter(|_| all.more) {
+            let page = keys.list(PREFIX, &last.key);
+            all.entries.extend(page.entries);
+            all.more = page.more;
+        }
+        let others = state.masters.iter().filter(|(id, _)| **id != own_id);
+        Ok(RegistryView {
+            revision: keys.revision,
+            entries: all.entries,
+            peers: others.map(|(_, member)| member.address.clone()).collect(),
+            leads: *self.0.leadership().borrow() == Leadership::Leading,
+        })
+    }
+
+    async fn commit(&self, transaction: Transaction) -> Result<u64, StoreError> {
+        // Accounting only frees space.
+        let write = StoreWrite { owner: ADMINISTRATORS.to_owned(), quota: u64::MAX, transaction };
+        match self.0.request(MembersRequest::WriteStore(write)).await {
+            ReplicaResponse::Written(result) => result,
+            other => Err(unavailable(other)),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `meseta usage`, from the agent's measurements to the databases of several masters.
+
+use serde_json::{Value, json};
+
+use super::{JobsUser, TidyAgent, UNUSED_PORTS};
+use crate::masters::Masters;
+use crate::support::{get, start_master, wait_until};
+
+/// Computes for one second of CPU time, and then holds 40 MB for longer than the interval of the agent's samples.
+const WORK: &str = "(ulimit -t 1; while :; do :; done); dd if=/dev/zero bs=40M count=1 | sleep 6";
+
+fn records(user: &JobsUser) -> Vec<Value> {
+    serde_json::from_str(&user.expect(&["usage", "--tasks", "-o", "json"], 0, "")).unwrap()
+}
+
+#[test]
+fn usage_has_the_measurements_of_tasks_and_pods_after_their_jobs_are_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("pod.json");
+    let sidecars = json!([{ "name": "proxy", "command": "sleep 600" }]);
+    let pod = json!({ "name": "pod", "type": "batch", "command": WORK, "sidecars": sidecars });
+    std::fs::write(&path, pod.to_string()).unwrap();
+    user.expect(&["submit", path.to_str().unwrap()], 0, "");
+    user.expect(&["submit", "--name=large", "--cpus=4", "--mem=2GB", "--command", WORK], 0, "");
+    for name in ["pod", "large"] {
+        user.until(name, |job| job["state"] == "succeeded");
+        user.expect(&["job", "rm", name], 0, "");
+    }
+    let tasks = records(&user);
+    assert_eq!(tasks.len(), 2);
+    for task in tasks {
+        assert!((900..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
+        assert!((40 << 20..400 << 20).contains(&task["used"]["peak_mem_bytes"].as_u64().unwrap()), "{task}");
+    }
+    let table = user.expect(&["usage"], 0, "of 2GB memory");
+    assert!(table.contains("of 4 CPUs") && !table.contains("pod used"), "{table}");
+    user.expect(&["usage", "--by=team,job", "--job=pod", "-o", "csv"], 0, "gpu_used\ndefault,pod,1,0,0.0");
+    user.expect(&["usage", "--by=day,month"], 64, "only one of");
+    assert!(get(&address, "/meseta/v1/usage?taem=ml").contains("unknown parameter"));
+}
+
+#[test]
+fn usage_survives_a_failover_to_masters_that_were_down_or_have_no_database() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut masters = Masters::start();
+    let all = [1, 2, 3].map(|id| masters.address(id)).join(",");
+    let _agent = TidyAgent::start(directory.path(), &all, UNUSED_PORTS);
+    let user = JobsUser::of(&all);
+    let leader = masters.leader();
+    let absent = 1 + leader % 3;
+    let emptied = 1 + absent % 3;
+    let has_tasks = |address: &str, count: u32| {
+        let report = get(address, "/meseta/v1/usage");
+        report.contains(&format!(r#""tasks":{count},"#)) && report.contains(r#""warnings":[]"#)
+    };
+    masters.kill(absent);
+    user.expect(&["submit", "--array=1-5", "--wait", "--", "true"], 0, "5 succeeded");
+    assert!(has_tasks(&masters.address(emptied), 5));
+    wait_until("the records must leave the store", || {
+        get(&masters.address(masters.leader()), "/store/keys?prefix=accounting/outbox")
+            .contains(r#""keys":[]"#)
+    });
+    masters.kill(leader);
+    masters.restart(absent);
+    wait_until("the returned master must copy the records", || has_tasks(&masters.address(absent), 5));
+    masters.kill(emptied);
+    std::fs::remove_file(masters.directory(emptied).join("accounting.db")).unwrap();
+    masters.restart(emptied);
+    user.expect(&["submit", "--wait", "--", "true"], 0, "1 succeeded");
+    wait_until("the emptied master must copy the records", || has_tasks(&masters.address(emptied), 6));
+    assert_eq!(records(&user).len(), 6);
+}
