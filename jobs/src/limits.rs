@@ -13,8 +13,12 @@ pub(crate) const MAX_OWN_ROLES: usize = 32;
 pub(crate) const MAX_RETIREMENT_KILLS: u32 = 24;
 /// Maximum number of writes and starts of a driver that wait for the node's thread.
 pub(crate) const MAX_CHORES: usize = 16;
-/// Size of the records of the team `default` above which its history is removed early, in bytes.
+/// Size of the history of the team `default` above which the oldest part is removed early, in bytes.
 pub(crate) const HISTORY_BYTES: u64 = 64 << 20;
+/// Time for which an ended job stays in memory, unless its team runs out of space. Slurm's default is half as long.
+pub(crate) const MIN_HISTORY: Duration = Duration::from_secs(600);
+/// Size of a team's ended batch jobs and tasks that stay in memory for longer, in bytes.
+pub(crate) const RECENT_WORK_BYTES: u64 = 4 << 20;
 /// Size of all records above which each team is limited to an equal part of this size, in bytes.
 pub(crate) const CROWDED_BYTES: u64 = 256 << 20;
 /// Size of all records above which only administrators can add to them, in bytes.

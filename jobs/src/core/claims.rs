@@ -44,14 +44,22 @@ struct Claimant {
 #[derive(Debug)]
 struct Holding {
     claimant: Claimant,
-    claims: BTreeSet<TrafficClaim>,
+    /// In ascending order. A set would reserve space for eleven claims, and most jobs have one.
+    claims: Box<[TrafficClaim]>,
+}
+
+/// A claim of one job.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct HeldClaim {
+    claim: TrafficClaim,
+    job: JobId,
 }
 
 /// The claims of all jobs that have not ended.
 #[derive(Debug, Default)]
 pub(super) struct ClaimIndex {
     holdings: BTreeMap<JobId, Holding>,
-    holders: BTreeMap<TrafficClaim, BTreeMap<Claimant, BTreeSet<JobId>>>,
+    holders: BTreeSet<HeldClaim>,
     counts: BTreeMap<TeamName, u64>,
 }
 
@@ -61,8 +69,7 @@ impl ClaimIndex {
             return;
         }
         for claim in &holding.claims {
-            let holders = self.holders.entry(claim.clone()).or_default();
-            holders.entry(holding.claimant.clone()).or_default().insert(name.clone());
+            self.holders.insert(HeldClaim { claim: claim.clone(), job: name.clone() });
         }
         *self.counts.entry(name.team()).or_default() += holding.claims.len() as u64;
         self.holdings.insert(name.clone(), holding);
@@ -71,12 +78,7 @@ impl ClaimIndex {
     pub(super) fn release(&mut self, name: &JobId) {
         let Some(Holding { claimant, claims }) = self.holdings.remove(name) else { return };
         for claim in &claims {
-            let holders = self.holders.entry(claim.clone()).or_default();
-            holders.entry(claimant.clone()).or_default().remove(name);
-            holders.retain(|_, names| !names.is_empty());
-            if holders.is_empty() {
-                self.holders.remove(claim);
-            }
+            self.holders.remove(&HeldClaim { claim: claim.clone(), job: name.clone() });
         }
         let count = self.counts.entry(claimant.team.clone()).or_default();
         *count -= claims.len() as u64;
@@ -86,11 +88,16 @@ impl ClaimIndex {
     }
 
     fn holds(&self, name: &JobId, claim: &TrafficClaim) -> bool {
-        self.holdings.get(name).is_some_and(|holding| holding.claims.contains(claim))
+        self.holdings.get(name).is_some_and(|holding| holding.claims.binary_search(claim).is_ok())
+    }
+
+    fn holders_of(&self, claim: TrafficClaim) -> impl Iterator<Item = &JobId> {
+        let first = HeldClaim { claim: claim.clone(), job: JobId::default() };
+        self.holders.range(first..).take_while(move |held| held.claim == claim).map(|held| &held.job)
     }
 
     fn holders_of_port(&self, port: u16) -> impl Iterator<Item = &JobId> {
-        self.holders.get(&TrafficClaim::Port(port)).into_iter().flat_map(BTreeMap::values).flatten()
+        self.holders_of(TrafficClaim::Port(port))
     }
 }
 
@@ -117,7 +124,7 @@ impl Jobs {
         let version = self.current(name);
         let mut claims = requested_claims(&version.spec);
         claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
-        let holding = Holding { claimant: self.claimant(version), claims };
+        let holding = Holding { claimant: self.claimant(version), claims: claims.into_iter().collect() };
         self.claims.release(name);
         self.claims.insert(name, holding);
     }
@@ -185,7 +192,8 @@ impl Jobs {
             return Ok(());
         }
         let own = self.claimant(version);
-        let mut claimants = self.claims.holders.get(claim).into_iter().flat_map(BTreeMap::keys);
+        let mut claimants =
+            self.claims.holders_of(claim.clone()).map(|name| &self.claims.holdings[name].claimant);
         let Some(Claimant { team, .. }) = claimants.find(|other| **other != own) else { return Ok(()) };
         let holder =
             if team.is_default() { "another principal".to_owned() } else { format!("the team '{team}'") };

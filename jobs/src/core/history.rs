@@ -8,12 +8,62 @@ use api::usage::MeasuredUse;
 use libactor::Time;
 use protocol::{TaskStatus, TeamName};
 
+use super::submissions::prerequisites;
 use super::updates::{has_ended, is_repeated_later};
 use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
 use crate::limits::{MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
+
+/// Some jobs of each team.
+#[derive(Debug, Default)]
+pub(super) struct JobsByTeam(BTreeMap<TeamName, BTreeSet<JobId>>);
+
+impl JobsByTeam {
+    fn insert(&mut self, name: &JobId) {
+        self.0.entry(name.team()).or_default().insert(name.clone());
+    }
+
+    fn remove(&mut self, name: &JobId) {
+        let team = name.team();
+        if self.0.get_mut(&team).is_some_and(|names| names.remove(name) && names.is_empty()) {
+            self.0.remove(&team);
+        }
+    }
+
+    pub(super) fn of(&self, team: &TeamName) -> impl ExactSizeIterator<Item = &JobId> {
+        self.0.get(team).map(BTreeSet::iter).unwrap_or_default()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &JobId> {
+        self.0.values().flatten()
+    }
+}
+
+/// A job that the current version of another one names in `after`, or as a parent.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Prerequisite {
+    job: JobId,
+    follower: JobId,
+}
+
+/// Finds the removable records without a scan of the waiting jobs.
+#[derive(Debug, Default)]
+pub(super) struct HistoryIndex {
+    pub(super) ended: JobsByTeam,
+    /// The jobs that may have older versions.
+    pub(super) revised: JobsByTeam,
+    prerequisites: BTreeSet<Prerequisite>,
+}
+
+impl HistoryIndex {
+    /// Returns the jobs that name a job in `after`, or as a parent.
+    pub(super) fn followers(&self, name: &JobId) -> impl Iterator<Item = &JobId> {
+        let first = Prerequisite { job: name.clone(), follower: JobId::default() };
+        self.prerequisites.range(first..).take_while(move |link| link.job == *name).map(|link| &link.follower)
+    }
+}
 
 impl Instance {
     /// Retains the time and the measurements of a terminal update for the accounting record.
@@ -30,6 +80,48 @@ impl Instance {
 }
 
 impl Jobs {
+    pub(super) fn index_history(&mut self) {
+        for name in self.tables.jobs.keys_where(|_| true) {
+            self.index_job(&name);
+        }
+    }
+
+    /// Adds a job to the index, after it has got a version or has ended.
+    pub(super) fn index_job(&mut self, name: &JobId) {
+        let version = self.current(name).clone();
+        let index = &mut self.history_index;
+        if self.tables.jobs[name].ended_at.is_some() {
+            index.ended.insert(name);
+        }
+        if version.number > 1 {
+            index.revised.insert(name);
+        }
+        for job in prerequisites(&version.spec) {
+            index.prerequisites.insert(Prerequisite { job: job.clone(), follower: name.clone() });
+        }
+    }
+
+    /// Removes a job from the index, before it gets another version or is removed.
+    pub(super) fn unindex_job(&mut self, name: &JobId) {
+        let Some(version) = self.find_current(name).cloned() else { return };
+        let index = &mut self.history_index;
+        index.ended.remove(name);
+        index.revised.remove(name);
+        for job in prerequisites(&version.spec) {
+            index.prerequisites.remove(&Prerequisite { job: job.clone(), follower: name.clone() });
+        }
+    }
+
+    pub(super) fn check_history_index(&self) {
+        let mut indexed: Vec<JobId> = self.history_index.ended.all().cloned().collect();
+        indexed.sort();
+        assert_eq!(
+            indexed,
+            self.tables.jobs.keys_where(|job| job.ended_at.is_some()),
+            "the index must have the ended jobs"
+        );
+    }
+
     /// Returns the most recently launched task of a job that has failed, or whose launch has.
     pub fn last_failure(&self, name: &JobId) -> Option<&Instance> {
         self.tables.ended.of(name).rev().map(|(_, task)| task).find(|task| task.failed || task.launch_failed)
@@ -54,8 +146,7 @@ impl Jobs {
     }
 
     pub(super) fn trim_versions(&mut self, name: &JobId) {
-        let used: BTreeSet<u64> =
-            self.tasks(name).map(|task| task.version).chain(self.tables.jobs[name].stable).collect();
+        let used = self.used_versions(name);
         let old = self.tables.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
         let unused: Vec<u64> = old.filter(|number| !used.contains(number)).collect();
         for number in unused {
@@ -68,6 +159,7 @@ impl Jobs {
         for run in self.runs(name) {
             self.forget(&run);
         }
+        self.unindex_job(name);
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
@@ -85,16 +177,16 @@ impl Jobs {
         let horizon = if self.trusts_clock() { self.now - self.history } else { Time::default() };
         let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
         let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
-        let mut awaited = BTreeSet::new();
         for team in &teams {
             self.stop_orphans(team);
             self.trim_history(team);
-            awaited.extend(self.awaited_jobs(team));
+            self.trim_ended_work(team);
         }
-        let mut removable = self.tables.jobs.keys_where(|job| is_old(job.ended_at));
+        let old = self.history_index.ended.all().filter(|name| is_old(self.tables.jobs[*name].ended_at));
+        let mut removable: Vec<JobId> = old.cloned().collect();
         removable.extend(self.surplus_attached_jobs());
         for name in removable {
-            if !awaited.contains(&name) && !self.tables.volumes.has_any(&name) {
+            if !self.is_needed(&name) {
                 self.forget(&name);
             }
         }
@@ -103,17 +195,17 @@ impl Jobs {
         self.sweep_framework();
     }
 
-    /// Returns the jobs of a team that others still wait for.
-    pub(super) fn awaited_jobs(&self, team: &TeamName) -> BTreeSet<JobId> {
-        let jobs = self.tables.jobs.names_in(team, "").map(|name| (name, &self.tables.jobs[name]));
-        let waiting = jobs.filter(|(_, job)| !job.released && job.is_active());
-        waiting.flat_map(|(name, _)| &self.current(name).spec.after).map(|after| after.job.clone()).collect()
+    /// Reports whether an ended job must stay, because it has volumes or another job still waits for it.
+    pub(super) fn is_needed(&self, name: &JobId) -> bool {
+        let mut followers = self.history_index.followers(name).map(|follower| &self.tables.jobs[follower]);
+        followers.any(|job| !job.released && job.is_active()) || self.tables.volumes.has_any(name)
     }
 
     /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected
     /// may still ask for the result, so each job stays at least for the length of its lease.
     fn surplus_attached_jobs(&self) -> Vec<JobId> {
-        let mut ended: Vec<_> = self.tables.jobs.iter().filter(|(_, job)| job.ended_at.is_some()).collect();
+        let mut ended: Vec<_> =
+            self.history_index.ended.all().map(|name| (name, &self.tables.jobs[name])).collect();
         ended.sort_by_key(|(_, job)| Reverse(job.ended_at));
         let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
         let mut surplus = Vec::new();

@@ -201,6 +201,7 @@ pub struct Jobs {
     deployment_ids: BTreeMap<JobId, JobId>,
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
+    history_index: history::HistoryIndex,
     /// The time of day. All times of records and alarms are on this scale.
     now: Time,
     /// The time of the last input, with its monotonic reading.
@@ -260,6 +261,7 @@ impl Jobs {
             grown: BTreeSet::new(),
             deployment_ids: BTreeMap::new(),
             history,
+            history_index: history::HistoryIndex::default(),
             now,
             reading,
             clock_trusted_from: now,
@@ -279,6 +281,7 @@ impl Jobs {
             jobs.update_claims(&name);
         }
         jobs.index_deployments();
+        jobs.index_history();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
@@ -356,6 +359,8 @@ impl Jobs {
             events.pop_front();
         }
         let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
+        // Most jobs have only one or two events.
+        events.reserve_exact(1);
         events.push_back(RecordedEvent { at: self.now, message });
     }
 
@@ -438,6 +443,7 @@ impl Machine for Jobs {
             );
         }
         self.check_catalog();
+        self.check_history_index();
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;

@@ -14,6 +14,11 @@ use super::adjustments::{LimitDelivery, Mandate};
 use super::table::Table;
 use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
 
+/// Omits a field from the stored form. Each master has several copies of that form in memory.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// A record to write or to remove.
 #[derive(Clone, Debug)]
 pub struct RecordChange {
@@ -189,7 +194,8 @@ pub struct JobVersion {
     pub at: Time,
     /// The time of the last change other than scaling.
     pub configured_at: Time,
-    /// The job file.
+    /// The job file. It is stored without its defaults, so a changed default also changes the stored jobs.
+    #[serde(serialize_with = "JobSpec::serialize_briefly")]
     pub spec: JobSpec,
     /// The API through which the version was submitted.
     pub origin: JobOrigin,
@@ -201,13 +207,13 @@ pub struct JobVersion {
     pub note: String,
     /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does
     /// not.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub sets_image_user: bool,
     /// The builds of the images, as far as tasks have reported them.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,
     /// The length of the lease, if the job is attached to a client.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
 }
 
@@ -225,10 +231,12 @@ pub struct JobRecord {
     /// Distinguishes the task IDs from those of a removed job with the same name.
     pub tag: String,
     /// The principal that has created the job; absent for administrators.
+    #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
     /// The number of the current version.
     pub version: u64,
     /// The serial number of the last task.
+    #[serde(skip_serializing_if = "is_default")]
     pub launched: u64,
     /// The time at which the job was created, or started again.
     pub submitted_at: Time,
@@ -236,6 +244,7 @@ pub struct JobRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued_at: Option<Time>,
     /// The client's token of the last change, by which a repeated request is recognized.
+    #[serde(skip_serializing_if = "is_default")]
     pub token: Option<String>,
     /// Whether the dependencies were met.
     pub released: bool,
@@ -246,27 +255,36 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) limit_delivery: Option<Box<LimitDelivery>>,
     /// Set as soon as it is decided. The remaining tasks are killed.
-    #[serde(rename = "result")]
+    #[serde(rename = "result", skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// The time at which the job had a result and no task.
+    #[serde(skip_serializing_if = "is_default")]
     pub ended_at: Option<Time>,
     /// Remove the job as soon as it has ended.
+    #[serde(skip_serializing_if = "is_default")]
     pub purge: bool,
     /// Recent events, the oldest first.
     pub events: VecDeque<RecordedEvent>,
     /// Services: the last version whose instances all became ready.
+    #[serde(skip_serializing_if = "is_default")]
     pub stable: Option<u64>,
     /// Services: present until all instances of the current version are ready.
+    #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     /// Services: why the last update has failed. An automatic rollback retains it.
+    #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
     /// Delays after failures: by template for a service, by position for a batch job, and under 0 for a gang.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
     /// Batch jobs: the delay of all launches after one has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Retry>,
     /// The results of the tasks or runs so far.
+    #[serde(skip_serializing_if = "is_default")]
     pub tally: Tally,
     /// Scheduled jobs: the state of the schedule.
+    #[serde(skip_serializing_if = "is_default")]
     pub timetable: Timetable,
     /// The time at which an attached job is stopped, unless its client renews the lease.
     #[serde(skip)]
@@ -369,7 +387,7 @@ pub struct Retry {
 }
 
 /// The results of a batch job's tasks, or of a scheduled job's runs.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tally {
     /// Positions that need no further task. Waiting tasks have no records: they are the remaining positions.
     pub done: Ranges,
@@ -384,7 +402,7 @@ pub struct Tally {
 }
 
 /// The state of a schedule.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timetable {
     /// The time at which the schedule was set.
     pub origin: Time,

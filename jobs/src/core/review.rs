@@ -258,6 +258,7 @@ impl Jobs {
         {
             self.tables.jobs.edit(name).ended_at = Some(self.now);
             self.claims.release(name);
+            self.index_job(name);
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
             self.wake_dependents(name);
             self.run_ended(name);

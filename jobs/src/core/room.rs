@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobKind};
 use libactor::Time;
 use protocol::TeamName;
 
@@ -11,7 +11,7 @@ use super::table::record_bytes;
 use super::{AppGroup, Instance, JobRecord, JobVersion, Jobs, Refusal, TaskKey, VersionKey};
 use crate::limits::{
     ADMIN_RESERVE_BYTES, CROWDED_BYTES, GANG_HOST_BYTES, HISTORY_BYTES, MAX_GANG_BYTES, MAX_JOBS,
-    MAX_STORED_BYTES, SWEEP_INTERVAL,
+    MAX_STORED_BYTES, MIN_HISTORY, RECENT_WORK_BYTES, SWEEP_INTERVAL,
 };
 
 /// A record that no decision needs any more.
@@ -26,6 +26,10 @@ struct HistoryItem {
     key: HistoryKey,
     at: Time,
     bytes: u64,
+}
+
+fn total_bytes(items: &[HistoryItem]) -> u64 {
+    items.iter().map(|item| item.bytes).sum()
 }
 
 /// The effect of a request on the records of its team.
@@ -127,8 +131,7 @@ impl Jobs {
         let limit = if team.is_default() { MAX_JOBS } else { self.policy.directory.team(team).limits.jobs };
         let jobs = &self.tables.jobs;
         let count = jobs.count_in(team) + self.tables.groups.count_in(team) + further;
-        let ended = jobs.names_in(team, "").filter(|name| jobs[*name].ended_at.is_some());
-        if further > 0 && count > limit && count - ended.count() as u64 > limit {
+        if further > 0 && count - self.history_index.ended.of(team).len() as u64 > limit {
             return Err(Refusal::Conflict(format!(
                 "the team '{team}' can have at most {limit} unfinished jobs and groups; stop jobs, use arrays, or ask an \
                  administrator for a higher limit"
@@ -140,7 +143,7 @@ impl Jobs {
     fn check_bytes(&self, team: &TeamName, growth: &Growth) -> Result<(), Refusal> {
         let limit = self.byte_limit(team);
         let bytes = self.tables.bytes_in(team) + growth.added_bytes - growth.replaced_bytes;
-        if bytes > limit && bytes - limit > self.history_of(team).iter().map(|item| item.bytes).sum() {
+        if bytes > limit && bytes - limit > total_bytes(&self.history_of(team)) {
             return Err(Refusal::Conflict(format!(
                 "the jobs of the team '{team}' can have at most {limit} bytes; stop jobs, download large files with \
                  'fetch', or ask an administrator for a higher limit"
@@ -168,51 +171,56 @@ impl Jobs {
     /// Returns the records of a team that can be removed. A job follows its tasks and its older versions.
     fn history_of(&self, team: &TeamName) -> Vec<HistoryItem> {
         let tables = &self.tables;
-        let awaited = self.awaited_jobs(team);
+        // The client of an attached job has yet to read its results.
+        let is_unread = |name: &JobId, end: Time| {
+            self.now < end + SWEEP_INTERVAL
+                && self.find_current(name).is_some_and(|version| version.lease.is_some())
+        };
         let mut items = Vec::new();
-        for name in tables.jobs.names_in(team, "") {
-            let job = &tables.jobs[name];
-            // The client of an attached job has yet to read its results.
-            let is_unread = |end: Time| self.current(name).lease.is_some() && self.now < end + SWEEP_INTERVAL;
-            for (key, task) in tables.ended.of(name) {
-                if let Some(at) = task.ended_at.filter(|end| !is_unread(*end)) {
-                    items.push(HistoryItem {
-                        key: HistoryKey::Task(key.clone()),
-                        at,
-                        bytes: tables.ended.bytes_of(key),
-                    });
-                }
+        for key in tables.ended.keys_in(team) {
+            if let Some(at) = tables.ended[key].ended_at.filter(|end| !is_unread(&key.job, *end)) {
+                items.push(HistoryItem {
+                    key: HistoryKey::Task(key.clone()),
+                    at,
+                    bytes: tables.ended.bytes_of(key),
+                });
             }
-            let used: BTreeSet<u64> = self.tasks(name).map(|task| task.version).chain(job.stable).collect();
-            let mut own_bytes = tables.jobs.bytes_of(name);
-            for (key, version) in tables.versions.of(name) {
+        }
+        for name in self.history_index.revised.of(team) {
+            let used = self.used_versions(name);
+            for (key, version) in
+                tables.versions.of(name).filter(|(_, version)| !used.contains(&version.number))
+            {
                 let bytes = tables.versions.bytes_of(key);
-                if version.number == job.version || used.contains(&version.number) {
-                    own_bytes += bytes;
-                } else {
-                    items.push(HistoryItem { key: HistoryKey::Version(key.clone()), at: version.at, bytes });
-                }
+                items.push(HistoryItem { key: HistoryKey::Version(key.clone()), at: version.at, bytes });
             }
-            let is_needed = awaited.contains(name) || tables.volumes.has_any(name);
-            if let Some(at) = job.ended_at.filter(|end| !is_needed && !is_unread(*end)) {
-                items.push(HistoryItem { key: HistoryKey::Job(name.clone()), at, bytes: own_bytes });
+        }
+        for name in self.history_index.ended.of(team).filter(|name| !self.is_needed(name)) {
+            if let Some(at) = tables.jobs[name].ended_at.filter(|end| !is_unread(name, *end)) {
+                let keys = self.used_versions(name).into_iter().map(|number| VersionKey::new(name, number));
+                let bytes =
+                    tables.jobs.bytes_of(name) + keys.map(|key| tables.versions.bytes_of(&key)).sum::<u64>();
+                items.push(HistoryItem { key: HistoryKey::Job(name.clone()), at, bytes });
             }
         }
         items
     }
 
-    /// Removes the oldest history of a team that is over its limit. It frees an eighth more, so that this is rare.
-    pub(super) fn trim_history(&mut self, team: &TeamName) {
-        let limit = if team.is_default() { HISTORY_BYTES } else { self.byte_limit(team) };
-        if self.tables.bytes_in(team) <= limit {
-            return;
-        }
-        let mut items = self.history_of(team);
+    /// Returns the numbers of the versions that a job or one of its active tasks refers to.
+    pub(super) fn used_versions(&self, name: &JobId) -> BTreeSet<u64> {
+        let job = &self.tables.jobs[name];
+        self.tasks(name).map(|task| task.version).chain(job.stable).chain([job.version]).collect()
+    }
+
+    /// Removes the oldest of these records until they have at most this size.
+    fn retain_newest(&mut self, mut items: Vec<HistoryItem>, max_bytes: u64) {
         items.sort_by_key(|item| item.at);
+        let mut bytes = total_bytes(&items);
         for item in items {
-            if self.tables.bytes_in(team) <= limit - limit / 8 {
+            if bytes <= max_bytes {
                 break;
             }
+            bytes -= item.bytes;
             match item.key {
                 HistoryKey::Task(key) => drop(self.tables.ended.remove(&key)),
                 HistoryKey::Version(key) => drop(self.tables.versions.remove(&key)),
@@ -221,11 +229,44 @@ impl Jobs {
         }
     }
 
+    /// Removes the oldest history of a team that is over its limit. It frees an eighth more, so that this is rare.
+    pub(super) fn trim_history(&mut self, team: &TeamName) {
+        let limit = self.byte_limit(team);
+        let bytes = self.tables.bytes_in(team);
+        if bytes > limit {
+            let items = self.history_of(team);
+            let needed = bytes - total_bytes(&items);
+            self.retain_newest(items, (limit - limit / 8).saturating_sub(needed));
+        }
+    }
+
+    /// Removes the older part of a team's ended work from memory. Accounting has the records of its tasks.
+    pub(super) fn trim_ended_work(&mut self, team: &TeamName) {
+        if team.is_default() {
+            self.retain_newest(self.history_of(team), HISTORY_BYTES);
+        }
+        let mut items = self.history_of(team);
+        items.retain(|item| {
+            let is_over = |name: &JobId| {
+                let Some(version) = self.find_current(name) else { return true };
+                let is_unread = version.lease.is_some_and(|lease| self.now < item.at + lease);
+                item.at + MIN_HISTORY <= self.now && !is_unread
+            };
+            // Failures explain an active job. Users roll back to old versions, and start stopped services again.
+            match &item.key {
+                HistoryKey::Task(key) => {
+                    is_over(&key.job) && !(self.tables.ended[key].failed && self.is_active(&key.job))
+                }
+                HistoryKey::Version(_) => false,
+                HistoryKey::Job(name) => is_over(name) && self.current(name).spec.kind() == JobKind::Batch,
+            }
+        });
+        self.retain_newest(items, RECENT_WORK_BYTES);
+    }
+
     pub(super) fn trim_grown_teams(&mut self) {
         for team in std::mem::take(&mut self.grown) {
-            if self.tables.bytes_in(&team) > self.byte_limit(&team) {
-                self.trim_history(&team);
-            }
+            self.trim_history(&team);
         }
     }
 }

@@ -220,7 +220,7 @@ impl Jobs {
 
     /// Returns the active jobs whose schedule names this one as a parent.
     fn children(&self, name: &JobId) -> Vec<JobId> {
-        let active = self.tables.jobs.names_in(&name.team(), "").filter(|other| self.is_active(other));
+        let active = self.history_index.followers(name).filter(|other| self.is_active(other));
         let children = active.filter(|other| {
             let schedule = self.current(other).spec.schedule.as_ref();
             schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))

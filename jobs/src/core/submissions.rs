@@ -40,7 +40,7 @@ impl From<&JobVersion> for Submission {
     }
 }
 
-fn prerequisites(spec: &JobSpec) -> impl Iterator<Item = &JobId> {
+pub(super) fn prerequisites(spec: &JobSpec) -> impl Iterator<Item = &JobId> {
     let parents = spec.schedule.iter().flat_map(|schedule| &schedule.parents);
     spec.after.iter().chain(parents).map(|dependency| &dependency.job)
 }
@@ -277,6 +277,7 @@ impl Jobs {
         let name = &version.spec.name;
         let team = name.team();
         let running = self.is_active(name).then(|| self.current(name).clone());
+        self.unindex_job(name);
         if !self.tables.jobs.contains_key(name) {
             // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
             let digits: usize = if team.is_default() { 5 } else { 12 };
@@ -297,6 +298,7 @@ impl Jobs {
         self.record_event(name, format!("version {}: {}", version.number, version.note));
         self.trim_versions(name);
         self.update_catalog(name);
+        self.index_job(name);
         self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Submitted(version)));
     }

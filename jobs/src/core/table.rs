@@ -92,6 +92,10 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
         self.teams.keys()
     }
 
+    pub(super) fn keys_in(&self, team: &TeamName) -> impl Iterator<Item = &K> {
+        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys())
+    }
+
     pub(super) fn count_in(&self, team: &TeamName) -> u64 {
         self.teams.get(team).map_or(0, |own| own.sizes.len() as u64)
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use api::usage::{EndedTask, MeasuredUse, OUTBOX};
 use protocol::{TaskState, UnixTime};
 
-use super::ModelCluster;
+use super::{ModelCluster, id};
+use crate::limits::{MIN_HISTORY, RECENT_WORK_BYTES};
 
 fn outbox(cluster: &ModelCluster) -> Vec<EndedTask> {
     let entries = cluster.store.values().filter(|entry| entry.key.starts_with(OUTBOX));
@@ -39,4 +40,25 @@ fn record_has_the_measurements_and_the_time_of_the_agent() {
     let task = outbox(&cluster).remove(0);
     assert_eq!((task.used, task.ended_at), (used, exited_at.as_secs_f64()));
     assert_eq!((task.resources.cpus, task.time_limit_secs, task.priority), (2.0, Some(3600.0), 7));
+}
+
+#[test]
+fn older_batch_jobs_leave_memory_unless_another_job_waits_for_them() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("stopped", "service", "command='x'", 2);
+    cluster.jobs.stop(&id("stopped"));
+    cluster.submit("awaited", "batch", "command='exit 0'", 0);
+    cluster.submit("endless", "batch", "command='x'", 0);
+    cluster.submit("follower", "batch", "command='x';after=['awaited','endless']", 5);
+    let lines = format!("command='exit 0';env.A='{}'", "a".repeat(RECENT_WORK_BYTES as usize / 100));
+    for number in 0..110 {
+        cluster.submit(&format!("j{number}"), "batch", &lines, 1);
+    }
+    cluster.fail_over();
+    cluster.run(120);
+    assert_eq!(cluster.jobs.tables.jobs.len(), 114);
+    cluster.run(MIN_HISTORY.as_secs());
+    let exists = |name| cluster.jobs.tables.jobs.contains_key(name);
+    assert_eq!(["j0", "j30", "awaited", "stopped"].map(exists), [false, true, true, true]);
+    assert_eq!(outbox(&cluster).len(), 112);
 }

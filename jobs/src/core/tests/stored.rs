@@ -81,3 +81,23 @@ fn damaged_store_is_rejected() {
     let error = load(|entries| entries[1].key = "jobs/ended/done".to_owned());
     assert!(matches!(error, LoadError::MalformedKey(_)), "{error}");
 }
+
+#[test]
+fn waiting_job_is_small() {
+    let mut cluster = ModelCluster::new(0);
+    cluster.submit("sim", "batch", "command='true';resources.cpus=1", 1);
+    let keys = ["jobs/jobs/sim", "jobs/versions/sim@000000000001"];
+    let stored = keys.map(|key| record(&cluster, key).to_string()).concat();
+    assert!(stored.len() < 550, "{stored}");
+    let in_memory = size_of::<crate::core::JobVersion>() + size_of::<crate::core::JobRecord>();
+    assert!(in_memory < 2400, "{in_memory}");
+}
+
+/// A change of these values needs a migration, because stored jobs omit them.
+#[test]
+fn defaults_of_stored_jobs_stay_the_same() {
+    let lines = "command='x';resources={cpus=0.1,mem=128,disk=0};restart={delay='1s',factor=2,max_delay='5m'};\
+                 update={max_surge='25%',min_healthy_time='2s',deadline='10m',auto_rollback=true}";
+    let spec = super::submission("web", "service", lines).spec;
+    assert_eq!(spec.to_json(), json!({ "name": "web", "type": "service", "command": "x" }));
+}

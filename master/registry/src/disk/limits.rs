@@ -4,7 +4,7 @@ use journal::Config;
 
 /// Sizes of the journal's values and segments: a sled leaf of 33 values stays well below a quarter of a segment.
 pub(super) const PORTIONS: Config =
-    Config { value_bytes: 4096, segment_bytes: 2 << 20, cache_bytes: 16 << 20 };
+    Config { value_bytes: 4096, segment_bytes: 2 << 20, cache_bytes: 1 << 20 };
 
 /// Maximum size of a record that groups several writes, in bytes.
 pub(super) const GROUP_BYTES: usize = 1 << 20;

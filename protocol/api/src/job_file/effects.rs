@@ -15,13 +15,13 @@ impl JobSpec {
     pub fn validate_new(&self) -> Result<(), SpecError> {
         self.validate()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
-        check_probe("health", self.health.as_ref())?;
-        check_probe("readiness", self.readiness.as_ref())?;
-        check_probe("ready", self.ready.as_ref())?;
+        check_probe("health", self.health.as_deref())?;
+        check_probe("readiness", self.readiness.as_deref())?;
+        check_probe("ready", self.ready.as_deref())?;
         for sidecar in &self.sidecars {
             check_container("sidecars.", &sidecar.env, &sidecar.secrets, &sidecar.fetch)?;
-            check_probe("sidecars.health", sidecar.health.as_ref())?;
-            check_probe("sidecars.ready", sidecar.ready.as_ref())?;
+            check_probe("sidecars.health", sidecar.health.as_deref())?;
+            check_probe("sidecars.ready", sidecar.ready.as_deref())?;
         }
         require(
             self.restart == RestartPolicy::default() || self.kind() == JobKind::Service || self.retries > 0,

@@ -149,9 +149,9 @@ pub struct JobSpec {
     pub share_cgroups: bool,
     /// With sidecars: a check that must pass once before the containers count as running.
     #[serde(skip_serializing_if = "is_default")]
-    pub ready: Option<CheckSpec>,
+    pub ready: Option<Box<CheckSpec>>,
     /// A check whose repeated failure kills the task.
-    pub health: Option<CheckSpec>,
+    pub health: Option<Box<CheckSpec>>,
     /// Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services.
     pub kill_grace: Option<Written<Span>>,
     /// Time that a task may be unreachable before it is replaced. Default: 0s.
@@ -165,7 +165,7 @@ pub struct JobSpec {
     /// Services: the number of tasks. Default: 1.
     pub instances: Option<u32>,
     /// Services: a check that a task must pass to get traffic. It never kills.
-    pub readiness: Option<CheckSpec>,
+    pub readiness: Option<Box<CheckSpec>>,
     /// Services: the replacement of tasks by a new version.
     pub update: UpdatePolicy,
     /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with
@@ -187,7 +187,7 @@ pub struct JobSpec {
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub signal: Option<Written<WarningSignal>>,
     /// Scheduled jobs: the times of the runs.
-    pub schedule: Option<Schedule>,
+    pub schedule: Option<Box<Schedule>>,
 }
 
 /// The types of jobs.
@@ -387,10 +387,10 @@ pub struct Sidecar {
     /// Volumes of this container.
     pub volumes: Vec<VolumeSpec>,
     /// A check whose repeated failure kills the container.
-    pub health: Option<CheckSpec>,
+    pub health: Option<Box<CheckSpec>>,
     /// A check that must pass once before the containers count as running.
     #[serde(skip_serializing_if = "is_default")]
-    pub ready: Option<CheckSpec>,
+    pub ready: Option<Box<CheckSpec>>,
 }
 
 impl JobSpec {

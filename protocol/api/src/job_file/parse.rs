@@ -1,5 +1,7 @@
 //! Reading and writing of job files.
 
+use std::sync::LazyLock;
+
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -7,6 +9,8 @@ use super::{FileProblem, JobFileError, JobSpec, SourceLine};
 
 /// Maximum length of a line in an error, in characters.
 const MAX_EXCERPT_CHARS: usize = 80;
+
+static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobSpec::default().to_complete_json());
 
 impl JobSpec {
     /// Reads and validates a job file in TOML or JSON.
@@ -36,12 +40,15 @@ impl JobSpec {
     /// Returns the job as JSON, without the fields that have their defaults.
     pub fn to_json(&self) -> Value {
         let mut own = self.to_complete_json();
-        remove_defaults(&mut own, &Self::default().to_complete_json());
+        remove_defaults(&mut own, &DEFAULTS);
         own
     }
 
     /// Serializes the job as [`Self::to_json`] returns it. For serde's attribute `serialize_with`.
-    pub(crate) fn serialize_briefly<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+    ///
+    /// # Errors
+    /// The serializer fails.
+    pub fn serialize_briefly<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.to_json().serialize(serializer)
     }
 

@@ -262,8 +262,8 @@ impl JobSpec {
             )?;
         }
         self.validate_volumes("volumes", &self.volumes)?;
-        self.validate_check("health", self.health.as_ref(), Purpose::Health)?;
-        self.validate_check("readiness", self.readiness.as_ref(), Purpose::Traffic)?;
+        self.validate_check("health", self.health.as_deref(), Purpose::Health)?;
+        self.validate_check("readiness", self.readiness.as_deref(), Purpose::Traffic)?;
         require(!self.tty || self.docker.is_none(), "tty", "does not work with 'docker'")
     }
 
@@ -280,7 +280,7 @@ impl JobSpec {
             "ready",
             "cannot be combined with 'readiness', because a task has only one such check",
         )?;
-        self.validate_check("ready", self.ready.as_ref(), Purpose::Start)?;
+        self.validate_check("ready", self.ready.as_deref(), Purpose::Start)?;
         require(
             are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
             "sidecars.name",
@@ -322,8 +322,8 @@ impl JobSpec {
             "sidecars.volumes.size",
             "is only for the job's own volumes",
         )?;
-        self.validate_check("sidecars.health", sidecar.health.as_ref(), Purpose::Health)?;
-        self.validate_check("sidecars.ready", sidecar.ready.as_ref(), Purpose::Start)
+        self.validate_check("sidecars.health", sidecar.health.as_deref(), Purpose::Health)?;
+        self.validate_check("sidecars.ready", sidecar.ready.as_deref(), Purpose::Start)
     }
 
     fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {

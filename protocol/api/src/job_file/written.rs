@@ -1,5 +1,6 @@
 //! Values that retain the text from which they were parsed.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
@@ -72,7 +73,8 @@ fn resource_amount(size: ByteSize) -> Option<Scalar> {
 /// same.
 #[derive(Clone, Debug)]
 pub struct Written<T> {
-    text: String,
+    /// Borrowed for defaults, of which each job has many.
+    text: Cow<'static, str>,
     value: T,
 }
 
@@ -90,7 +92,7 @@ impl<T: Notation> Written<T> {
 
     /// Parses the default of a field.
     pub(super) fn of(text: &'static str) -> Self {
-        text.parse().expect("defaults must be valid")
+        Self { text: Cow::Borrowed(text), value: T::read(text).expect("defaults must be valid") }
     }
 }
 
@@ -105,7 +107,7 @@ impl<T: Notation> FromStr for Written<T> {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        Ok(Self { text: text.to_owned(), value: T::read(text.trim())? })
+        Ok(Self { text: Cow::Owned(text.to_owned()), value: T::read(text.trim())? })
     }
 }
 

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use api::job_file::{
-    Array, CheckSpec, CommandLine, Constraint, Cron, Dependency, Interval, JobKind, JobSpec, PortSpec,
-    Schedule, VolumeSpec, Written, Zone,
+    Array, CommandLine, Constraint, Cron, Dependency, Interval, JobKind, JobSpec, PortSpec, Schedule,
+    VolumeSpec, Written, Zone,
 };
 use clap::{Args, ValueHint};
 use protocol::container::BRIDGE_NETWORK;
@@ -199,15 +199,14 @@ impl LifetimeFlags {
         set_optional(&mut schedule.cron, &self.cron);
         set_optional(&mut schedule.interval, &self.every);
         set_optional(&mut schedule.time_zone, &self.time_zone);
-        spec.schedule = (schedule != Schedule::default()).then_some(schedule);
+        spec.schedule = (*schedule != Schedule::default()).then_some(schedule);
         set_optional(&mut spec.instances, &self.instances);
         for route in &self.publish {
             add_port(spec, route.at_load_balancer());
             spec.health.get_or_insert_default();
         }
         if let Some(path) = &self.health {
-            spec.health =
-                Some(CheckSpec { http: Some(path.clone()), ..spec.health.take().unwrap_or_default() });
+            spec.health.get_or_insert_default().http = Some(path.clone());
         }
     }
 

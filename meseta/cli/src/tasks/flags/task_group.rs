@@ -104,8 +104,8 @@ fn import_task(task: v1::TaskInfo) -> anyhow::Result<Member> {
         main: policy.kind == MemberKind::Main,
         may_fail: policy.may_fail,
         limits: import_limits(task.limits)?,
-        health: task.health_check.as_ref().map(import_health_check).transpose()?,
-        ready: task.check.as_ref().map(import_check).transpose()?,
+        health: task.health_check.as_ref().map(import_health_check).transpose()?.map(Box::new),
+        ready: task.check.as_ref().map(import_check).transpose()?.map(Box::new),
         ..Sidecar::default()
     };
     let resources = convert::resources(&task.resources).map_err(anyhow::Error::msg)?;
