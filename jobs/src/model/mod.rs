@@ -11,6 +11,7 @@ mod http;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use api::usage::{EndedTask, OUTBOX};
 use libactor::{Machine, Time};
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo, Request};
@@ -43,6 +44,8 @@ pub struct ModelCluster {
     pub build: Option<char>,
     pub(crate) storage: RecordStorage,
     pub(crate) store: BTreeMap<String, StoreEntry>,
+    /// The accounting records, which the masters take out of the store.
+    pub(crate) accounted: Vec<EndedTask>,
     /// The agents that are reachable.
     pub(crate) agents: BTreeMap<AgentId, AgentInfo>,
     pub(crate) running: BTreeMap<TaskId, RunningTask>,
@@ -127,6 +130,7 @@ impl ModelCluster {
             build: None,
             storage: RecordStorage::default(),
             store: BTreeMap::new(),
+            accounted: Vec::new(),
             agents: (0..agents).map(agent).map(|info| (info.hostname.as_str().into(), info)).collect(),
             running: BTreeMap::new(),
             pulls_hang: false,
@@ -292,6 +296,10 @@ impl ModelCluster {
         while let Some(transaction) = next {
             transaction.validate().unwrap();
             for (key, value) in transaction.writes {
+                if key.starts_with(OUTBOX) {
+                    self.accounted.push(serde_json::from_slice(&value.unwrap()).unwrap());
+                    continue;
+                }
                 match value {
                     Some(value) => self.store.insert(key.clone(), StoreEntry { key, value, version: 1 }),
                     None => self.store.remove(&key),

@@ -2,16 +2,11 @@
 
 use std::time::Duration;
 
-use api::usage::{EndedTask, MeasuredUse, OUTBOX};
+use api::usage::MeasuredUse;
 use protocol::{TaskState, UnixTime};
 
 use super::{ModelCluster, id};
 use crate::limits::{MIN_HISTORY, RECENT_WORK_BYTES};
-
-fn outbox(cluster: &ModelCluster) -> Vec<EndedTask> {
-    let entries = cluster.store.values().filter(|entry| entry.key.starts_with(OUTBOX));
-    entries.map(|entry| serde_json::from_slice(&entry.value).unwrap()).collect()
-}
 
 #[test]
 fn each_attempt_leaves_one_record_through_failovers() {
@@ -21,7 +16,7 @@ fn each_attempt_leaves_one_record_through_failovers() {
         cluster.run(2);
         cluster.fail_over();
     }
-    let mut results: Vec<_> = outbox(&cluster).iter().map(|task| (task.exit_status, task.failed)).collect();
+    let mut results: Vec<_> = cluster.accounted.iter().map(|task| (task.exit_status, task.failed)).collect();
     results.sort_unstable();
     assert_eq!(results, [(Some(0), false), (Some(1), true), (Some(1), true), (Some(1), true)]);
 }
@@ -37,7 +32,7 @@ fn record_has_the_measurements_and_the_time_of_the_agent() {
         status.timestamp = Some(exited_at);
     });
     cluster.run(1);
-    let task = outbox(&cluster).remove(0);
+    let task = cluster.accounted.remove(0);
     assert_eq!((task.used, task.ended_at), (used, exited_at.as_secs_f64()));
     assert_eq!((task.resources.cpus, task.time_limit_secs, task.priority), (2.0, Some(3600.0), 7));
 }
@@ -60,5 +55,5 @@ fn older_batch_jobs_leave_memory_unless_another_job_waits_for_them() {
     cluster.run(MIN_HISTORY.as_secs());
     let exists = |name| cluster.jobs.tables.jobs.contains_key(name);
     assert_eq!(["j0", "j30", "awaited", "stopped"].map(exists), [false, true, true, true]);
-    assert_eq!(outbox(&cluster).len(), 112);
+    assert_eq!(cluster.accounted.len(), 112);
 }

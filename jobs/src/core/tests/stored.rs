@@ -16,7 +16,6 @@ fn cluster_with_records() -> ModelCluster {
     cluster.submit("done", "batch", "command='exit 3'", 0);
     cluster.submit("db", "service", "command='x';health.command='x';volumes=[{path='data',size=1}]", 0);
     cluster.submit("pod", "batch", "command='x';sidecars=[{name='s',command='y'}]", 5);
-    cluster.store.retain(|key, _| key.starts_with(crate::storage::PREFIX));
     cluster
 }
 

@@ -101,7 +101,7 @@ impl Trial {
         });
         let secret = json!({ "name": "topsecret", "team": "ml", "value": PRIVATE_CONTENT });
         cluster.call(&cluster.owner, "/meseta/v1/secrets/set", Some(secret));
-        cluster.command(&cluster.owner, "submit --name=ended-topsecret --team=ml --wait true").unwrap();
+        cluster.command(&cluster.owner, "submit --name=ended-topsecret --team=ml --wait -- true").unwrap();
         let agent_address = field("agent_address");
         let mut trial = Self { cluster, agent_address, variables, frameworks: Vec::new(), attempts: 0 };
         trial.new_framework();
