@@ -4,6 +4,7 @@
 //! changes nothing.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
@@ -44,7 +45,8 @@ fn encode(record: &impl serde::Serialize) -> Bytes {
 pub struct RecordStorage {
     /// The version of the fence.
     fence: u64,
-    sizes: BTreeMap<String, usize>,
+    /// The size of each record by the hash of its key. A collision only makes the sum a little too low.
+    sizes: BTreeMap<u64, usize>,
     bytes: usize,
     unwritten: VecDeque<(String, Option<Bytes>)>,
 }
@@ -81,10 +83,11 @@ impl RecordStorage {
     }
 
     fn count(&mut self, key: &str, value: Option<&Bytes>) {
-        self.bytes -= self.sizes.remove(key).unwrap_or(0);
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
+        self.bytes -= self.sizes.remove(&hash).unwrap_or(0);
         if let Some(size) = value.map(|value| entry_bytes(key, value)) {
             self.bytes += size;
-            self.sizes.insert(key.to_owned(), size);
+            self.sizes.insert(hash, size);
         }
     }
 

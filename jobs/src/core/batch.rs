@@ -146,7 +146,7 @@ impl Jobs {
 
     /// Stops the remaining members of a gang, so that all start again.
     fn abort_gang(&mut self, name: &JobId) {
-        self.tables.jobs.edit(name).tally = Tally::default();
+        *self.tables.jobs.edit(name).tally = Tally::default();
         self.stop_tasks(name);
     }
 }

@@ -129,7 +129,12 @@ impl Jobs {
 
     /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others.
     pub(super) fn archive(&mut self, key: &TaskKey, mut task: Instance) {
-        let version = self.find_version(&key.job, task.version).unwrap_or_else(|| self.current(&key.job));
+        // The time limit, the class and the priority can change while a task continues.
+        let current = self.current(&key.job);
+        let own = self.find_version(&key.job, task.version);
+        let version = own
+            .filter(|own| own.template != current.template || own.principal != current.principal)
+            .unwrap_or(current);
         let record = crate::usage::record(&self.tables.jobs[&key.job], version, &task, self.now);
         self.tables.outbox.push(record);
         task.final_report = None;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec, Sparse};
 use api::usage::{EndedTask, MeasuredUse, OUTBOX};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
@@ -282,10 +282,10 @@ pub struct JobRecord {
     pub pause: Option<Retry>,
     /// The results of the tasks or runs so far.
     #[serde(skip_serializing_if = "is_default")]
-    pub tally: Tally,
+    pub tally: Sparse<Tally>,
     /// Scheduled jobs: the state of the schedule.
     #[serde(skip_serializing_if = "is_default")]
-    pub timetable: Timetable,
+    pub timetable: Sparse<Timetable>,
     /// The time at which an attached job is stopped, unless its client renews the lease.
     #[serde(skip)]
     pub(super) lease_ends_at: Option<Time>,
@@ -385,6 +385,8 @@ pub struct Retry {
     /// The end of the last delay.
     pub at: Time,
 }
+
+api::share_defaults!(Tally, Timetable);
 
 /// The results of a batch job's tasks, or of a scheduled job's runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::limits::MAX_SPEC_BYTES;
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec, Sparse};
 use libactor::Time;
 
-use super::records::{Rollout, Tally};
+use super::records::Rollout;
 use super::{ImageDigests, JobEvent, JobOrigin, JobRecord, JobVersion, Jobs, Output, Refusal, VersionKey};
 use crate::launch;
 
@@ -314,7 +314,7 @@ impl JobRecord {
             self.purge = false;
             self.stable = None;
             self.submitted_at = now;
-            self.tally = Tally::default();
+            self.tally = Sparse::default();
         }
         let has_new_tasks = running.is_none_or(|running| running.template != version.template);
         if has_new_tasks {

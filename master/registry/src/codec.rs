@@ -63,11 +63,14 @@ type Decoded<T> = Result<T, String>;
 
 /// Encodes operations as one log entry. The same program encodes equal operations as equal bytes.
 pub fn encode_operations(operations: &[Operation]) -> Vec<u8> {
-    encode_stored(&stored::Entry {
+    let mut bytes = encode_stored(&stored::Entry {
         format: FORMAT,
         writer: Some(PROGRAM.to_owned()),
         operations: operations.iter().map(operations::to_stored).collect(),
-    })
+    });
+    // The log retains thousands of entries in memory.
+    bytes.shrink_to_fit();
+    bytes
 }
 
 /// Decodes the operations of a log entry.

@@ -89,7 +89,7 @@ fn waiting_job_is_small() {
     let stored = keys.map(|key| record(&cluster, key).to_string()).concat();
     assert!(stored.len() < 550, "{stored}");
     let in_memory = size_of::<crate::core::JobVersion>() + size_of::<crate::core::JobRecord>();
-    assert!(in_memory < 2400, "{in_memory}");
+    assert!(in_memory < 2000, "{in_memory}");
 }
 
 /// A change of these values needs a migration, because stored jobs omit them.

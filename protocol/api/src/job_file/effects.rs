@@ -24,7 +24,7 @@ impl JobSpec {
             check_probe("sidecars.ready", sidecar.ready.as_deref())?;
         }
         require(
-            self.restart == RestartPolicy::default() || self.kind() == JobKind::Service || self.retries > 0,
+            *self.restart == RestartPolicy::default() || self.kind() == JobKind::Service || self.retries > 0,
             "restart",
             "has no effect without retries: remove it, or set 'retries'",
         )?;

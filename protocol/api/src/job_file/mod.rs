@@ -19,6 +19,7 @@ mod id;
 pub mod limits;
 mod parse;
 mod policies;
+mod sparse;
 mod team;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FileProblem, JobFileError, SourceLine, SpecError, ValueError};
 pub use id::JobId;
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
+pub use sparse::{SharedDefault, Sparse};
 pub use values::{Array, Dependency, Portion};
 pub use written::{Notation, Written};
 
@@ -159,7 +161,8 @@ pub struct JobSpec {
     /// Never run two copies of a task: stop the old one first, and wait for unreachable agents.
     pub single: bool,
     /// Delays after failures of tasks.
-    pub restart: RestartPolicy,
+    #[cfg_attr(test, schemars(with = "RestartPolicy"))]
+    pub restart: Sparse<RestartPolicy>,
     /// Jobs to wait for: "JOB" or "ok:JOB" (it succeeds, or the service is ready), "failed:JOB", "any:JOB".
     pub after: Vec<Written<Dependency>>,
     /// Services: the number of tasks. Default: 1.
@@ -167,7 +170,8 @@ pub struct JobSpec {
     /// Services: a check that a task must pass to get traffic. It never kills.
     pub readiness: Option<Box<CheckSpec>>,
     /// Services: the replacement of tasks by a new version.
-    pub update: UpdatePolicy,
+    #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
+    pub update: Sparse<UpdatePolicy>,
     /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with
     /// ports: 2s.
     pub shutdown_delay: Option<Written<Span>>,
@@ -467,8 +471,8 @@ impl JobSpec {
             class: None,
             prefer: Vec::new(),
             time_limit: None,
-            update: UpdatePolicy::default(),
-            restart: RestartPolicy::default(),
+            update: Sparse::default(),
+            restart: Sparse::default(),
             after: Vec::new(),
             replace_after: None,
             shutdown_delay: None,

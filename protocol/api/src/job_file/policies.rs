@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cron, Dependency, Interval, Portion, Written, Zone, is_default};
 
+crate::share_defaults!(UpdatePolicy, RestartPolicy);
+
 /// A check that runs beside the task. Without http, https, grpc and command, it opens a TCP connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -112,7 +112,7 @@ impl JobSpec {
         for (field, is_set) in [
             ("instances", self.instances.is_some()),
             ("readiness", self.readiness.is_some()),
-            ("update", self.update != UpdatePolicy::default()),
+            ("update", *self.update != UpdatePolicy::default()),
             ("shutdown_delay", self.shutdown_delay.is_some()),
             ("volumes.size", self.has_data()),
             ("ports.service_port", self.ports.iter().any(|port| port.service_port.is_some())),
