@@ -301,7 +301,7 @@ impl Isolators {
         self.of(container_id).for_each(|isolator| isolator.usage(container_id, usage));
     }
 
-    /// See [`Isolator::peak_memory`].
+    /// Returns the highest use of memory, in bytes, if an isolator counts it.
     pub fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
         self.of(container_id).find_map(|isolator| isolator.peak_memory(container_id))
     }
