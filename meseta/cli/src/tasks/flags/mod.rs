@@ -222,9 +222,16 @@ impl LifetimeFlags {
 }
 
 impl TaskFlags {
-    /// Returns the flags for one shell command.
+    /// Returns the flags for the shell command of `meseta local`, whose cluster should stop soon after Ctrl-C.
     pub(super) fn of_command(name: String, command: String, resources: Resources) -> Self {
-        Self { name: Some(name), command: Some(command), resources: Some(resources), ..Self::default() }
+        let kill_grace_period = Some("3s".parse().expect("the constant must be valid"));
+        Self {
+            kill_grace_period,
+            name: Some(name),
+            command: Some(command),
+            resources: Some(resources),
+            ..Self::default()
+        }
     }
 
     /// Sets the job file, which `submit` also takes as an argument.
