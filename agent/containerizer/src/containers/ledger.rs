@@ -1,10 +1,11 @@
 //! The resources that the container of each executor has consumed, together with the containers in it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use libactor::sync::lock;
+use linux::procfs;
 use protocol::ContainerId;
 
 use super::family::origin::ContainerKind;
@@ -101,7 +102,12 @@ impl Inner {
     /// Records the kernel's counters for an executor's container and the containers in it. May block.
     pub(super) fn measure_consumption(&self, root: &ContainerId) {
         for id in self.ledger.parts_of(root) {
-            self.ledger.record(&id, self.counters(&id));
+            let mut reading = self.counters(&id);
+            if reading.cpu_time.is_none() && !self.provisioner.is_in_docker(&id) {
+                reading.cpu_time =
+                    self.family.running_record(&id).and_then(|record| reaped_cpu_time(&record));
+            }
+            self.ledger.record(&id, reading);
         }
     }
 
@@ -116,7 +122,7 @@ impl Inner {
         if self.provisioner.is_in_docker(id) {
             return Consumption::default();
         }
-        let cpu_time = self.tree.cpu_time(id).or_else(|| reaped_cpu_time(&*self.family.running_record(id)?));
+        let cpu_time = self.tree.cpu_time(id);
         Consumption { cpu_time, peak_mem_bytes: self.isolators.peak_memory(id), ..Consumption::default() }
     }
 
@@ -142,10 +148,15 @@ impl Inner {
     }
 }
 
-/// Returns the CPU time of a container's first processes, which includes that of the children that they have reaped.
+/// Returns the CPU time of a container's init process and its executor, which includes that of the children that they
+/// have reaped.
 fn reaped_cpu_time(record: &ContainerRecord) -> Option<Duration> {
-    let usage = usage::of_processes(BTreeSet::from([record.pid, record.first_process()]))?;
-    Some(usage.cpus_user + usage.cpus_system)
+    let processes = if procfs::lists_children() {
+        [vec![record.pid], procfs::children(record.pid)].concat()
+    } else {
+        usage::processes_of_session(&record.container_id, record.pid.cast_unsigned())
+    };
+    usage::of_processes(processes).map(|usage| usage.cpus_user + usage.cpus_system)
 }
 
 fn sample(usage: &Usage) -> Consumption {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{JobsUser, TidyAgent, UNUSED_PORTS};
 use crate::masters::Masters;
-use crate::support::{get, start_master, wait_until};
+use crate::support::{get, start_agent_with, start_master, wait_until};
 
 /// Computes for one second of CPU time, and then holds 40 MB for longer than the interval of the agent's samples.
 const WORK: &str = "(ulimit -t 1; while :; do :; done); dd if=/dev/zero bs=40M count=1 | sleep 6";
@@ -72,4 +72,16 @@ fn usage_survives_a_failover_to_masters_that_were_down_or_have_no_database() {
     user.expect(&["submit", "--wait", "--", "true"], 0, "1 succeeded");
     wait_until("the emptied master must copy the records", || has_tasks(&masters.address(emptied), 6));
     assert_eq!(records(&user).len(), 6);
+}
+
+#[test]
+fn cpu_time_of_a_short_task_is_measured_without_cgroups() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let flags = ["--resources=cpus:2;mem:1024", "--launcher=posix", "--isolation=posix/cpu,posix/mem"];
+    let _agent = TidyAgent(Some(start_agent_with(directory.path(), &address, &flags, &[])));
+    let user = JobsUser::of(&address);
+    user.expect(&["submit", "--wait", "--command=(ulimit -t 1; while :; do :; done); true"], 0, "succeeded");
+    let task = records(&user).remove(0);
+    assert!((900..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
 }
