@@ -4,11 +4,12 @@
 //! changes nothing.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
 
-use crate::core::{RecordChange, Tables};
+use crate::core::{RecordChange, StoredRecord, Tables};
 
 /// The start of all keys of the scheduler.
 pub const PREFIX: &str = "jobs/";
@@ -35,12 +36,17 @@ pub enum LoadError {
     Dangling(String),
 }
 
+fn encode(record: &impl serde::Serialize) -> Bytes {
+    serde_json::to_vec(record).expect("records must have only textual and numeric keys").into()
+}
+
 /// Converts between records and transactions.
 #[derive(Debug, Default)]
 pub struct RecordStorage {
     /// The version of the fence.
     fence: u64,
-    sizes: BTreeMap<String, usize>,
+    /// The size of each record by the hash of its key. A collision only makes the sum a little too low.
+    sizes: BTreeMap<u64, usize>,
     bytes: usize,
     unwritten: VecDeque<(String, Option<Bytes>)>,
 }
@@ -54,6 +60,9 @@ impl RecordStorage {
         let mut storage = Self::default();
         let mut tables = Tables::default();
         for StoreEntry { key, value, version } in entries {
+            if !key.starts_with(PREFIX) {
+                continue;
+            }
             if key == FENCE {
                 storage.fence = version;
                 continue;
@@ -74,10 +83,11 @@ impl RecordStorage {
     }
 
     fn count(&mut self, key: &str, value: Option<&Bytes>) {
-        self.bytes -= self.sizes.remove(key).unwrap_or(0);
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
+        self.bytes -= self.sizes.remove(&hash).unwrap_or(0);
         if let Some(size) = value.map(|value| entry_bytes(key, value)) {
             self.bytes += size;
-            self.sizes.insert(key.to_owned(), size);
+            self.sizes.insert(hash, size);
         }
     }
 
@@ -89,9 +99,11 @@ impl RecordStorage {
     /// Returns the first transaction for changed records.
     pub fn write(&mut self, changes: Vec<RecordChange>) -> Transaction {
         for RecordChange { key, record } in changes {
-            let value = record.map(|record| {
-                serde_json::to_vec(&record).expect("records must have only textual and numeric keys").into()
-            });
+            if let Some(StoredRecord::Accounting(task)) = &record {
+                self.unwritten.push_back((key, Some(encode(task))));
+                continue;
+            }
+            let value = record.as_ref().map(encode);
             let key = format!("{PREFIX}{key}");
             self.count(&key, value.as_ref());
             self.unwritten.push_back((key, value));

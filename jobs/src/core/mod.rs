@@ -183,6 +183,7 @@ pub struct Jobs {
     deployment_ids: BTreeMap<JobId, JobId>,
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
+    history_index: history::HistoryIndex,
     /// The time of day. All times of records and alarms are on this scale.
     now: Time,
     /// The time of the last input, with its monotonic reading.
@@ -230,6 +231,7 @@ impl Jobs {
             grown: BTreeSet::new(),
             deployment_ids: BTreeMap::new(),
             history,
+            history_index: history::HistoryIndex::default(),
             now,
             reading,
             clock_trusted_from: now,
@@ -247,6 +249,7 @@ impl Jobs {
             jobs.update_claims(&name);
         }
         jobs.index_deployments();
+        jobs.index_history();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.rebuild_queue();
         jobs.extend_deadlines();
@@ -326,6 +329,8 @@ impl Jobs {
             events.pop_front();
         }
         let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
+        // Most jobs have only one or two events.
+        events.reserve_exact(1);
         events.push_back(RecordedEvent { at: self.now, message });
     }
 
@@ -410,6 +415,7 @@ impl Machine for Jobs {
             );
         }
         self.check_catalog();
+        self.check_history_index();
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec, Sparse};
+use api::usage::{EndedTask, MeasuredUse, OUTBOX};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Resources, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
@@ -14,13 +15,27 @@ use super::queue::{ShareKey, ShareRecord};
 use super::table::Table;
 use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
 
+/// Omits a field from the stored form. Each master has several copies of that form in memory.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// A record to write or to remove.
 #[derive(Clone, Debug)]
 pub struct RecordChange {
-    /// The name of the table, a slash, and the key within the table.
+    /// The name of the table, a slash, and the key within the table. For an accounting record, it is the outbox
+    /// and a name that no other record has.
     pub key: String,
     /// The new content; absent if the record is removed.
     pub record: Option<StoredRecord>,
+}
+
+impl From<EndedTask> for RecordChange {
+    fn from(task: EndedTask) -> Self {
+        // A late result must not get the key of the task's earlier record, whose removal may be under way.
+        let key = format!("{OUTBOX}{}/{}/{}", task.launched_at, task.id, task.state.name());
+        Self { key, record: Some(StoredRecord::Accounting(Box::new(task))) }
+    }
 }
 
 /// Declares the tables, in the order in which their records are written: a record refers only to earlier
@@ -31,12 +46,17 @@ macro_rules! tables {
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum StoredRecord {
             $(#[doc = concat!("A record of the table `", stringify!($table), "`.")] $variant($value),)*
+            /// A record for the masters' accounting. The scheduler never reads it again.
+            #[serde(skip)]
+            Accounting(Box<EndedTask>),
         }
 
         /// All durable state.
         #[derive(Debug, Default)]
         pub struct Tables {
             $($(#[$doc])* pub $table: Table<$key, $value>,)*
+            /// The accounting records for the next write.
+            pub(super) outbox: Vec<EndedTask>,
         }
 
         impl Tables {
@@ -47,6 +67,7 @@ macro_rules! tables {
                 let Some((_, key)) = key.split_once('/') else { return false };
                 match record {
                     $(StoredRecord::$variant(value) => self.$table.restore(key, value),)*
+                    StoredRecord::Accounting(_) => false,
                 }
             }
 
@@ -56,13 +77,13 @@ macro_rules! tables {
             }
 
             pub(super) fn have_changed(&self) -> bool {
-                $(self.$table.has_changed())||*
+                !self.outbox.is_empty() $(|| self.$table.has_changed())*
             }
 
             /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the
             /// list is consistent.
             pub(super) fn take_changes(&mut self) -> Vec<RecordChange> {
-                let mut written = Vec::new();
+                let mut written: Vec<_> = std::mem::take(&mut self.outbox).into_iter().map(RecordChange::from).collect();
                 let mut removed = Vec::new();
                 $(for key in self.$table.take_changed_keys() {
                     let record = self.$table.get(&key).cloned().map(StoredRecord::$variant);
@@ -176,7 +197,8 @@ pub struct JobVersion {
     pub at: Time,
     /// The time of the last change other than scaling.
     pub configured_at: Time,
-    /// The job file.
+    /// The job file. It is stored without its defaults, so a changed default also changes the stored jobs.
+    #[serde(serialize_with = "JobSpec::serialize_briefly")]
     pub spec: JobSpec,
     /// The API through which the version was submitted.
     pub origin: JobOrigin,
@@ -188,13 +210,13 @@ pub struct JobVersion {
     pub note: String,
     /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does
     /// not.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub sets_image_user: bool,
     /// The builds of the images, as far as tasks have reported them.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,
     /// The length of the lease, if the job is attached to a client.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
 }
 
@@ -212,10 +234,12 @@ pub struct JobRecord {
     /// Distinguishes the task IDs from those of a removed job with the same name.
     pub tag: String,
     /// The principal that has created the job; absent for administrators.
+    #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
     /// The number of the current version.
     pub version: u64,
     /// The serial number of the last task.
+    #[serde(skip_serializing_if = "is_default")]
     pub launched: u64,
     /// The time at which the job was created, or started again.
     pub submitted_at: Time,
@@ -226,6 +250,7 @@ pub struct JobRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserved_since: Option<Time>,
     /// The client's token of the last change, by which a repeated request is recognized.
+    #[serde(skip_serializing_if = "is_default")]
     pub token: Option<String>,
     /// Whether the dependencies were met.
     pub released: bool,
@@ -236,28 +261,37 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) limit_delivery: Option<Box<LimitDelivery>>,
     /// Set as soon as it is decided. The remaining tasks are killed.
-    #[serde(rename = "result")]
+    #[serde(rename = "result", skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// The time at which the job had a result and no task.
+    #[serde(skip_serializing_if = "is_default")]
     pub ended_at: Option<Time>,
     /// Remove the job as soon as it has ended.
+    #[serde(skip_serializing_if = "is_default")]
     pub purge: bool,
     /// Recent events, the oldest first.
     pub events: VecDeque<RecordedEvent>,
     /// Services: the last version whose instances all became ready.
+    #[serde(skip_serializing_if = "is_default")]
     pub stable: Option<u64>,
     /// Services: present until all instances of the current version are ready.
+    #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     /// Services: why the last update has failed. An automatic rollback retains it.
+    #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
     /// Delays after failures: by template for a service, by position for a batch job, and under 0 for a gang.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
     /// Batch jobs: the delay of all launches after one has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Retry>,
     /// The results of the tasks or runs so far.
-    pub tally: Tally,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tally: Sparse<Tally>,
     /// Scheduled jobs: the state of the schedule.
-    pub timetable: Timetable,
+    #[serde(skip_serializing_if = "is_default")]
+    pub timetable: Sparse<Timetable>,
     /// The time at which an attached job is stopped, unless its client renews the lease.
     #[serde(skip)]
     pub(super) lease_ends_at: Option<Time>,
@@ -364,8 +398,10 @@ pub struct Retry {
     pub agent_id: Option<AgentId>,
 }
 
+api::share_defaults!(Tally, Timetable);
+
 /// The results of a batch job's tasks, or of a scheduled job's runs.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tally {
     /// Positions that need no further task. Waiting tasks have no records: they are the remaining positions.
     pub done: Ranges,
@@ -380,7 +416,7 @@ pub struct Tally {
 }
 
 /// The state of a schedule.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timetable {
     /// The time at which the schedule was set.
     pub origin: Time,
@@ -469,9 +505,21 @@ pub struct Instance {
     /// The time at which the task was stopped for a more important job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preempted_at: Option<Time>,
+    /// Present from the first end of a container until the task has its accounting record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_report: Option<Box<FinalReport>>,
     /// The number of the last change.
     #[serde(skip)]
     pub(super) revision: u64,
+}
+
+/// The facts for accounting in the terminal updates of a task's containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FinalReport {
+    /// The last end, by the clock of its reporter.
+    pub(crate) at: Option<Time>,
+    /// The last measurement of all containers together.
+    pub(crate) used: MeasuredUse,
 }
 
 /// A further container of a batch task.
@@ -540,6 +588,7 @@ impl Instance {
             confirmed_limit: 0,
             reason: None,
             agent_address: None,
+            final_report: None,
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
             special_resources: None,
             preempted_at: None,

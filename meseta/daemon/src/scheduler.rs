@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use cli::exit::usage;
 use cli::output::print;
 use client::Client;
 use jobs::core::ShareSettings;
-use jobs::shell::{JobsConfig, JobsService};
+use jobs::shell::{JobsConfig, JobsService, RouteActor};
 use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
@@ -33,6 +34,7 @@ use crate::process;
 use crate::process::logging::LogFlags;
 use crate::process::signals::TerminationSignals;
 use crate::program::Program;
+use crate::usage::AccountingFlags;
 
 /// Port of a scheduler that runs apart. Source: Marathon.
 const DEFAULT_PORT: u16 = 8080;
@@ -57,14 +59,16 @@ pub struct EmbeddedSchedulerFlags {
     /// Maximum size of each principal's keys in the store for frameworks.
     #[arg(long, value_name = "SIZE", default_value = "8MB")]
     pub store_quota: ByteSize,
+    #[command(flatten)]
+    accounting: AccountingFlags,
 }
 
 impl EmbeddedSchedulerFlags {
-    /// Runs the scheduler whenever the master leads, unless the flags leave it out.
+    /// Starts accounting, and runs the scheduler whenever the master leads, unless the flags leave it out.
     ///
     /// # Errors
     /// The port for Marathon's clients cannot be used.
-    pub async fn embed(&self, node: &Node, master: &GroupHandle) -> Result<()> {
+    pub async fn embed(&self, node: &Node, master: &GroupHandle, work_dir: &Path) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
                 return Err(
@@ -74,12 +78,15 @@ impl EmbeddedSchedulerFlags {
             let address = SocketAddr::new(node.bound_address().ip(), port);
             node.listen_also(address).await.map_err(|error| invalid("marathon_port", error))?;
         }
+        let accounting = self.accounting.start(node, master, work_dir)?;
         if !self.jobs {
+            RouteActor::spawn(node, |install| accounting.install_routes(install))?;
             return Ok(());
         }
         let service = JobsService::install(
             node,
             config(node.address().to_string(), self.jobs_history, master.policy()),
+            |install| accounting.install_routes(install),
         )?;
         let master = master.clone();
         tokio::task::spawn_local(async move {
@@ -241,7 +248,7 @@ impl SchedulerFlags {
                 requirement.check(&policy.current(), &subject).err()?,
             ))
         });
-        let service = JobsService::install(&node, config)?;
+        let service = JobsService::install(&node, config, |_| {})?;
         tracing::info!("listening on {}", node.pid("jobs"));
         let mut has_failed = false;
         let changes = async |query| {

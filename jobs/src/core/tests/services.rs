@@ -187,7 +187,9 @@ fn instances_return_to_their_volumes_until_the_job_is_removed() {
     cluster.jobs.remove(&id("web"));
     cluster.run(70);
     assert_eq!(cluster.agents, empty);
-    assert_eq!(cluster.store.keys().collect::<Vec<_>>(), ["jobs/0-fence"]);
+    // Past use outlives its jobs.
+    let keys: Vec<_> = cluster.store.keys().filter(|key| !key.starts_with("jobs/shares/")).collect();
+    assert_eq!(keys, ["jobs/0-fence"]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod id;
 pub mod limits;
 mod parse;
 mod policies;
+mod sparse;
 mod team;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FileProblem, JobFileError, SourceLine, SpecError, ValueError};
 pub use id::JobId;
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
+pub use sparse::{SharedDefault, Sparse};
 pub use values::{Array, Dependency, Portion};
 pub use written::{Notation, Written};
 
@@ -149,9 +151,9 @@ pub struct JobSpec {
     pub share_cgroups: bool,
     /// With sidecars: a check that must pass once before the containers count as running.
     #[serde(skip_serializing_if = "is_default")]
-    pub ready: Option<CheckSpec>,
+    pub ready: Option<Box<CheckSpec>>,
     /// A check whose repeated failure kills the task.
-    pub health: Option<CheckSpec>,
+    pub health: Option<Box<CheckSpec>>,
     /// Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services.
     pub kill_grace: Option<Written<Span>>,
     /// Time that a task may be unreachable before it is replaced. Default: 0s.
@@ -159,15 +161,17 @@ pub struct JobSpec {
     /// Never run two copies of a task: stop the old one first, and wait for unreachable agents.
     pub single: bool,
     /// Delays after failures of tasks.
-    pub restart: RestartPolicy,
+    #[cfg_attr(test, schemars(with = "RestartPolicy"))]
+    pub restart: Sparse<RestartPolicy>,
     /// Jobs to wait for: "JOB" or "ok:JOB" (it succeeds, or the service is ready), "failed:JOB", "any:JOB".
     pub after: Vec<Written<Dependency>>,
     /// Services: the number of tasks. Default: 1.
     pub instances: Option<u32>,
     /// Services: a check that a task must pass to get traffic. It never kills.
-    pub readiness: Option<CheckSpec>,
+    pub readiness: Option<Box<CheckSpec>>,
     /// Services: the replacement of tasks by a new version.
-    pub update: UpdatePolicy,
+    #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
+    pub update: Sparse<UpdatePolicy>,
     /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with
     /// ports: 2s.
     pub shutdown_delay: Option<Written<Span>>,
@@ -187,7 +191,7 @@ pub struct JobSpec {
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub signal: Option<Written<WarningSignal>>,
     /// Scheduled jobs: the times of the runs.
-    pub schedule: Option<Schedule>,
+    pub schedule: Option<Box<Schedule>>,
 }
 
 /// The types of jobs.
@@ -387,10 +391,10 @@ pub struct Sidecar {
     /// Volumes of this container.
     pub volumes: Vec<VolumeSpec>,
     /// A check whose repeated failure kills the container.
-    pub health: Option<CheckSpec>,
+    pub health: Option<Box<CheckSpec>>,
     /// A check that must pass once before the containers count as running.
     #[serde(skip_serializing_if = "is_default")]
-    pub ready: Option<CheckSpec>,
+    pub ready: Option<Box<CheckSpec>>,
 }
 
 impl JobSpec {
@@ -467,8 +471,8 @@ impl JobSpec {
             class: None,
             prefer: Vec::new(),
             time_limit: None,
-            update: UpdatePolicy::default(),
-            restart: RestartPolicy::default(),
+            update: Sparse::default(),
+            restart: Sparse::default(),
             after: Vec::new(),
             replace_after: None,
             shutdown_delay: None,
