@@ -59,7 +59,7 @@ fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
 
 #[test]
 fn failed_update_names_the_check_and_not_a_launch_that_was_lost() {
-    let cluster = &mut ModelCluster::new(2);
+    let cluster = &mut ModelCluster::new(1);
     web(cluster, "v1", "instances=3", 5);
     let reason = Some(protocol::Reason::Reconciliation);
     cluster.launch_failure =
