@@ -151,20 +151,18 @@ impl Master {
     }
 
     /// Moves a framework behind all other holders. The next regular allocation applies that to all agents.
-    fn renew_arrival(&mut self, id: &FrameworkId) {
+    pub(in crate::core) fn renew_arrival(&mut self, id: &FrameworkId) {
         let arrival = self.gangs.next_arrival();
         if let Some(own) = self.gangs.holds.frameworks.get_mut(id) {
             own.arrival = arrival;
         }
     }
 
-    /// Records a direct launch. If it is as large as the hold on its agent, the framework has had its turn.
-    pub(in crate::core) fn record_use_of_hold(&mut self, launch: &Grant) {
+    /// Reports whether a direct launch is as large as its framework's hold on the agent.
+    pub(in crate::core) fn uses_whole_hold(&self, launch: &Grant) -> bool {
         let own = self.gangs.holds.frameworks.get(&launch.framework_id);
         let hold = own.and_then(|own| own.agents.get(&launch.agent_id));
-        if hold.is_some_and(|hold| launch.resources.find(&hold.resources, &launch.role).is_some()) {
-            self.renew_arrival(&launch.framework_id);
-        }
+        hold.is_some_and(|hold| launch.resources.find(&hold.resources, &launch.role).is_some())
     }
 
     fn release_hold(&mut self, turn: &mut Turn<'_>, id: &FrameworkId, agent_id: &AgentId) {

@@ -228,7 +228,9 @@ impl Master {
 
     fn apply_part(&mut self, turn: &mut Turn<'_>, AgentPart { grant, operations }: AgentPart) {
         self.allocator.assign(&grant);
-        self.record_use_of_hold(&grant);
+        if self.uses_whole_hold(&grant) {
+            self.renew_arrival(&grant.framework_id);
+        }
         let Grant { framework_id, role, agent_id, resources } = grant;
         let mut pool = Pool { agent_id, role, offered: Resources::new(), resources };
         self.apply_operations(turn, &framework_id, &mut pool, operations);

@@ -35,9 +35,11 @@ impl Master {
         if offer.held {
             return false;
         }
-        // A framework that receives offers has lost against this one in the allocator's order.
+        // A framework that receives offers has lost against this one in the allocator's order. The launch for which a
+        // hold has waited must not fail for a port that the hold could not name.
         let has_competed = taker == Taker::Launch
-            && !self.frameworks()[&grant.framework_id].suppressed.contains(&grant.role);
+            && !self.frameworks()[&grant.framework_id].suppressed.contains(&grant.role)
+            && !self.uses_whole_hold(grant);
         let is_protected = has_competed
             || self.frameworks()[&offer.framework_id].scheduling.gangs
             || self.is_guaranteed_against(&offer.role, &grant.role);
