@@ -120,7 +120,7 @@ fn start(
             let node = Node::bind(NodeConfig::default()).await?;
             bound.send(node.address())?;
             let Ok(masters) = members.await else { return Ok(()) };
-            spawn(&node, id, &masters, &directory, Load::new(clients, commits, done))?;
+            spawn(&node, id, &masters, &directory, CommitLoad::new(clients, commits, done))?;
             // Returns an error when the sender is dropped.
             drop(stopped.await);
             node.shutdown().await;
@@ -141,7 +141,7 @@ fn spawn(
     id: MemberId,
     masters: &BTreeMap<MemberId, String>,
     directory: &Path,
-    load: Load,
+    load: CommitLoad,
 ) -> anyhow::Result<()> {
     let (sender, mut events) = mpsc::channel(DISK_EVENTS);
     let random = || anyhow::Ok(u128::from(random_seed()?) << 64 | u128::from(random_seed()?));
@@ -172,7 +172,7 @@ fn spawn(
 }
 
 /// Clients that propose operations.
-struct Load {
+struct CommitLoad {
     clients: usize,
     /// Operations that have not been proposed yet.
     remaining: usize,
@@ -185,7 +185,7 @@ struct Load {
     done: SyncSender<Measured>,
 }
 
-impl Load {
+impl CommitLoad {
     fn new(clients: usize, commits: usize, done: SyncSender<Measured>) -> Self {
         Self {
             clients,
@@ -231,7 +231,7 @@ impl Load {
 
 struct MemberEdge {
     storage: Sled,
-    load: Load,
+    load: CommitLoad,
     shell: Option<ShellHandle<Input>>,
 }
 

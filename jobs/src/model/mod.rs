@@ -326,7 +326,9 @@ impl ModelCluster {
             let used = self.used_by_others.get(&task.agent_id).cloned();
             used.is_some_and(|used| !(self.free(&task.agent_id) - used).contains(&task.resources))
         };
-        if tasks().all(|task| self.agents.contains_key(&task.agent_id) && !is_taken(task)) {
+        if tasks().all(|task| self.agents.contains_key(&task.agent_id) && !is_taken(task))
+            && !self.collides_with_new_volume(&offer.agent_id, operations)
+        {
             for operation in operations {
                 self.apply(&self.framework_id(), &offer.agent_id, operation);
             }
@@ -339,6 +341,21 @@ impl ModelCluster {
             status.labels.push(LaunchConflict::Agent.to_label());
             self.notify(Callback::Update(status));
         }
+    }
+
+    /// Reports whether a launch needs disk space that was reserved after the scheduler's last update of the agent.
+    fn collides_with_new_volume(&self, id: &AgentId, operations: &[Operation]) -> bool {
+        let is_stale =
+            self.jobs.agent(id).is_some_and(|known| known.info.resources != self.agents[id].resources);
+        let rest = |free: Resources, operation: &Operation| {
+            if let Operation::Change { change, .. } = operation {
+                return change.apply(&free).ok();
+            }
+            let tasks = operation.tasks().iter().filter(|task| task.agent_id == *id);
+            let disk: Resources = tasks.map(|task| task.resources.filtered(|one| &*one.name == "disk")).sum();
+            free.contains(&disk).then(|| free - disk)
+        };
+        is_stale && operations.iter().try_fold(self.free(id), rest).is_none()
     }
 
     fn call(&mut self, call: Call) {

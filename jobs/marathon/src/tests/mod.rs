@@ -100,8 +100,9 @@ fn queue_lists_pods_and_the_times_of_offers() {
     assert_eq!([&queue[0]["app"]["id"], &queue[1]["pod"]["id"]], ["/app", "/pod"]);
     let summary = &queue[0]["processedOffersSummary"];
     assert_eq!(summary["lastUsedOfferAt"], "2026-03-01T00:00:02.000Z");
-    assert_eq!(summary["lastUnusedOfferAt"], "2026-03-01T00:00:06.000Z");
-    assert_eq!(queue[1]["lastUnusedOffers"][0]["timestamp"], "2026-03-01T00:00:06.000Z");
+    // Nothing has changed since the pass that has launched the first instances.
+    assert_eq!(summary["lastUnusedOfferAt"], "2026-03-01T00:00:02.000Z");
+    assert_eq!(queue[1]["lastUnusedOffers"][0]["timestamp"], "2026-03-01T00:00:02.000Z");
     assert_eq!(queue[1]["processedOffersSummary"].get("lastUsedOfferAt"), None);
 }
 
