@@ -48,6 +48,11 @@ fn entry((key, (value, version)): (&String, &(Bytes, u64))) -> StoreEntry {
 }
 
 impl Keyspace {
+    /// Returns the number of keys.
+    pub fn key_count(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Returns the entry of a key as a page.
     pub fn get(&self, key: &str) -> StorePage {
         let entries = self.entries.get_key_value(key).map(entry).into_iter().collect();

@@ -12,7 +12,7 @@ use registry::replication::{Leadership, Replica};
 
 /// Interval between updates of the replica's metrics, unless the leader changes. Not in Mesos.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum number of agents and frameworks of a registry that is encoded to determine its size, which takes less than a
+/// Maximum number of agents, frameworks and keys of a registry that is encoded to determine its size, which takes less than a
 /// millisecond. Not in Mesos.
 const MAX_MEASURED_ENTRIES: usize = 1000;
 /// Interval between such measurements. Not in Mesos.
@@ -146,7 +146,8 @@ impl ReplicaMetrics {
     /// small.
     fn size_of(&mut self, replica: &Replica, snapshot: u64, now: Time) -> u64 {
         let state = replica.state();
-        let known = state.admitted.len() + state.unreachable.len() + state.frameworks.len();
+        let keys: usize = state.store.values().map(|keys| keys.key_count()).sum();
+        let known = state.admitted.len() + state.unreachable.len() + state.frameworks.len() + keys;
         if snapshot > 0 || known > MAX_MEASURED_ENTRIES {
             return snapshot;
         }
