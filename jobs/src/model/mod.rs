@@ -226,6 +226,11 @@ impl ModelCluster {
         self.inputs.push_back(Input::Driver(framework_id, Callback::Update(status)));
         if state.is_terminal() {
             self.running.remove(id);
+            // The executor ends the sidecars of a service. Tests end those of a batch job, which the scheduler follows.
+            if self.jobs.tables().tasks.iter().any(|(_, task)| task.id == *id && task.sidecars.is_empty()) {
+                let prefix = format!("{id}+");
+                self.running.retain(|other, _| !other.as_str().starts_with(&prefix));
+            }
         }
     }
 
@@ -326,9 +331,7 @@ impl ModelCluster {
             let used = self.used_by_others.get(&task.agent_id).cloned();
             used.is_some_and(|used| !(self.free(&task.agent_id) - used).contains(&task.resources))
         };
-        if tasks().all(|task| self.agents.contains_key(&task.agent_id) && !is_taken(task))
-            && !self.collides_with_new_volume(&offer.agent_id, operations)
-        {
+        if tasks().all(|task| self.agents.contains_key(&task.agent_id) && !is_taken(task)) {
             for operation in operations {
                 self.apply(&self.framework_id(), &offer.agent_id, operation);
             }
@@ -341,21 +344,6 @@ impl ModelCluster {
             status.labels.push(LaunchConflict::Agent.to_label());
             self.notify(Callback::Update(status));
         }
-    }
-
-    /// Reports whether a launch needs disk space that was reserved after the scheduler's last update of the agent.
-    fn collides_with_new_volume(&self, id: &AgentId, operations: &[Operation]) -> bool {
-        let is_stale =
-            self.jobs.agent(id).is_some_and(|known| known.info.resources != self.agents[id].resources);
-        let rest = |free: Resources, operation: &Operation| {
-            if let Operation::Change { change, .. } = operation {
-                return change.apply(&free).ok();
-            }
-            let tasks = operation.tasks().iter().filter(|task| task.agent_id == *id);
-            let disk: Resources = tasks.map(|task| task.resources.filtered(|one| &*one.name == "disk")).sum();
-            free.contains(&disk).then(|| free - disk)
-        };
-        is_stale && operations.iter().try_fold(self.free(id), rest).is_none()
     }
 
     fn call(&mut self, call: Call) {
@@ -386,7 +374,12 @@ impl ModelCluster {
             *total = change.apply(total).unwrap();
         }
         for task in operation.tasks() {
-            assert!(self.free(&task.agent_id).contains(&task.resources), "{task:?} does not fit");
+            assert!(
+                self.free(&task.agent_id).contains(&task.resources),
+                "{} does not fit beside {:?}",
+                task.task_id,
+                self.running.keys()
+            );
             let recorded = self.jobs.tables().tasks.iter().find(|(_, recorded)| recorded.id == task.task_id);
             let is_stored =
                 recorded.is_none_or(|(key, _)| self.store.contains_key(&format!("jobs/tasks/{key}")));
