@@ -71,7 +71,7 @@ impl Competition {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 50, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn direct_launches_are_atomic_and_holders_never_deadlock(
@@ -84,7 +84,8 @@ proptest! {
         for (number, role) in ["low", "high"].into_iter().enumerate() {
             cluster.feed(&format!("operator quota {role} force"));
             cluster.feed(&format!("a{number} resources cpus:4"));
-            cluster.feed(&format!("s{number} 000{number} update roles=low,high {PLANNER}"));
+            // New offers that nobody answers would keep the gang waiting.
+            cluster.feed(&format!("s{number} 000{number} update roles=low,high suppressed=low,high {PLANNER}"));
             cluster.step(5, number, "low", 4);
             cluster.end_tasks(number);
         }

@@ -20,7 +20,7 @@ pub(super) enum Reach {
     /// Free resources, and those that gangs hold.
     #[default]
     Free,
-    /// Offers, and tasks that are being killed or preempted.
+    /// Offers, holds of planning frameworks, and tasks that are being killed or preempted.
     Leaving,
     /// Tasks that the gang may preempt.
     Preemptible,
@@ -76,7 +76,11 @@ impl Inventory {
             let unused = agent.unused();
             let mut free = unused.clone();
             let offers = agent.offers.iter().map(|id| &master.offers()[id]);
-            offers.filter(|offer| !offer.held).for_each(|offer| free -= &offer.resources);
+            for offer in offers {
+                if !offer.held || master.frameworks()[&offer.framework_id].scheduling.planning {
+                    free -= &offer.resources;
+                }
+            }
             AgentSupply {
                 id: agent.id.clone(),
                 amounts: PlacementPolicy::amounts(&free),
