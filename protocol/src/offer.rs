@@ -9,21 +9,6 @@ use crate::{
     OperationKind, ResourceChange, Resources, Role, TaskInfo, UnixTime,
 };
 
-/// The end of the ID of a gang's offer, for frameworks with the label `meseta.gangs=mixed`. Not in Mesos.
-const GANG_SUFFIX: &str = "-gang";
-
-impl OfferId {
-    /// Returns this ID with the mark of a gang's offer.
-    pub fn for_gang(&self) -> Self {
-        format!("{self}{GANG_SUFFIX}").into()
-    }
-
-    /// Reports whether the offer answers the REQUEST of a framework with the label `meseta.gangs=mixed`.
-    pub fn is_for_gang(&self) -> bool {
-        self.as_str().ends_with(GANG_SUFFIX)
-    }
-}
-
 /// Resources of one agent that are offered to one framework for one role. They are reserved for it until it accepts
 /// or declines the offer, or the master rescinds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
