@@ -41,6 +41,7 @@ pub mod constraints;
 pub mod container;
 pub mod domain;
 pub mod executor;
+pub mod faults;
 pub mod framework;
 pub mod id;
 mod invalid;

@@ -10,6 +10,8 @@ use crate::{AgentId, AgentInfo, Amounts, Label, OfferId, Resources, Role, TaskSt
 
 /// The label of a framework that launches directly and reserves agents. Its value is `true`.
 pub const PLANNING_LABEL: &str = "meseta.planning";
+/// The label of a task that its planning framework moves off a draining agent. The drain waits for the task's end.
+pub const MOVABLE_LABEL: &str = "meseta.movable";
 /// The start of an ID that names an agent and a role in place of an offer.
 const DIRECT_PREFIX: &str = "direct:";
 /// The label of a status update with a [`LaunchConflict`].

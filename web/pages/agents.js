@@ -35,7 +35,8 @@ import { offerList } from './offers.js';
 const MAX_NAMED_CELLS = 96;
 
 const STATES = {
-  draining: 'The tasks of this agent are being killed, and it gets no new ones.',
+  unhealthy: 'The health program of this agent fails, so it gets no new tasks. "meseta agents" shows the reason.',
+  draining: 'The services of this agent move away, and then its other tasks are killed. It gets no new ones.',
   drained: 'This agent is empty and ready for maintenance. Reactivate it afterwards.',
   deactivated: 'This agent gets no new tasks. Its running tasks continue.',
   disconnected: 'The connection to this agent has ended. It becomes unreachable unless it returns soon.',
@@ -46,7 +47,7 @@ const STATES = {
 const change = (type, agent, fields) => post('api/v1', call(type, { agent_id: { value: agent.id }, ...fields }));
 
 function drainAction(agent) {
-  if (!may('drain_agents') || !['active', 'deactivated', 'disconnected'].includes(agent.state)) return null;
+  if (!may('drain_agents') || !['active', 'unhealthy', 'deactivated', 'disconnected'].includes(agent.state)) return null;
   return action('Drain', {
     title: `Drain ${agent.host}?`,
     text: `This kills ${count(agent.tasks, 'task')}, which jobs and frameworks can start elsewhere. The agent gets no tasks until you reactivate it.`,

@@ -13,7 +13,7 @@ const TONES = {
   good: 'running active leader elected subscribed accepted reachable',
   info: 'staging starting updating scheduled sent follower',
   warn: 'pending waiting stopping killing draining drained deactivated paused held recovered learner unhealthy',
-  bad: 'failed error lost dropped gone unreachable disconnected denied down',
+  bad: 'failed failing error lost dropped gone unreachable disconnected denied down',
 };
 
 export const tone = (state) =>

@@ -80,6 +80,11 @@ pub enum Input {
         /// All revocable resources, including the used ones.
         total: Resources,
     },
+    /// The health program has run.
+    HealthChecked {
+        /// The reason why the host should get no tasks; absent if it is healthy.
+        problem: Option<String>,
+    },
     /// The QoS controller requests the end of a container with revocable resources.
     Preempt { container_id: ContainerId, message: String },
     /// The work requested by [`Output::ChangeVolumes`] has ended.

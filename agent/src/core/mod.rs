@@ -39,6 +39,7 @@
 //! | [`teams`] | limits on the updates and descriptions of one team |
 //! | [`operations`] | dynamic reservations and persistent volumes |
 //! | [`revocable`] | revocable resources, and the preemption of their executors |
+//! | [`health`] | the result of the operator's health program |
 //! | [`checkpoint`] | the records that survive a restart, and the barrier that holds outputs until they are durable |
 //! | [`recovery`] | restoring the state from the records after a restart |
 //! | [`history`], [`shutdown`] | completed frameworks, executors and tasks; the end of the agent |
@@ -56,6 +57,7 @@
 pub mod checkpoint;
 mod config;
 mod executors;
+mod health;
 mod history;
 mod input;
 mod invariants;
@@ -120,6 +122,7 @@ impl Agent {
             pending_total: None,
             total_changed: false,
             revocable: None,
+            health_problem: None,
         }
     }
 
@@ -155,6 +158,7 @@ impl Agent {
                 self.volumes_changed(now, operation, outcome, out);
             }
             Input::RevocableEstimated { total } => self.revocable_estimated(total, out),
+            Input::HealthChecked { problem } => self.health_checked(problem, out),
             Input::Preempt { container_id, message } => self.preempt(container_id, message, out),
             Input::Shutdown => self.operator_shutdown(now, out),
             Input::Checkpointed { .. } | Input::Inspect => {}

@@ -64,6 +64,8 @@ pub struct Agent {
     pub(super) total_changed: bool,
     /// The latest estimate of revocable resources. Absent if there have never been any.
     pub(super) revocable: Option<Resources>,
+    /// The complaint of the health program, while that fails.
+    pub(super) health_problem: Option<String>,
 }
 
 /// Timers of the machine.

@@ -28,6 +28,7 @@ mod error_response;
 mod executor_api;
 pub(crate) mod executor_identity;
 mod file_rights;
+pub mod health;
 mod images;
 pub(crate) mod inspector;
 pub mod libprocess;

@@ -180,6 +180,7 @@ impl Master {
             connected: agent.connected,
             deactivated: self.is_deactivated(agent)
                 || is_leaving
+                || agent.health_problem.is_some()
                 || !self.is_listed(agent)
                 || (is_remote && !is_region_aware),
             draining: self.registry.drain(&agent.id).is_some(),

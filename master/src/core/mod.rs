@@ -164,6 +164,8 @@ enum Timer {
     /// The next agent may become unreachable.
     Removal,
     RegistryGc,
+    /// End of the time in which frameworks may move their tasks off a draining agent.
+    Moves(AgentId),
     /// End of the time in which the scheduler of a disconnected framework may return.
     Failover(FrameworkId),
     /// End of the time for the answer to an offer.
@@ -316,6 +318,7 @@ impl Machine for Master {
                 Timer::Reregister(id) => self.reregister_due(turn, &id),
                 Timer::Recovery => self.recovery_due(turn),
                 Timer::Return(id) => self.return_due(turn, &id),
+                Timer::Moves(id) => self.check_drain_later(&id),
                 Timer::Removal => self.removal_due(turn),
                 Timer::RegistryGc => self.registry_gc_due(turn),
                 Timer::Failover(id) => {

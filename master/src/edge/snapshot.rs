@@ -66,6 +66,8 @@ pub struct AgentView {
     pub deactivated: bool,
     /// The drain that an operator has requested.
     pub draining: Option<Draining>,
+    /// The complaint of the agent's health program.
+    pub health_problem: Option<String>,
     pub registered_at: Time,
     /// Time of the last reregistration.
     pub reregistered_at: Option<Time>,

@@ -64,6 +64,8 @@ impl Script {
                 status: status.parse().map_err(|_| "expected a status")?,
             },
             ["unregister"] => AgentCall::Unregister,
+            ["unhealthy", problem] => AgentCall::Health { problem: Some((*problem).to_owned()) },
+            ["healthy"] => AgentCall::Health { problem: None },
             ["resources", total] => AgentCall::UpdateResources { total: commands::resources(total)? },
             // The result of an operation: `operation u1 finished 0000/id cpus:1`, or `-` instead of the ID.
             ["operation", uuid, outcome, id, total] => AgentCall::OperationStatus {

@@ -121,6 +121,9 @@ pub struct AgentSummary {
     /// Absent unless the agent is draining or drained.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain_info: Option<DrainSummary>,
+    /// The complaint of the agent's health program, while that fails. Not in Mesos.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_problem: Option<String>,
     /// All resources of the agent.
     pub resources: Amounts,
     /// The resources of its tasks and executors.

@@ -192,6 +192,23 @@ impl Client {
         self.ask_scheduler(&Request::post(jobs::CHANGE, &request))
     }
 
+    /// Returns the agents in quarantine, and the services that drains wait for.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn agent_notices(&self) -> Result<jobs::AgentNotices, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::AGENTS))
+    }
+
+    /// Ends the quarantine of an agent, if it has one.
+    ///
+    /// # Errors
+    /// The code is `forbidden` unless this client may reactivate agents.
+    pub fn lift_quarantine(&self, agent_id: &protocol::AgentId) -> Result<jobs::AgentNotices, ClientError> {
+        let request = jobs::LiftRequest { agent_id: agent_id.clone() };
+        self.ask_scheduler(&Request::post(jobs::LIFT_QUARANTINE, &request))
+    }
+
     /// Renews the lease of an attached job.
     ///
     /// # Errors

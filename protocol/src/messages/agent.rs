@@ -80,6 +80,11 @@ pub enum AgentCall {
         /// Tasks whose terminal update is acknowledged.
         tasks: Vec<Task>,
     },
+    /// Reports a new result of the agent's health program. A problem is repeated after each registration.
+    Health {
+        /// The reason why the agent accepts no tasks; absent if it is healthy.
+        problem: Option<String>,
+    },
 }
 
 /// A change of an agent's resources.

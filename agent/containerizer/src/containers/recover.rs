@@ -97,7 +97,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     for (process, control) in running.into_iter().zip(controls) {
         if let Some(error) = failed.get(&process.record.container_id) {
             control.kill_for(Limitation {
-                reason: Reason::ContainerLimitation,
+                reason: Reason::AgentRestarted,
                 message: format!(
                     "Failed to restore the isolation of the container after a restart of the agent: {error}"
                 ),

@@ -24,6 +24,7 @@ pub(crate) mod descriptors;
 pub mod disk_space;
 pub mod extension;
 pub(crate) mod files;
+pub mod health_program;
 pub(crate) mod http;
 pub(crate) mod namespace;
 pub mod os;

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::Clock;
+use protocol::faults::TEMPORARY_ERROR;
 
 /// Default for the sum of the pauses between attempts that make no progress. Not in Mesos.
 pub(crate) const RETRY_TIME: Duration = Duration::from_secs(120);
@@ -151,13 +152,16 @@ impl Retries {
             if requested > remaining {
                 let seconds = requested.as_secs();
                 return Err(io::Error::other(format!(
-                    "{error}; the server asks to try again in {seconds} s"
+                    "{TEMPORARY_ERROR}: {error}; the server asks to try again in {seconds} s"
                 )));
             }
             pause = pause.max(requested);
         }
         if self.failures >= trouble.max_attempts() || pause > remaining {
-            return Err(io::Error::other(format!("{error}, after {} attempts", self.failures)));
+            return Err(io::Error::other(format!(
+                "{TEMPORARY_ERROR}: {error}, after {} attempts",
+                self.failures
+            )));
         }
         self.paused += pause;
         Ok(pause)

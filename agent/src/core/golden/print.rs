@@ -159,6 +159,7 @@ fn agent_call(runner: &mut ScriptRunner, call: &AgentCall) -> String {
             format!("executor-exited {framework_id}/{executor_id} {status}")
         }
         AgentCall::Unregister => "unregister".to_string(),
+        AgentCall::Health { problem } => format!("health {problem:?}"),
         AgentCall::UpdateResources { total } => format!("update-resources {total}"),
         AgentCall::OperationStatus { result, total } => {
             let OperationResult { uuid, outcome, message, .. } = result;

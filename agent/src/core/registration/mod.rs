@@ -289,6 +289,9 @@ impl Agent {
             self.resume_updates(now, out);
             self.finish_shutdown_if_idle(out);
         }
+        if self.health_problem.is_some() {
+            self.report_health(out);
+        }
     }
 
     pub(in crate::core) fn ping(&mut self, now: Time, connected: bool, out: &mut Vec<Output>) {

@@ -125,6 +125,11 @@ impl Agent {
             let state = dropped_state_for(framework);
             return Err(TaskRejection { state, reason: Reason::AgentDraining, message });
         }
+        if let Some(problem) = &self.health_problem {
+            let message = format!("the agent is unhealthy: {problem}");
+            let state = dropped_state_for(framework);
+            return Err(TaskRejection { state, reason: Reason::InvalidOffers, message });
+        }
         let first = &work.tasks()[0];
         let executor_id = first.executor_id();
         check_mounts(self.executor(framework_id, &executor_id), work)?;

@@ -71,6 +71,7 @@ impl Master {
             AgentCall::ExecutorExited { framework_id, executor_id, status } => {
                 self.executor_exited(turn, &id, &framework_id, executor_id, status);
             }
+            AgentCall::Health { problem } => self.update_health(turn, &id, problem),
             AgentCall::Unregister => self.unregister_agent(turn, &id),
             AgentCall::UpdateResources { total } => self.update_resources(turn, &id, total),
             AgentCall::OperationStatus { result, total } => {

@@ -10,13 +10,17 @@
 //! ```
 //! The agent learns of its drain again whenever it registers. One that is disconnected is never considered
 //! drained: tasks that were declared lost may still run there. Source: Mesos 1.11, `src/master`.
+//!
+//! Not in Mesos: the agent learns of its drain only when its tasks with [`MOVABLE_LABEL`] have ended, or their time is
+//! over. That time is the drain's maximum grace period, or else `--drain_move_timeout`.
 
 use protocol::AgentId;
 use protocol::messages::AgentEvent;
+use protocol::planning::{MOVABLE_LABEL, PLANNING_LABEL};
 
 use super::Agent;
-use crate::core::Master;
 use crate::core::turn::Turn;
+use crate::core::{Master, Timer};
 use registry::{Operation, Previous};
 
 impl Agent {
@@ -27,12 +31,33 @@ impl Agent {
 }
 
 impl Master {
-    /// Tells a connected agent to drain, if it has to.
-    pub(super) fn send_drain(&self, turn: &mut Turn<'_>, id: &AgentId) {
-        if let Some(drain) = self.registry.drain(id) {
-            let max_grace_period = drain.max_grace_period;
+    /// Tells a connected agent to drain, if it has to and no task is being moved off it.
+    pub(super) fn send_drain(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
+        let Some(drain) = self.registry.drain(id) else { return };
+        let Some(agent) = self.agents.get(id) else { return };
+        let max_grace_period = drain.max_grace_period;
+        let patience = max_grace_period.unwrap_or(self.config.drain_move_timeout);
+        let deadline = agent.draining_since.unwrap_or(turn.now) + patience;
+        let awaits_moves = turn.now < deadline && self.has_movable_tasks(agent);
+        if let Some(agent) = self.agents.get_mut(id) {
+            agent.awaits_moves = awaits_moves;
+        }
+        if awaits_moves {
+            self.timers.set(Timer::Moves(id.clone()), deadline);
+        } else {
+            self.timers.cancel(&Timer::Moves(id.clone()));
             self.send_to_agent(turn, id, AgentEvent::Drain { max_grace_period });
         }
+    }
+
+    fn has_movable_tasks(&self, agent: &Agent) -> bool {
+        let has = |labels: &[protocol::Label], key| labels.iter().any(|label| label.key == key);
+        agent.tasks.iter().any(|(framework_id, task_id)| {
+            let framework =
+                self.frameworks.get(framework_id).filter(|one| has(&one.info.labels, PLANNING_LABEL));
+            let record = framework.and_then(|framework| framework.tasks.get(task_id));
+            record.is_some_and(|record| has(&record.task.labels, MOVABLE_LABEL))
+        })
     }
 
     /// Has [`finish_drains`](Self::finish_drains) check an agent, because a task has left it or its settings
@@ -46,6 +71,9 @@ impl Master {
     /// Records the drains that have finished in this turn. Called at its end.
     pub(in crate::core) fn finish_drains(&mut self, turn: &mut Turn<'_>) {
         while let Some(id) = self.agents.drains_to_check.pop_first() {
+            if self.agents.get(&id).is_some_and(|agent| agent.awaits_moves) {
+                self.send_drain(turn, &id);
+            }
             let Some(drain) = self.registry.drain(&id) else { continue };
             if drain.drained && drain.mark_gone {
                 self.start_marking_gone(turn, &id);

@@ -67,6 +67,10 @@ pub struct Agent {
     pub(in crate::core) draining_since: Option<Time>,
     /// The registry is recording that the agent is drained.
     marking_drained: bool,
+    /// The agent has not been told of its drain, because frameworks are moving their tasks.
+    awaits_moves: bool,
+    /// The complaint of the agent's health program. The agent is not offered while there is one.
+    pub health_problem: Option<String>,
     /// Tasks whose termination their framework has not acknowledged.
     pub tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Custom executors. Command executors are known to the agent only.
@@ -134,6 +138,8 @@ impl Agent {
             reregistered_at: None,
             draining_since: None,
             marking_drained: false,
+            awaits_moves: false,
+            health_problem: None,
             tasks: BTreeSet::new(),
             executors: BTreeMap::new(),
             orphans: BTreeMap::new(),

@@ -11,6 +11,8 @@ use crate::core::{Change, Master, RejectionKind, RequestId, Response};
 use registry::{Drain, Operation, OperatorSettings, Previous};
 
 const UNKNOWN_AGENT: &str = "Unknown agent";
+/// Maximum length of the complaint of a health program, in characters.
+const MAX_PROBLEM_CHARS: usize = 400;
 
 impl Master {
     /// Handles an operator's request to stop offering an agent.
@@ -116,6 +118,22 @@ impl Master {
         }
         let event = if deactivated { "deactivated" } else { "reactivated" };
         tracing::info!(agent_id = %id, "agent {event} by operator");
+        self.update_offering(turn, id);
+    }
+
+    /// Records the result of an agent's health program.
+    pub(super) fn update_health(&mut self, turn: &mut Turn<'_>, id: &AgentId, problem: Option<String>) {
+        let problem: Option<String> = problem.map(|text| text.chars().take(MAX_PROBLEM_CHARS).collect());
+        let Some(agent) = self.agents.get_mut(id).filter(|agent| agent.health_problem != problem) else {
+            return;
+        };
+        tracing::info!(agent_id = %id, ?problem, "agent health changed");
+        agent.health_problem = problem;
+        turn.changed(Change::AgentUpdated(id.clone()));
+        self.update_offering(turn, id);
+    }
+
+    fn update_offering(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
         let active = self.agents.get(id).is_some_and(|agent| self.is_offered(agent));
         self.allocator.set_agent_active(id, active);
         if active {

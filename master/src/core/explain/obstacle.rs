@@ -37,6 +37,7 @@ pub(super) enum Obstacle {
     AgentDisconnected,
     AgentDraining,
     AgentDeactivated,
+    AgentUnhealthy,
     NotListed,
     TooSmall(Vec<Arc<str>>),
     Reserved(Role),
@@ -152,6 +153,8 @@ impl Master {
             Obstacle::AgentDraining
         } else if self.is_deactivated(agent) {
             Obstacle::AgentDeactivated
+        } else if agent.health_problem.is_some() {
+            Obstacle::AgentUnhealthy
         } else {
             Obstacle::NotListed
         }

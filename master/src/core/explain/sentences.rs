@@ -35,6 +35,8 @@ impl Obstacle {
                 "An operator drains the agent."),
             Self::AgentDeactivated => ("AGENT_DEACTIVATED",
                 "An operator has deactivated the agent. 'meseta agents reactivate' allows offers again."),
+            Self::AgentUnhealthy => ("AGENT_UNHEALTHY",
+                "The health program of the agent fails. 'meseta agents' shows the reason."),
             Self::NotListed => ("NOT_LISTED",
                 "The whitelist of the master does not contain the host."),
             Self::TooSmall(_) => ("AGENT_TOO_SMALL",

@@ -243,6 +243,7 @@ pub(crate) fn agent_view(master: &Master, agent: &Agent) -> AgentView {
         active: master.is_active(agent),
         deactivated: master.is_deactivated(agent),
         draining: master.draining(agent),
+        health_problem: agent.health_problem.clone(),
         registered_at: agent.registered_at,
         reregistered_at: agent.reregistered_at,
         used: agent.used.clone(),

@@ -78,6 +78,9 @@ impl Slave<'_> {
         map.serialize_entry("deactivated", &agent.deactivated)?;
         map.serialize_entry("version", &agent.version)?;
         map.serialize_entry("capabilities", &CAPABILITIES)?;
+        if let Some(problem) = &agent.health_problem {
+            map.serialize_entry("health_problem", problem)?;
+        }
         if let Some(draining) = &agent.draining {
             map.serialize_entry("drain_info", &wire_json::message(&drain_info(&draining.drain)))?;
             map.serialize_entry("estimated_drain_start_time_seconds", &seconds(Some(draining.since)))?;

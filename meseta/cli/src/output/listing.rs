@@ -67,9 +67,8 @@ impl Tone {
     pub fn of_cell(column: &str, cell: &str) -> Option<Self> {
         match cell.split(',').next().filter(|_| column == "STATE")? {
             "running" | "active" => Some(Self::Healthy),
-            "failed" | "error" | "lost" | "gone" | "unhealthy" | "unreachable" | "disconnected" | "down" => {
-                Some(Self::Failed)
-            }
+            "failed" | "failing" | "quarantined" | "error" | "lost" | "gone" | "unhealthy"
+            | "unreachable" | "disconnected" | "down" => Some(Self::Failed),
             "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
             | "drained" | "deactivated" => Some(Self::Changing),
             _ => None,

@@ -10,6 +10,7 @@ use protocol::{Attributes, Role};
 use super::cgroups::CgroupFlags;
 use super::containers::{ContainerFlags, PrivilegeFlags};
 use super::gpu::GpuFlags;
+use super::health::HealthFlags;
 use super::images::{ImageFlags, NetworkFlags};
 use super::mesos_flags;
 use super::oversubscription::OversubscriptionFlags;
@@ -74,6 +75,8 @@ pub struct AgentFlags {
     pub privileges: PrivilegeFlags,
     #[command(flatten)]
     pub gpus: GpuFlags,
+    #[command(flatten)]
+    pub health: HealthFlags,
     #[command(flatten)]
     pub oversubscription: OversubscriptionFlags,
     #[command(flatten)]

@@ -7,6 +7,7 @@ mod cgroups;
 mod containers;
 mod flags;
 mod gpu;
+mod health;
 mod identity;
 mod images;
 mod mesos_flags;
@@ -189,6 +190,9 @@ async fn serve(
     let handle = start(&node, config, containers, checkpoint, cluster, info, program)?;
     node.readiness().set_starting(false);
     oversubscription.start(&handle, node.clock());
+    if let Some(health) = flags.health.program() {
+        tokio::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
+    }
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
     wait_for_exit(&node, &handle, signals).await

@@ -105,6 +105,9 @@ pub struct PriorityFlags {
     /// Time for which an incomplete gang may hold resources.
     #[arg(long, value_name = "DURATION", default_value = "5mins", value_parser = positive_duration)]
     gang_hold_timeout: Duration,
+    /// Time for which a drain without --max_grace_period waits until services have moved off the agent.
+    #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = duration)]
+    drain_move_timeout: Duration,
     /// Let gangs preempt tasks with lower priorities, this long after an inverse offer (default: no
     /// preemption).
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -128,6 +131,7 @@ impl PriorityFlags {
         };
         config.max_framework_priority = self.max_framework_priority;
         config.gang_hold_timeout = self.gang_hold_timeout;
+        config.drain_move_timeout = self.drain_move_timeout;
         config.preemption_notice = self.preemption_notice;
         config.preemptible_roles = self.preemptible_roles.clone().unwrap_or_default();
         if config.preemption_notice.is_none() && !config.preemptible_roles.is_empty() {

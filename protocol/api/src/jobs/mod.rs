@@ -13,9 +13,11 @@ use protocol::{AgentId, FrameworkId, JobClass, Reason, Role, TaskId, TaskState, 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+pub use self::agents::{AgentNotices, LiftRequest, MoveNotice, QuarantineNotice};
 pub use crate::job_file::JobId;
 use crate::job_file::{JobKind, JobSpec};
 
+mod agents;
 pub mod exit_status;
 mod reason_name;
 
@@ -43,6 +45,10 @@ pub const PLAN: &str = "/meseta/v1/jobs/plan";
 pub const CHANGE: &str = "/meseta/v1/jobs/change";
 /// `POST` of a [`RenewRequest`] returns a [`JobReceipt`].
 pub const RENEW: &str = "/meseta/v1/jobs/renew";
+/// `GET` returns [`AgentNotices`].
+pub const AGENTS: &str = "/meseta/v1/jobs/agents";
+/// `POST` of a [`LiftRequest`] ends a quarantine, and returns the remaining [`AgentNotices`].
+pub const LIFT_QUARANTINE: &str = "/meseta/v1/jobs/agents/lift";
 
 /// Shortest lease of an attached job.
 pub const MIN_LEASE: Duration = Duration::from_secs(1);
@@ -228,6 +234,8 @@ pub enum JobAction {
     Stop,
     /// Replaces all instances of a service, or starts an ended job again.
     Restart,
+    /// Gives up the volumes on removed or unreachable agents, and starts their instances with empty ones.
+    ReplaceLostVolumes,
     /// Returns to an earlier version.
     Rollback {
         /// The number of the version. Default: the last one with another description.
@@ -274,6 +282,7 @@ impl JobAction {
             Self::Scale { .. } => "scale",
             Self::Stop => "stop",
             Self::Restart => "restart",
+            Self::ReplaceLostVolumes => "replace_lost_volumes",
             Self::Rollback { .. } => "rollback",
             Self::Promote => "promote",
             Self::Remove { .. } => "remove",
@@ -342,6 +351,8 @@ pub enum JobState {
     Running,
     /// A service replaces or scales its instances.
     Updating,
+    /// An instance of a service has failed several times in a row.
+    Failing,
     /// An update waits for a decision, or a schedule is paused.
     Paused,
     /// A scheduled job waits for its next run.

@@ -90,7 +90,11 @@ impl Selection<'_> {
     pub(super) fn agents(&self) -> impl Iterator<Item = ListedAgent<'_>> {
         let Self { query, snapshot, timeline } = *self;
         let registered = snapshot.agents.values().map(|view| {
-            let state = agent_state(view.connected, view.deactivated, view.draining.as_ref());
+            let state = if view.active && view.health_problem.is_some() {
+                "unhealthy"
+            } else {
+                agent_state(view.connected, view.deactivated, view.draining.as_ref())
+            };
             ListedAgent { id: &view.id, state, info: Some(&view.info), view: Some(view) }
         });
         let recovered = snapshot.recovered_agents.iter().filter_map(|info| {

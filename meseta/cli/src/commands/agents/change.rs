@@ -9,7 +9,7 @@ use client::{Client, ClientError};
 
 use super::inventory::{Inventory, InventoryScope, KnownAgent};
 use crate::exit::not_found;
-use crate::output::Progress;
+use crate::output::{Progress, single_line};
 
 /// A change that an operator requests for an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum AgentChange {
     },
     /// Stops offering the agent's resources.
     Deactivate,
-    /// Undoes a drain or deactivation.
+    /// Undoes a drain, a deactivation or a quarantine.
     Reactivate,
     /// Marks the agent gone: its tasks are lost, and its ID is not admitted again.
     Gone,
@@ -34,6 +34,22 @@ pub enum AgentChange {
 /// # Errors
 /// The master rejects the change, or no master leads.
 pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow::Result<String> {
+    if change == AgentChange::Reactivate {
+        if agent.quarantine.is_some() {
+            client.lift_quarantine(&agent.id).map_err(|error| describe_rejection(agent, error))?;
+        }
+        if !agent.deactivated
+            && let Some(problem) = &agent.health_problem
+        {
+            bail!(
+                "agent {agent} gets tasks again when its health program succeeds: {}",
+                single_line(problem)
+            );
+        }
+        if !agent.deactivated && agent.quarantine.is_some() {
+            return Ok(format!("agent {agent} is no longer in quarantine"));
+        }
+    }
     let result = match change {
         AgentChange::Drain { max_grace_period, mark_gone } => {
             client.drain_agent(&agent.id, max_grace_period, mark_gone)
@@ -157,7 +173,10 @@ fn drain_progress(agent: &KnownAgent) -> String {
     match agent.tasks {
         None => "not connected, drains when it reregisters".to_owned(),
         Some(0) => "all tasks have ended, waiting for frameworks to acknowledge it".to_owned(),
-        Some(tasks) => format!("{} left", count_tasks(tasks)),
+        Some(tasks) => match &agent.awaited_move {
+            Some(service) => format!("{} left; {}", count_tasks(tasks), single_line(service)),
+            None => format!("{} left", count_tasks(tasks)),
+        },
     }
 }
 

@@ -6,12 +6,14 @@ use std::fmt;
 
 use anyhow::Context as _;
 use api::ErrorCode;
+use api::jobs::{AgentNotices, QuarantineNotice};
 use api::mesos::{AgentSummary, Amounts, DrainPhase, DrainSummary, RegistryAgent, RegistryAgents};
 use client::Client;
 use protocol::AgentId;
 
 use crate::exit::{not_found, usage};
 use crate::output::single_line;
+use crate::output::units::date;
 
 /// Number of agents that the message about an ambiguous name lists.
 const MAX_EXAMPLES: usize = 5;
@@ -37,6 +39,11 @@ pub struct KnownAgent {
     /// Whether an operator has deactivated the agent.
     pub deactivated: bool,
     pub drain: Option<DrainSummary>,
+    /// The complaint of the agent's health program.
+    pub health_problem: Option<String>,
+    pub quarantine: Option<QuarantineNotice>,
+    /// The first service that the agent's drain waits for.
+    pub awaited_move: Option<String>,
     /// Number of tasks that have not terminated. Absent unless the agent is registered.
     pub tasks: Option<u64>,
     pub total: Amounts,
@@ -77,7 +84,25 @@ impl Inventory {
             }
             registry => registry.context("cannot read the registry")?,
         };
-        Ok(Self::new(registered, registry))
+        let mut inventory = Self::new(registered, registry);
+        // Operators need the list most when something is broken, so it must not depend on the scheduler of jobs.
+        if let Ok(notices) = client.without_retries().agent_notices() {
+            inventory.add_notices(notices);
+        }
+        Ok(inventory)
+    }
+
+    fn add_notices(&mut self, notices: AgentNotices) {
+        for notice in notices.quarantines {
+            if let Some(agent) = self.agents.get_mut(&notice.agent_id) {
+                agent.quarantine = Some(notice);
+            }
+        }
+        for notice in notices.moves {
+            if let Some(agent) = self.agents.get_mut(&notice.agent_id) {
+                agent.awaited_move.get_or_insert(notice.message);
+            }
+        }
     }
 
     fn new(registered: Vec<AgentSummary>, registry: RegistryAgents) -> Self {
@@ -138,6 +163,9 @@ impl KnownAgent {
             connection: if agent.active { AgentConnection::Active } else { AgentConnection::Inactive },
             deactivated: agent.deactivated,
             drain: agent.drain_info,
+            health_problem: agent.health_problem,
+            quarantine: None,
+            awaited_move: None,
             total: agent.resources,
             used: agent.used_resources,
             attributes: agent.attributes,
@@ -152,6 +180,9 @@ impl KnownAgent {
             connection,
             deactivated: agent.deactivated,
             drain: agent.drain_info,
+            health_problem: None,
+            quarantine: None,
+            awaited_move: None,
             tasks: None,
             total: Amounts::default(),
             used: Amounts::default(),
@@ -188,12 +219,23 @@ impl KnownAgent {
         self.drain.as_ref().map(|drain| drain.state)
     }
 
+    /// Explains why the agent is still draining, unhealthy or in quarantine.
+    pub fn reason(&self) -> Option<String> {
+        let quarantine = self.quarantine.as_ref();
+        let quarantine = quarantine.map(|notice| format!("until {}: {}", date(Some(notice.until)), notice.reason));
+        let reason = self.awaited_move.as_ref().or(self.health_problem.as_ref()).or(quarantine.as_ref())?;
+        Some(single_line(reason))
+    }
+
     /// Returns the state that the table shows.
     pub fn state(&self) -> String {
         let setting = match self.drain_phase() {
             Some(DrainPhase::Drained) => Some("drained"),
             Some(DrainPhase::Draining) => Some("draining"),
-            None => self.deactivated.then_some("deactivated"),
+            None if self.deactivated => Some("deactivated"),
+            None if self.connection != AgentConnection::Active => None,
+            None if self.health_problem.is_some() => Some("unhealthy"),
+            None => self.quarantine.as_ref().map(|_| "quarantined"),
         };
         let connection = match self.connection {
             AgentConnection::Active => return setting.unwrap_or("active").to_owned(),

@@ -38,7 +38,7 @@ pub enum AgentsVerb {
     Drain(DrainArgs),
     /// Stop offering agents; their tasks continue
     Deactivate(AgentTargets),
-    /// Offer drained or deactivated agents again
+    /// Offer drained, deactivated or quarantined agents again
     Reactivate(AgentTargets),
     /// Give up agents whose hosts are lost; their tasks are lost too
     Gone(AgentTargets),
@@ -67,7 +67,7 @@ pub struct AgentTargets {
 /// Arguments of `meseta agents drain`.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// Longest time that a task may take to end [default: the grace period of each task]
+    /// Longest time that services may take to move, and then that a task may take to end [default: the grace period of each task]
     #[arg(long, value_name = "DURATION")]
     max_grace_period: Option<Span>,
     /// Mark the agents gone once they are drained

@@ -18,6 +18,7 @@ pub struct ListedAgent<'a> {
     hostname: Option<&'a str>,
     port: Option<u16>,
     state: String,
+    reason: Option<String>,
     registered: bool,
     deactivated: bool,
     drain: Option<ListedDrain>,
@@ -54,6 +55,7 @@ impl<'a> From<&'a KnownAgent> for ListedAgent<'a> {
             hostname: agent.hostname.as_deref(),
             port: agent.port,
             state: agent.state(),
+            reason: agent.reason(),
             registered: agent.is_registered(),
             deactivated: agent.deactivated,
             drain,
@@ -66,13 +68,16 @@ impl<'a> From<&'a KnownAgent> for ListedAgent<'a> {
 
 /// Lists the agents in the order of their IDs.
 pub fn listing(inventory: &Inventory) -> Listing {
-    let columns = ["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
+    let mut columns = vec!["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
+    let has_reasons = inventory.agents.values().any(|agent| agent.reason().is_some());
+    columns.extend(has_reasons.then_some("REASON"));
     let mut listing = Listing::new(&columns, &[]);
     for agent in inventory.agents.values() {
         let mut cells =
             vec![agent.id.to_string(), optional(agent.host()), agent.state(), optional(agent.tasks)];
         cells.extend(RESOURCES.map(|name| share(agent, name)));
         cells.push(pairs(&agent.attributes.0));
+        cells.extend(has_reasons.then(|| optional(agent.reason())));
         listing.push(cells, &ListedAgent::from(agent));
     }
     listing

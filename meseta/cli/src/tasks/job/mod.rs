@@ -101,6 +101,9 @@ pub enum JobCommand {
         /// The jobs to restart
         #[arg(value_name = "JOB", required = true)]
         names: Vec<JobId>,
+        /// Start only the instances whose volumes are on removed or unreachable agents, with empty volumes
+        #[arg(long)]
+        replace_lost_volumes: bool,
         #[command(flatten)]
         change: JobChangeArgs,
     },
@@ -218,7 +221,14 @@ impl JobCommand {
             }
             Self::Hold { names, change } => change.apply(&names, JobAction::Hold, "is held"),
             Self::Release { names, change } => change.apply(&names, JobAction::Release, "is released"),
-            Self::Restart { names, change } => change.apply(&names, JobAction::Restart, "is being restarted"),
+            Self::Restart { names, replace_lost_volumes: true, change } => change.apply(
+                &names,
+                JobAction::ReplaceLostVolumes,
+                "gets empty volumes in place of the lost ones",
+            ),
+            Self::Restart { names, change, .. } => {
+                change.apply(&names, JobAction::Restart, "is being restarted")
+            }
             Self::Promote { name, change } => {
                 change.apply(&[name], JobAction::Promote, "continues its update")
             }

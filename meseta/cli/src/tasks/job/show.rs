@@ -26,6 +26,7 @@ fn state_name(state: JobState) -> &'static str {
     match state {
         JobState::Pending => "pending",
         JobState::Running => "running",
+        JobState::Failing => "failing",
         JobState::Updating => "updating",
         JobState::Paused => "paused",
         JobState::Scheduled => "scheduled",

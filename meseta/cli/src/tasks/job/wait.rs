@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use api::job_file::JobKind;
-use api::jobs::{JobId, JobState, JobSummary};
+use api::jobs::{JobId, JobState, JobSummary, TaskReport};
 use client::Client;
 
 use super::show::headline;
 use crate::exit::{self, usage};
-use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress};
+use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress, single_line};
 use crate::tasks::scheduler::JobWatch;
 
 /// Time without progress after which the reason is printed.
@@ -21,6 +21,28 @@ struct JobOutcome {
     exit_status: u8,
 }
 
+/// Reports the failures of a service's instances as they happen.
+#[derive(Default)]
+struct FailureLog {
+    /// The end of the last reported task, in seconds since 1970.
+    reported_until: Option<f64>,
+}
+
+impl FailureLog {
+    /// Describes the newest failure of the current version, unless it was reported before.
+    fn next_line(&mut self, job: &JobSummary, tasks: &[TaskReport]) -> Option<String> {
+        let task = tasks.iter().rfind(|task| {
+            task.failed && task.version == job.version && task.ended_at > self.reported_until
+        })?;
+        self.reported_until = task.ended_at;
+        let TaskReport { id, host, message, .. } = task;
+        Some(single_line(&format!(
+            "{id} failed on {host}: {message}; 'meseta logs {}' shows its output",
+            job.name
+        )))
+    }
+}
+
 /// Returns the exit status for a job that needs no further waiting.
 fn exit_status(job: &JobSummary) -> Option<u8> {
     match job.state {
@@ -29,12 +51,13 @@ fn exit_status(job: &JobSummary) -> Option<u8> {
         JobState::Pending | JobState::Paused | JobState::Running if job.update_failure.is_some() => {
             Some(exit::FAILED)
         }
-        JobState::Updating if job.overdue => Some(exit::FAILED),
+        JobState::Updating | JobState::Failing if job.overdue => Some(exit::FAILED),
         JobState::Running if job.kind == JobKind::Service && job.healthy >= job.desired => Some(0),
         JobState::Paused => Some(0),
         JobState::Pending
         | JobState::Running
         | JobState::Updating
+        | JobState::Failing
         | JobState::Scheduled
         | JobState::Stopping => None,
     }
@@ -60,9 +83,10 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
     let mut progress = Progress::transient();
     let mut explain_at = Some(client.clock().now() + EXPLAIN_AFTER);
     let mut has_answered = false;
+    let mut failures = FailureLog::default();
     loop {
-        let job = match watch.next() {
-            Ok(update) => update.summary,
+        let update = match watch.next() {
+            Ok(update) => update,
             // The job continues without a master, so the command waits for the next one.
             Err(error) if has_answered && error.is_unreachable() => {
                 progress.update(&error.to_string(), 0, 0);
@@ -71,7 +95,16 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
             }
             Err(error) => return Err(error.into()),
         };
+        let job = update.summary;
+        if !has_answered && job.kind == JobKind::Service && exit_status(&job).is_none() {
+            // An array may have millions of tasks, so only those of services are followed.
+            watch = JobWatch::new(client.clone(), job.name.exact(), REFRESH_INTERVAL).with_tasks();
+        }
         has_answered = true;
+        if let Some(line) = failures.next_line(&job, &update.tasks) {
+            progress.erase();
+            print_progress("wait", &line);
+        }
         if job.kind == JobKind::Scheduled {
             return Err(usage(format!(
                 "a scheduled job does not end; wait for one of its runs, such as {}",

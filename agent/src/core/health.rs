@@ -1,0 +1,31 @@
+//! The result of the operator's health program. An unhealthy agent accepts no tasks, and its running tasks continue.
+
+use protocol::messages::AgentCall;
+
+use super::state::Agent;
+use super::{Output, RegistrationPhase};
+
+impl Agent {
+    pub(super) fn health_checked(&mut self, problem: Option<String>, out: &mut Vec<Output>) {
+        if problem == self.health_problem {
+            return;
+        }
+        match &problem {
+            Some(reason) => tracing::warn!(reason, "accepting no tasks until the health program succeeds"),
+            None => tracing::info!("health program succeeded"),
+        }
+        self.health_problem = problem;
+        self.report_health(out);
+    }
+
+    pub(super) fn report_health(&self, out: &mut Vec<Output>) {
+        if self.phase() == RegistrationPhase::Running
+            && let Some(to) = self.master().cloned()
+        {
+            out.push(Output::ToMaster {
+                to,
+                call: AgentCall::Health { problem: self.health_problem.clone() },
+            });
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Flags for the program that checks the host.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent::edge::health::HealthProgram;
+use clap::Args;
+
+use crate::flags::parsers::positive_duration;
+
+/// Flags that select the health program.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Health")]
+pub struct HealthFlags {
+    /// Program that checks this host; while it fails, the agent gets no new tasks (default: none).
+    #[arg(long, value_name = "PATH")]
+    health_program: Option<PathBuf>,
+    /// Time between two runs of the health program.
+    #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = positive_duration)]
+    health_interval: Duration,
+    /// Time after which the health program is killed, and counts as failed.
+    #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = positive_duration)]
+    health_timeout: Duration,
+}
+
+impl HealthFlags {
+    /// Returns the health program, if there is one.
+    pub fn program(&self) -> Option<HealthProgram> {
+        let path = self.health_program.clone()?;
+        Some(HealthProgram { path, interval: self.health_interval, timeout: self.health_timeout })
+    }
+}
