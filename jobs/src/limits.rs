@@ -110,6 +110,28 @@ pub(crate) const MIN_LAUNCH_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const MAX_LAUNCH_PAUSE: Duration = Duration::from_secs(60);
 /// Time after the start of a task within which its loss counts as a failed launch.
 pub(crate) const SHORT_RUN: Duration = Duration::from_secs(10);
+/// Number of failures in a row from which a service is failing, a job leaves an agent, or an agent is put in quarantine.
+pub(crate) const REPEATED_FAILURES: u32 = 3;
+/// Number of failures of a batch task that count as faults of the cluster. The task itself may be their cause.
+pub(crate) const MAX_EXCUSED_FAULTS: u32 = 10;
+/// Time after the first failed launch of a job in which further ones use up no retry, on whichever agent.
+pub(crate) const LAUNCH_PATIENCE: Duration = Duration::from_secs(3);
+/// Number of agents after whose failed launches a job counts as failing everywhere.
+pub(crate) const TRIED_AGENTS: usize = 5;
+/// The same for a job whose user is waiting at a terminal.
+pub(crate) const TRIED_AGENTS_ATTACHED: usize = 2;
+/// Maximum number of agents whose failed launches are remembered for a job.
+pub(crate) const MAX_TROUBLED_AGENTS: usize = 64;
+/// Time for which they are remembered.
+pub(crate) const FAULT_MEMORY: Duration = Duration::from_secs(30 * 60);
+/// Number of agents of earlier attempts that a retry avoids.
+pub(crate) const MAX_AVOIDED_AGENTS: usize = 3;
+/// Length of the first quarantine of an agent.
+pub(crate) const MIN_QUARANTINE: Duration = Duration::from_secs(5 * 60);
+/// Maximum length of a quarantine, and of the probation after it.
+pub(crate) const MAX_QUARANTINE: Duration = Duration::from_secs(3600);
+/// Time that an agent gets after its return to report its unreachable tasks.
+pub(crate) const RETURN_PATIENCE: Duration = Duration::from_secs(30);
 /// Time after which a kill is repeated.
 pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which an unanswered reconciliation or a rejected subscription is repeated.

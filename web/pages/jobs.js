@@ -90,7 +90,7 @@ export async function index(page) {
     label: 'Jobs',
     query,
     pageOf: ({ jobs }) => jobs,
-    states: ['running', 'pending', 'failed'],
+    states: ['running', 'pending', 'failing', 'failed'],
     none: ['No jobs yet. Start one with ', code('meseta submit FILE')],
     columns: [
       column('Job', null, ({ name, message }) => twoLines(link(['jobs', name], name), message)),

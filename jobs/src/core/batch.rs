@@ -47,16 +47,17 @@ impl Jobs {
         if job.pause.as_ref().is_some_and(|pause| pause.at > self.now) {
             return None;
         }
-        let active = self.tasks(name).count();
+        let present = self.tasks(name).filter(|task| !self.is_lost(name, task));
+        let active = present.clone().count();
         let delayed =
             job.retries.iter().filter(|(_, retry)| retry.at > self.now).map(|(position, _)| *position as u32);
         if version.spec.nodes.is_some() {
-            if active > 0 || delayed.count() > 0 {
+            if self.tables.tasks.has_any(name) || delayed.count() > 0 {
                 return None;
             }
             return Some(Wanted { version, positions: free_positions(size, []), count: size as usize });
         }
-        let mut positions = free_positions(size, self.tasks(name).map(|task| task.position).chain(delayed));
+        let mut positions = free_positions(size, present.map(|task| task.position).chain(delayed));
         positions.subtract(&job.tally.done);
         if job.retries.len() >= MAX_RETRYING {
             let retrying = job.retries.keys().map(|position| (*position, *position)).collect();
@@ -108,7 +109,7 @@ impl Jobs {
         }
         let succeeded = verdict.state == TaskState::Finished && !was_stopped;
         let mut is_final = succeeded || was_stopped;
-        let is_lost_to_client = version.lease.is_some() && !is_final && !task.was_never_delivered();
+        let is_lost_to_client = version.lease.is_some() && !is_final && !task.has_never_run();
         if task.failed || is_lost_to_client {
             let retry = job.retries.entry(retry_key(spec, task.position)).or_default();
             retry.failures = retry.failures.saturating_add(1);
@@ -142,6 +143,17 @@ impl Jobs {
         } else if !succeeded {
             self.decide(name, JobResult::Failed, format!("rank {}: {}", task.position, verdict.message));
         }
+    }
+
+    /// Counts a position as successful, unless it has a result. Returns whether it had none.
+    pub(super) fn add_late_success(&mut self, name: &JobId, position: u32) -> bool {
+        let job = self.tables.jobs.edit(name);
+        let is_open = !job.tally.done.contains(&only(position));
+        if is_open {
+            job.tally.add_success(position);
+            job.retries.remove(&position.into());
+        }
+        is_open
     }
 
     /// Stops the remaining members of a gang, so that all start again.

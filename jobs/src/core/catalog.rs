@@ -238,6 +238,8 @@ impl Jobs {
         let lacks_tasks = spec.size() > 0 && self.tasks(name).next().is_none();
         if self.is_paused(name) {
             JobState::Paused
+        } else if self.is_failing(name) {
+            JobState::Failing
         } else if job.rollout.is_some() && job.stable.is_some() {
             JobState::Updating
         } else if job.rollout.is_some() || lacks_tasks {

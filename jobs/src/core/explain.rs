@@ -59,7 +59,10 @@ impl Jobs {
             .or_else(|| self.explain_digest(name))
             .or_else(|| self.explain_backoff(name))
             .or_else(|| self.explain_array_limit(name))
-            .or_else(|| self.explain_start(name).filter(|_| job.rollout.is_some()))
+            .or_else(|| {
+                self.explain_start(name)
+                    .filter(|_| job.rollout.is_some() || self.faults.moving.contains(name))
+            })
     }
 
     /// Returns the end of a job's backoff.
@@ -75,8 +78,8 @@ impl Jobs {
     }
 
     fn explain_unreachable(&self, name: &JobId) -> Option<Wait> {
-        let task =
-            self.tasks(name).find(|task| task.unreachable_since.is_some() && !self.is_lost(name, task))?;
+        let is_awaited = |task| !self.is_lost(name, task) || self.current(name).spec.nodes.is_some();
+        let task = self.tasks(name).find(|task| task.unreachable_since.is_some() && is_awaited(task))?;
         let message = format!(
             "waits for the unreachable agent {}, where {} may still run; mark the agent gone if it will not return",
             task.host, task.id

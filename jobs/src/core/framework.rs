@@ -126,6 +126,13 @@ impl Jobs {
                 self.reconcile_all();
                 self.kill_retired_tasks();
             }
+            Callback::AgentLost(agent_id) => {
+                let probes = self.agent_probes(Some(&agent_id));
+                if !probes.is_empty() {
+                    self.subscription.to_reconcile.extend(probes);
+                    self.reconcile();
+                }
+            }
             Callback::Disconnected => self.disconnected(),
             Callback::Offers(offers) => self.receive_offers(offers),
             Callback::Update(status) => self.status_update(status, out),
@@ -144,7 +151,6 @@ impl Jobs {
             | Callback::InverseOffers(_)
             | Callback::InverseOfferRescinded(_)
             | Callback::OperationUpdate(_)
-            | Callback::AgentLost(_)
             | Callback::ExecutorLost { .. } => {}
         }
     }
@@ -198,8 +204,11 @@ impl Jobs {
     /// Asks for the state of all tasks, in case a message was lost.
     fn reconcile_all(&mut self) {
         let tasks = self.tables.abandoned.values().chain(self.tables.tasks.values());
-        self.subscription.to_reconcile =
-            tasks.filter(|task| self.subscription.reaches(task)).flat_map(references).collect();
+        self.subscription.to_reconcile = tasks
+            .filter(|task| self.subscription.reaches(task))
+            .flat_map(references)
+            .chain(self.agent_probes(None))
+            .collect();
         let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
         self.stale.extend(stopping.map(|(key, _)| key.job.clone()));
         self.reconcile();

@@ -197,6 +197,7 @@ impl Jobs {
         }
         self.tables.ended.retain(|task| !is_old(task.ended_at));
         self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
+        self.sweep_faults();
         self.sweep_framework();
     }
 

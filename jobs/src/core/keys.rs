@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use api::job_file::JobId;
-use protocol::{FrameworkId, TaskId, TeamName};
+use protocol::{AgentId, FrameworkId, TaskId, TeamName};
 
 /// Separates the name of a job from a number. The last one counts, because a name with a team contains it too.
 const SEPARATOR: char = '@';
@@ -36,7 +36,7 @@ macro_rules! textual_keys {
     )*};
 }
 
-textual_keys!(FrameworkId, TaskId);
+textual_keys!(AgentId, FrameworkId, TaskId);
 
 impl RecordKey for JobId {
     fn parse(text: &str) -> Option<Self> {

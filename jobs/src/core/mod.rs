@@ -20,7 +20,7 @@
 //! | `catalog` | indexes for lists and lookups |
 //! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
-//! | `backoff` | delays after failures |
+//! | `backoff`, `faults` | delays after failures; faults of the cluster, and the quarantine of agents |
 //! | `leases`, `revisions` | clients that follow a job |
 //! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
 //! | `queue` | the order of waiting jobs, the choice of agents, reservations and launches |
@@ -42,6 +42,7 @@ mod clock;
 mod deployments;
 mod digests;
 mod explain;
+mod faults;
 mod framework;
 mod history;
 mod keys;
@@ -83,6 +84,7 @@ pub use changes::Refusal;
 pub use deployments::DeploymentStage;
 pub use digests::ImageDigests;
 pub use explain::Wait;
+pub use faults::Quarantine;
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
 pub use records::{
@@ -160,6 +162,7 @@ pub enum JobEvent {
 enum Alarm {
     Review(JobId),
     Pass,
+    Quarantine(protocol::AgentId),
     Reconcile,
     Subscribe,
     Retire,
@@ -193,6 +196,7 @@ pub struct Jobs {
     random: Random,
     timers: Timers<Alarm>,
     subscription: Subscription,
+    faults: faults::FaultMemory,
     queue: JobQueue,
     /// The key of each active task.
     task_keys: BTreeMap<TaskId, TaskKey>,
@@ -219,6 +223,7 @@ impl Jobs {
         let now = reading.time_of_day();
         let mut jobs = Self {
             subscription: Subscription::default(),
+            faults: faults::FaultMemory::default(),
             queue: JobQueue::new(now),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
@@ -258,6 +263,9 @@ impl Jobs {
         }
         for name in jobs.stale.clone() {
             jobs.update_catalog(&name);
+        }
+        for id in jobs.tables.quarantines.keys_where(|_| true) {
+            jobs.apply_quarantine(&id);
         }
         jobs.schedule_sweep();
         jobs
@@ -383,6 +391,7 @@ impl Machine for Jobs {
                     self.stale.insert(name);
                 }
                 Alarm::Pass => self.queue.needs_pass = true,
+                Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => self.reconcile(),
                 Alarm::Subscribe => self.subscribe(),
                 Alarm::Retire => self.kill_retired_tasks(),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::adjustments::{LimitDelivery, Mandate};
 use super::queue::{ShareKey, ShareRecord};
 use super::table::Table;
-use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
+use super::{ImageDigests, Quarantine, TaskKey, VersionKey, VolumeKey};
 
 /// Omits a field from the stored form. Each master has several copies of that form in memory.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -116,6 +116,8 @@ tables! {
     deployments: Deployment(JobId => Deployment),
     /// Marathon's groups by name and team.
     groups: Group(JobId => AppGroup),
+    /// Agents on which launches have kept failing.
+    quarantines: Quarantine(AgentId => Quarantine),
     /// The past use of teams and their members.
     shares: Share(ShareKey => ShareRecord),
 }
@@ -280,7 +282,7 @@ pub struct JobRecord {
     /// Services: why the last update has failed. An automatic rollback retains it.
     #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
-    /// Delays after failures: by template for a service, by position for a batch job, and under 0 for a gang.
+    /// Delays after failures: by template and position for a service, by position for a batch job, and under 0 for a gang.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
     /// Batch jobs: the delay of all launches after one has failed.
@@ -391,11 +393,26 @@ pub struct Retry {
     /// The end of the last delay.
     pub at: Time,
     /// Number of further runs that were no failed attempts, such as those after a preemption.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
-    /// The agent of the last failed attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub agent_id: Option<AgentId>,
+    /// Number of failures that were faults of the cluster.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub excused: u32,
+    /// Services: whether the instance has failed several times in a row, and has not been ready for long since.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_failing: bool,
+    /// The agents of the last failed attempts, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub agents: Vec<AgentId>,
+}
+
+/// A sign in a status update that the task is not at fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FaultSign {
+    /// A GPU has failed, or the agent has restarted.
+    Host,
+    /// A registry or another server has a temporary error.
+    Download,
 }
 
 api::share_defaults!(Tally, Timetable);
@@ -505,6 +522,15 @@ pub struct Instance {
     /// The time at which the task was stopped for a more important job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preempted_at: Option<Time>,
+    /// Set if the end of a container has pointed to a fault of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault_sign: Option<FaultSign>,
+    /// Abandoned tasks: the key that the task had while it was active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) record_key: Option<String>,
+    /// Since when the agent of an unreachable task is registered again.
+    #[serde(skip)]
+    pub(super) agent_returned_at: Option<Time>,
     /// Present from the first end of a container until the task has its accounting record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) final_report: Option<Box<FinalReport>>,
@@ -592,6 +618,9 @@ impl Instance {
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
             special_resources: None,
             preempted_at: None,
+            fault_sign: None,
+            record_key: None,
+            agent_returned_at: None,
             revision: 0,
         }
     }

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{Dependency, JobId, JobKind};
-use libactor::Time;
 use protocol::messages::Call;
 use protocol::{KillPolicy, Ranges};
 
 use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
-use crate::limits::{KILL_INTERVAL, ROOM_DELAY};
+use crate::limits::{KILL_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
 /// Time that load balancers get by default to remove a task.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
@@ -78,6 +77,8 @@ impl Jobs {
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
         self.expire_lease(name);
         self.abandon_lost(name);
+        self.bar_agents(name);
+        self.faults.moving.remove(name);
         if !self.is_active(name) {
             self.wind_down(name);
             return None;
@@ -100,16 +101,19 @@ impl Jobs {
     fn set_alarm(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let update = &self.current(name).spec.update;
+        let is_replacing = job.rollout.is_some() || self.faults.moving.contains(name);
+        let is_failing = self.is_failing(name);
         let of_tasks = self.tasks(name).flat_map(|task| {
-            let ready_since = task.ready_since.filter(|_| job.rollout.is_some());
+            let ready_since = task.ready_since.filter(|_| is_replacing);
             let settles_at = ready_since.map(|since| since + update.min_healthy_time.0);
-            [task.kill_at, self.lost_at(name, task), settles_at]
+            let recovers_at = task.ready_since.filter(|_| is_failing).map(|since| since + SHORT_RUN);
+            [task.kill_at, self.lost_at(name, task), settles_at, recovers_at]
         });
         let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
         let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);
         // An update whose new instance finds no room checks again and again whether an old one should make way.
         let blocked_since =
-            self.waiting_since(name).filter(|_| job.rollout.is_some() && self.tables.tasks.has_any(name));
+            self.waiting_since(name).filter(|_| is_replacing && self.tables.tasks.has_any(name));
         let room_check = blocked_since.map(|since| (since + ROOM_DELAY).max(self.now + ROOM_DELAY / 5));
         let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline, room_check];
         let launching = [self.current(name)].into_iter().chain(self.fallback(name));
@@ -261,44 +265,6 @@ impl Jobs {
             }
             task.kill_at = Some(self.now + KILL_INTERVAL);
             self.held.extend(task.kills(grace));
-        }
-    }
-
-    /// Returns the time from which an unreachable task may be replaced.
-    fn lost_at(&self, name: &JobId, task: &Instance) -> Option<Time> {
-        let since = task.unreachable_since?;
-        let current = self.current(name);
-        if current.spec.is_exclusive() || self.version(name, task.version).spec.is_exclusive() {
-            return None;
-        }
-        if task.kill_at.is_some() {
-            return Some(since);
-        }
-        match &current.spec.replace_after {
-            Some(delay) => Some(since + delay.0),
-            // The client of an attached job is waiting for this very task, and can give up itself.
-            None if current.lease.is_some() => None,
-            None => Some(since),
-        }
-    }
-
-    pub(super) fn is_lost(&self, name: &JobId, task: &Instance) -> bool {
-        self.lost_at(name, task).is_some_and(|at| at <= self.now)
-    }
-
-    /// Gives up unreachable tasks. A service retains them until it has replacements, so that they continue
-    /// after a partition of the whole cluster.
-    fn abandon_lost(&mut self, name: &JobId) {
-        let spec = &self.current(name).spec;
-        let others =
-            self.tasks(name).filter(|task| task.kill_at.is_none() && !self.is_lost(name, task)).count();
-        let are_needed = spec.kind() == JobKind::Service && others < spec.size() as usize;
-        let is_given_up =
-            |task: &Instance| self.is_lost(name, task) && (!are_needed || task.kill_at.is_some());
-        for key in self.tables.tasks.keys_of_where(name, is_given_up) {
-            let task = self.tables.tasks[&key].clone();
-            self.tables.abandoned.insert(task.id.clone(), task);
-            self.end_task(&key);
         }
     }
 }

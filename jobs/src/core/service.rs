@@ -1,4 +1,4 @@
-//! Services: the number of instances, rolling updates, canaries and rollbacks.
+//! Services: the number of instances, rolling updates, canaries, rollbacks and drains.
 //!
 //! ```text
 //!   new version ──► canaries ── promoted ──► rolling ── all ready ──► stable
@@ -25,6 +25,8 @@ type Keyed<'a> = (&'a TaskKey, &'a Instance);
 struct Census<'a> {
     new: Vec<Keyed<'a>>,
     old: Vec<Keyed<'a>>,
+    /// Instances of any version that must leave a draining agent.
+    moving: Vec<Keyed<'a>>,
     /// Number of new instances that have been ready for long enough.
     settled: usize,
     /// Number of stopping instances that count against the surge.
@@ -113,10 +115,60 @@ impl Jobs {
         task.is_serving() && task.confirmed && self.agent(&task.agent_id).is_some_and(|agent| agent.connected)
     }
 
+    /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
+    /// while it runs, so its agent kills it.
+    pub(crate) fn must_move(&self, name: &JobId, task: &Instance) -> bool {
+        self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
+            && !self.current(name).spec.is_exclusive()
+    }
+
+    /// Returns the services that have instances on draining agents.
+    pub(crate) fn moving_services(&self) -> impl Iterator<Item = &JobId> {
+        self.faults.moving.iter()
+    }
+
+    /// Reports whether an instance needs no replacement of the same version.
+    pub(super) fn stays(&self, name: &JobId, task: &Instance) -> bool {
+        task.kill_at.is_none() && !self.is_lost(name, task) && !self.must_move(name, task)
+    }
+
+    /// Returns the instances on draining agents that can stop: those that have ready replacements. Only if these find no
+    /// room does the service shrink, as far as its update policy allows.
+    fn finish_moves(&self, name: &JobId, census: &Census<'_>) -> Vec<TaskKey> {
+        let spec = &self.current(name).spec;
+        let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
+        let needed = if is_blocked { Bounds::of(spec).min_ready } else { spec.size() as usize };
+        let others = census.old.iter().chain(&census.moving);
+        let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
+        self.spare_instances(&census.moving, &mut available, needed)
+    }
+
+    /// Returns the candidates that can stop while `needed` instances serve, and subtracts them from `available`.
+    fn spare_instances(
+        &self,
+        candidates: &[Keyed<'_>],
+        available: &mut usize,
+        needed: usize,
+    ) -> Vec<TaskKey> {
+        let mut spare = Vec::new();
+        for (key, task) in candidates {
+            let remaining = *available - usize::from(self.is_available(task));
+            // An unreachable task may still serve, so only one that is known not to be ready is free to go.
+            let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
+            if remaining >= needed || is_useless {
+                *available = remaining;
+                spare.push((*key).clone());
+            }
+        }
+        spare
+    }
+
     fn census(&self, name: &JobId) -> Census<'_> {
         let JobVersion { spec, template, .. } = &**self.current(name);
         let present = self.tables.tasks.of(name).filter(|(_, task)| !self.is_lost(name, task));
         let (stopping, live): (Vec<_>, Vec<_>) = present.partition(|(_, task)| task.kill_at.is_some());
+        let (moving, live): (Vec<_>, Vec<_>) =
+            live.into_iter().partition(|(_, task)| self.must_move(name, task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
         if !old.is_empty() || new.len() > spec.size() as usize {
@@ -131,10 +183,13 @@ impl Jobs {
             settled: new.iter().filter(|(_, task)| is_settled(task)).count(),
             leaving: stopping
                 .iter()
-                .filter(|(_, task)| spec.is_exclusive() || task.template != *template)
+                .filter(|(_, task)| {
+                    spec.is_exclusive() || task.template != *template || self.must_move(name, task)
+                })
                 .count(),
             new,
             old,
+            moving,
         }
     }
 
@@ -165,21 +220,29 @@ impl Jobs {
 
     pub(super) fn review_service(&mut self, name: &JobId) -> Option<Wanted> {
         self.track_rollout(name);
+        self.note_recoveries(name);
+        if self.tasks(name).any(|task| self.must_move(name, task)) {
+            self.faults.moving.insert(name.clone());
+            for key in self.finish_moves(name, &self.census(name)) {
+                self.stop_task(&key);
+            }
+        }
         let Moves { stop, start } = self.choose_moves(name);
         for key in &stop {
             self.stop_task(key);
         }
         let Start { version, count } = start?;
-        if self.tables.jobs[name].retries.get(&version.template).is_some_and(|retry| retry.at > self.now) {
-            return None;
-        }
+        // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
+        let delayed = self.delayed_positions(name, version.template);
+        let count = count.saturating_sub(delayed.len());
         let holds_position = |task: &&Instance| {
-            version.spec.is_exclusive()
-                || (task.template == version.template && task.kill_at.is_none() && !self.is_lost(name, task))
+            version.spec.is_exclusive() || (task.template == version.template && self.stays(name, task))
         };
         let size = self.current(name).spec.size().min(if version.spec.single { 1 } else { u32::MAX });
-        let positions =
-            free_positions(size, self.tasks(name).filter(holds_position).map(|task| task.position));
+        let positions = free_positions(
+            size,
+            self.tasks(name).filter(holds_position).map(|task| task.position).chain(delayed),
+        );
         Some(Wanted { count: count.min(positions.count() as usize), positions, version })
     }
 
@@ -200,7 +263,7 @@ impl Jobs {
 
     /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
     fn roll(&self, name: &JobId, census: &Census<'_>) -> Moves {
-        let Census { new, old, settled, leaving } = census;
+        let Census { new, old, moving, settled, leaving } = census;
         let version = self.current(name);
         let spec = &version.spec;
         let size = spec.size() as usize;
@@ -208,28 +271,23 @@ impl Jobs {
         let misplaced =
             new.iter().filter(|(_, task)| spec.has_data() && task.position >= spec.size()).count();
         let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
-        let mut available = settled + old.iter().filter(|(_, task)| self.is_available(task)).count();
-        for (key, task) in old {
-            let remaining = available - usize::from(self.is_available(task));
-            // An unreachable task may still serve, so only one that is known not to be ready is free to go.
-            let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
-            if remaining >= min_ready || is_useless {
-                available = remaining;
-                stop.push((*key).clone());
-            }
-        }
+        let mut available =
+            settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
+        stop.extend(self.spare_instances(old, &mut available, min_ready));
         let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
         if is_blocked
             && stop.is_empty()
             && spec.update.min_healthy.is_none()
             && *leaving == 0
-            && available == new.len() + old.len()
+            && available == new.len() + old.len() + moving.len()
             && available >= size
         {
             stop.extend(self.blocker(name, old.iter().map(|(key, _)| *key)));
         }
-        let count =
-            size.saturating_sub(new.len()).min(max_total.saturating_sub(new.len() + old.len() + leaving));
+        // A move needs a further instance even if updates have no surge.
+        let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
+        let total = new.len() + old.len() + moving.len() + leaving;
+        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
         Moves { stop, start: Some(Start::new(version, count)) }
     }
 

@@ -7,6 +7,7 @@ use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
 use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
+use super::records::FaultSign;
 use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
@@ -61,6 +62,7 @@ impl Instance {
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
         let is_unreachable = status.state == TaskState::Unreachable;
         self.unreachable_since = is_unreachable.then(|| self.unreachable_since.unwrap_or(now));
+        self.agent_returned_at.take_if(|_| !is_unreachable);
         if !is_reconciled || has_ended(status.state) {
             self.reason = status.reason;
             self.message = message_of(status);
@@ -94,11 +96,17 @@ impl Jobs {
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
+            if status.is_host_failure() {
+                self.tables.tasks.edit_in_memory(&key).fault_sign = Some(FaultSign::Host);
+            } else if status.is_temporary_failure() {
+                self.tables.tasks.edit_in_memory(&key).fault_sign = Some(FaultSign::Download);
+            }
             match sidecar {
                 Some(name) => self.update_sidecar(&key, name, &status),
                 None => self.update_task(&key, &status),
             }
         } else {
+            self.read_probe(&status);
             self.update_unknown_task(&status);
         }
         let Some(uuid) = status.uuid else { return };
@@ -116,7 +124,9 @@ impl Jobs {
     /// Kills a task that has no record, such as one that was replaced while it was unreachable.
     fn update_unknown_task(&mut self, status: &TaskStatus) {
         if has_ended(status.state) {
-            self.tables.abandoned.remove(&status.task_id);
+            if let Some(task) = self.tables.abandoned.remove(&status.task_id) {
+                self.count_late_result(task, status);
+            }
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing) {
             // The task may belong to a newer scheduler. A write fails in that case, and the kill is never
             // sent.
@@ -135,6 +145,13 @@ impl Jobs {
         if let Some(conflict) = LaunchConflict::of(status) {
             self.undo_launch(key, conflict, message_of(status));
             return;
+        }
+        // A report of the master may be about a launch of long ago.
+        if status.state == TaskState::Running
+            && old.started_at.is_none()
+            && status.source != protocol::Source::Master
+        {
+            self.note_start(&key.job, &old);
         }
         let version = self.version(&key.job, old.version).clone();
         // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
@@ -199,6 +216,8 @@ impl Jobs {
             || (is_service && verdict.state == TaskState::Finished);
         let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
         task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
+        let is_excused = task.failed && self.excuse_failure(name, &task, &verdict);
+        task.failed &= !is_excused;
         task.launch_failed = task.is_failed_launch(self.now);
         task.ended_at = Some(self.now);
         task.ready_since = None;
@@ -208,9 +227,12 @@ impl Jobs {
         self.unbook_task(key);
         self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
-            self.tables.volumes.remove(&VolumeKey::of_instance(name, task.position));
+            let volume = VolumeKey::of_instance(name, task.position);
+            self.report_lost_volume(&volume);
+            self.tables.volumes.remove(&volume);
         }
         if self.tables.jobs[name].is_active() {
+            self.note_attempt(name, &task, is_excused);
             if !is_service {
                 self.count_batch_task(name, &task, &verdict);
             } else if task.failed || task.launch_failed {

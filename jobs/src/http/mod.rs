@@ -8,10 +8,11 @@
 //! | `routes` | the paths of Meseta's own API, and their OpenAPI document |
 //! | `errand` | the way of a request to the machine's thread and back |
 //! | `caller` | the permissions of a client |
-//! | `native`, `pages`, `views` | the effects and the responses of Meseta's own API |
+//! | `native`, `pages`, `views`, `agents` | the effects and the responses of Meseta's own API |
 //! | `adapter` | other APIs on the same jobs |
 
 mod adapter;
+mod agents;
 mod caller;
 mod errand;
 mod native;

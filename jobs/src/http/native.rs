@@ -170,6 +170,10 @@ impl Caller<'_> {
             JobAction::Stop => self.jobs.stop(name),
             JobAction::Restart => self.jobs.restart(name)?,
             JobAction::Rollback { version } => self.jobs.roll_back(name, version)?,
+            JobAction::ReplaceLostVolumes => {
+                self.may_wipe(name)?;
+                self.jobs.replace_lost_volumes(name)?;
+            }
             JobAction::Promote => self.jobs.promote(name)?,
             JobAction::Remove { volumes } => self.remove(name, volumes)?,
             JobAction::Trigger => {

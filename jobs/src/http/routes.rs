@@ -7,9 +7,9 @@ use std::time::Duration;
 use api::ApiError;
 use api::job_file::SCHEMA;
 use api::jobs::{
-    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobListQuery, JobPlan, JobQuery, JobReceipt,
-    JobSummary, JobTasks, JobTasksQuery, JobUpdate, QueuePage, QueueQuery, RenewRequest, ServiceEndpoints,
-    SubmitRequest, WatchQuery,
+    self, AgentNotices, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobListQuery, JobPlan, JobQuery,
+    JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, LiftRequest, QueuePage, QueueQuery,
+    RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use axum::Router;
 use axum::routing::{get, post};
@@ -23,7 +23,9 @@ use crate::limits::AGENTS_AGE;
 type JsonResult<T> = Result<Json<T>, Failure>;
 
 #[derive(OpenApi)]
-#[openapi(paths(list, queue, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew))]
+#[openapi(paths(
+    list, queue, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew, agents, lift
+))]
 struct JobsApi;
 
 /// Returns the part of the OpenAPI document that describes jobs.
@@ -45,6 +47,8 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::PLAN, post(plan))
         .route(jobs::CHANGE, post(change))
         .route(jobs::RENEW, post(renew))
+        .route(jobs::AGENTS, get(agents))
+        .route(jobs::LIFT_QUARANTINE, post(lift))
         .with_state(scheduler)
 }
 
@@ -149,4 +153,18 @@ async fn change(
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> JsonResult<JobReceipt> {
     session.ask(Timing::default(), move |caller| caller.renew(&request.name)).await
+}
+
+/// Lists the agents in quarantine, and the services that drains wait for.
+#[utoipa::path(get, path = jobs::AGENTS, tag = "jobs", operation_id = "list_agent_notices",
+    responses((status = OK, body = AgentNotices), (status = "default", body = ApiError)))]
+async fn agents(session: ClientSession) -> JsonResult<AgentNotices> {
+    session.ask(Timing::default(), |caller| Ok(caller.agent_notices())).await
+}
+
+/// Ends the quarantine of an agent.
+#[utoipa::path(post, path = jobs::LIFT_QUARANTINE, tag = "jobs", operation_id = "lift_quarantine",
+    request_body = LiftRequest, responses((status = OK, body = AgentNotices), (status = "default", body = ApiError)))]
+async fn lift(session: ClientSession, Json(request): Json<LiftRequest>) -> JsonResult<AgentNotices> {
+    session.ask(Timing::default(), move |caller| caller.lift_quarantine(&request.agent_id)).await
 }

@@ -238,6 +238,9 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
+        if self.version.spec.kind() == api::job_file::JobKind::Service && !self.version.spec.is_exclusive() {
+            labels.insert(protocol::planning::MOVABLE_LABEL.to_owned(), "true".to_owned());
+        }
         if fields.may_fail {
             labels.insert(ON_FAILURE_LABEL.to_owned(), "continue".to_owned());
         }

@@ -50,6 +50,11 @@ pub struct ModelCluster {
     /// The agents that are reachable.
     pub(crate) agents: BTreeMap<AgentId, AgentInfo>,
     pub(crate) running: BTreeMap<TaskId, RunningTask>,
+    pub(crate) draining: BTreeSet<AgentId>,
+    /// The agents on which `launch_failure` applies.
+    pub(crate) broken: BTreeSet<AgentId>,
+    /// The answers to the reconciliation of unknown tasks, by their agent.
+    pub(crate) fates: BTreeMap<AgentId, TaskState>,
     /// Whether launched tasks stay in TASK_STAGING.
     pub(crate) pulls_hang: bool,
     pub(crate) inputs: VecDeque<Input>,
@@ -69,7 +74,7 @@ pub struct ModelCluster {
     pub(crate) min_serving: usize,
     /// The highest number of running tasks since a test has reset it.
     pub(crate) max_running: usize,
-    /// The end of every launch on the agent `a0`, while that agent is broken.
+    /// The end of every launch on a broken agent.
     pub(crate) launch_failure: Option<LaunchFailure>,
     /// If present, it gets every input and output of the machine.
     pub(crate) observer: Option<Observer>,
@@ -140,6 +145,9 @@ impl ModelCluster {
             accounted: Vec::new(),
             agents: (0..agents).map(agent).map(|info| (info.hostname.as_str().into(), info)).collect(),
             running: BTreeMap::new(),
+            draining: BTreeSet::new(),
+            broken: ["a0".into()].into(),
+            fates: BTreeMap::new(),
             pulls_hang: false,
             inputs: VecDeque::new(),
             framework: FrameworkInfo::new(""),
@@ -208,6 +216,8 @@ impl ModelCluster {
         Capacity {
             used_by_others: self.used_by_others.get(id).cloned().unwrap_or_default(),
             unavailability: self.windows.get(id).copied(),
+            draining: self.draining.contains(id),
+            deactivated: self.draining.contains(id),
             ..Capacity::idle(self.agents[id].clone().into(), format!("10.0.0.{}:5051", &id.as_str()[1..]))
         }
     }
@@ -359,7 +369,16 @@ impl ModelCluster {
             Call::Kill { task_id, .. }
                 if self.running.get(&task_id).is_some_and(|task| command(&task.info) == "slow") => {}
             Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
-            Call::Reconcile { tasks } => self.report_running(tasks.into_iter().map(|task| task.task_id)),
+            Call::Reconcile { tasks } => {
+                for task in tasks {
+                    if let Some(state) = task.agent_id.as_ref().and_then(|id| self.fates.get(id)) {
+                        let status = TaskStatus::new(task.task_id, *state, Source::Master);
+                        self.notify(Callback::Update(TaskStatus { agent_id: task.agent_id, ..status }));
+                    } else {
+                        self.report_running([task.task_id]);
+                    }
+                }
+            }
             Call::Request { requests } => self.reserved = requests,
             Call::Accept { offer_ids, operations, .. } => {
                 self.accept(&DirectOffer::from_id(&offer_ids[0]).unwrap(), &operations);
@@ -394,7 +413,7 @@ impl ModelCluster {
     }
 
     fn start(&mut self, task: &TaskInfo) {
-        let failure = self.launch_failure.filter(|_| task.agent_id.as_str() == "a0");
+        let failure = self.launch_failure.filter(|_| self.broken.contains(&task.agent_id));
         if failure.is_none_or(|failure| failure.starts) {
             self.report_start(&task.task_id);
         }

@@ -320,7 +320,7 @@ impl ApiCall<'_> {
         let version = self.caller.jobs.current(name);
         let obstacles = self.caller.jobs.unfit_agents(name);
         let reason_of = |obstacle: &Obstacle| match obstacle {
-            Obstacle::Constraint(_) | Obstacle::Member => "UnfulfilledConstraint",
+            Obstacle::Constraint(_) | Obstacle::Member | Obstacle::FailedLaunches => "UnfulfilledConstraint",
             Obstacle::Volume(_) => "NoCorrespondingReservationFound",
             Obstacle::Resource(name) if name == "cpus" => "InsufficientCpus",
             Obstacle::Resource(name) if name == "mem" => "InsufficientMemory",

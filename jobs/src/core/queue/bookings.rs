@@ -154,6 +154,10 @@ impl Jobs {
         let holder = BookingKey::Task(key.clone());
         let mut booking = self.new_booking(holder, version, &task.agent_id, self.resources_of(key));
         let notice = self.preemption_notice(&version.spec, &booking.standing);
+        if self.is_lost(&key.job, task) {
+            // The replacement needs the task's part of the limits.
+            booking.size = Resources::new();
+        }
         booking.start = task.launched_at;
         booking.end = Tenure::of(&self.current(&key.job).spec).end(task.launched_at);
         match task.kill_at {

@@ -33,13 +33,20 @@ fn agents(count: usize) -> String {
     if count == 1 { "1 agent".to_owned() } else { format!("{count} agents") }
 }
 
-impl HostSearch<'_> {
+impl<'a> HostSearch<'a> {
+    /// Returns an agent in quarantine on which the task would fit.
+    fn quarantined_host(self) -> Option<&'a Host> {
+        let mut hosts = self.jobs.quarantines().filter_map(|(id, _)| self.fleet().get(id));
+        hosts.find(|host| self.placer.fit(self.jobs, host, &host.info().resources, self.position).is_ok())
+    }
+
     /// Describes an obstacle that agents with these resources have in common.
     pub(super) fn describe(self, obstacle: &Obstacle, available: &[&Resources]) -> String {
         let spec = &self.demand.version().spec;
         match obstacle {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
             Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
+            Obstacle::FailedLaunches => "its launches keep failing there".to_owned(),
             Obstacle::Volume(host) => format!("the volume on {host} is not available"),
             Obstacle::Resource(name) => {
                 let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
@@ -65,12 +72,24 @@ impl HostSearch<'_> {
 
     /// Explains why the task would not start even if all agents were idle.
     pub(super) fn explain_impossible(self) -> Option<Wait> {
+        if let Some(host) = self.quarantined_host()
+            && self.placer.choose_members(self.suitable_hosts()).is_none()
+        {
+            let message = format!(
+                "waits for the agent {}, which is in quarantine; see 'meseta agents'",
+                host.info().hostname
+            );
+            return Some(Wait::new(WaitReason::NoAgents, message));
+        }
         if let Some(claim) = self.placer.claim(self.jobs, self.position)
             && self.fleet().get(&claim.agent_id).is_none_or(|host| !host.is_usable)
         {
             let message = format!(
-                "waits for the agent {}, which has the volume of instance {} and is away or drained",
-                claim.host, self.position
+                "waits for the agent {}, which has the volume of instance {} and is away or drained; if the data is \
+                 lost, run 'meseta restart {} --replace_lost_volumes'",
+                claim.host,
+                self.position,
+                self.demand.name()
             );
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
@@ -305,6 +324,21 @@ impl Jobs {
         let demand = self.new_demand(wanted, &version.spec);
         let wait = HostSearch::new(self, &demand, &Placer::new(self, version, [])).explain_impossible()?;
         Some(format!("the job {}", wait.message))
+    }
+
+    /// Reports whether a job could start if all usable agents besides these were idle.
+    pub(in crate::core) fn fits_without(&self, name: &JobId, barred: Vec<AgentId>) -> bool {
+        let version = self.current(name);
+        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+        let demand = self.new_demand(wanted, &version.spec);
+        let mut placer = Placer::new(self, version, []);
+        placer.barred = barred;
+        placer.choose_members(HostSearch::new(self, &demand, &placer).suitable_hosts()).is_some()
+    }
+
+    /// Returns the number of agents that can get tasks.
+    pub(in crate::core) fn usable_agents(&self) -> usize {
+        self.queue.fleet.usable
     }
 
     /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.

@@ -39,6 +39,8 @@ pub enum Obstacle {
     Constraint(String),
     /// The agent has another member of the gang.
     Member,
+    /// The job's launches keep failing on the agent.
+    FailedLaunches,
     /// The instance's volumes are on this host, or are in use.
     Volume(String),
     /// The agent has too little of this resource.
@@ -59,6 +61,8 @@ pub(super) struct Placer {
     /// Number of tasks by value, for each constraint.
     counts: Vec<BTreeMap<String, usize>>,
     by_agent: BTreeMap<AgentId, usize>,
+    /// Agents on which the job's launches keep failing.
+    pub(super) barred: Vec<AgentId>,
 }
 
 impl Placer {
@@ -70,7 +74,12 @@ impl Placer {
         let spec = &version.spec;
         let fleet = &jobs.queue.fleet;
         let counts = vec![BTreeMap::new(); spec.constraints.len()];
-        let mut placer = Self { version: version.clone(), counts, by_agent: BTreeMap::new() };
+        let mut placer = Self {
+            version: version.clone(),
+            counts,
+            by_agent: BTreeMap::new(),
+            barred: jobs.barred_agents(&spec.name).to_vec(),
+        };
         let is_admitted =
             |id| spec.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()));
         for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
@@ -84,7 +93,8 @@ impl Placer {
             for task in tasks {
                 fleet.count_steps(1);
                 if let Some(host) = fleet.get(&task.agent_id) {
-                    placer.count(host, task.template == version.template && task.kill_at.is_none());
+                    let is_leaving = task.kill_at.is_some() || host.capacity.draining;
+                    placer.count(host, task.template == version.template && !is_leaving);
                 }
             }
         }
@@ -151,6 +161,7 @@ impl Placer {
         match self.claim(jobs, position) {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
             Some(_) => Ok(()),
+            None if self.barred.contains(&host.id) => Err(Obstacle::FailedLaunches),
             None => self.check_constraints(host),
         }
     }

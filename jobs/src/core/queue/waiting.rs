@@ -133,9 +133,13 @@ impl Jobs {
     pub(super) fn new_demand(&self, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
         let tenure = Tenure::of(current);
+        let mut shape = Shape::of(&wanted.version.spec);
+        if !self.barred_agents(name).is_empty() {
+            shape.job = Some(name.clone());
+        }
         let key = GroupKey {
             standing: self.standing(&wanted.version, current.class()),
-            shape: Shape::of(&wanted.version.spec),
+            shape,
             starts_job: tenure != Tenure::Endless && !self.tables.tasks.has_any(name),
             has_limit: tenure < Tenure::Unknown,
         };

@@ -6,6 +6,7 @@ mod backoff;
 mod batch;
 mod clocks;
 mod digests;
+mod faults;
 mod framework;
 mod golden;
 mod history;

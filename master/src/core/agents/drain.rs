@@ -16,7 +16,7 @@
 
 use protocol::AgentId;
 use protocol::messages::AgentEvent;
-use protocol::planning::{MOVABLE_LABEL, PLANNING_LABEL};
+use protocol::planning::MOVABLE_LABEL;
 
 use super::Agent;
 use crate::core::turn::Turn;
@@ -51,12 +51,10 @@ impl Master {
     }
 
     fn has_movable_tasks(&self, agent: &Agent) -> bool {
-        let has = |labels: &[protocol::Label], key| labels.iter().any(|label| label.key == key);
         agent.tasks.iter().any(|(framework_id, task_id)| {
-            let framework =
-                self.frameworks.get(framework_id).filter(|one| has(&one.info.labels, PLANNING_LABEL));
+            let framework = self.frameworks.get(framework_id).filter(|one| one.scheduling.planning);
             let record = framework.and_then(|framework| framework.tasks.get(task_id));
-            record.is_some_and(|record| has(&record.task.labels, MOVABLE_LABEL))
+            record.is_some_and(|record| record.task.labels.iter().any(|label| label.key == MOVABLE_LABEL))
         })
     }
 

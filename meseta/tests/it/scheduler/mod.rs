@@ -1,6 +1,7 @@
 //! The built-in scheduler of jobs, and the store that it uses.
 
 mod controls;
+mod faults;
 mod services;
 mod standby;
 mod store;

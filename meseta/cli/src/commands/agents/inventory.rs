@@ -222,7 +222,8 @@ impl KnownAgent {
     /// Explains why the agent is still draining, unhealthy or in quarantine.
     pub fn reason(&self) -> Option<String> {
         let quarantine = self.quarantine.as_ref();
-        let quarantine = quarantine.map(|notice| format!("until {}: {}", date(Some(notice.until)), notice.reason));
+        let quarantine =
+            quarantine.map(|notice| format!("until {}: {}", date(Some(notice.until)), notice.reason));
         let reason = self.awaited_move.as_ref().or(self.health_problem.as_ref()).or(quarantine.as_ref())?;
         Some(single_line(reason))
     }

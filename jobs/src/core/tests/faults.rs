@@ -1,0 +1,248 @@
+//! Faults of the cluster, drains, and services that crash.
+
+use api::jobs::JobState;
+use protocol::wire::v1;
+use protocol::{AgentId, Carried, Reason, Source, TaskState, TaskStatus};
+
+use super::JobResult::{Failed, Succeeded};
+use super::{LaunchFailure, ModelCluster, Submission, command, id, submission, variable};
+use crate::http::views::{Depth, summary};
+use crate::limits::{MAX_EXCUSED_FAULTS, MIN_QUARANTINE};
+
+const NO_CONTAINER: LaunchFailure =
+    LaunchFailure { starts: false, state: TaskState::Failed, reason: Some(Reason::ContainerLaunchFailed) };
+const ARRAY: &str = "command='exit 0';array='1-30';resources.cpus=1";
+const DATABASE: &str = "command='x';volumes=[{path='data',size=100}]";
+
+fn with_broken_agent(agents: usize) -> ModelCluster {
+    ModelCluster { launch_failure: Some(NO_CONTAINER), ..ModelCluster::new(agents) }
+}
+
+fn quarantined(cluster: &ModelCluster) -> Vec<&str> {
+    cluster.jobs.quarantines().map(|(id, _)| id.as_str()).collect()
+}
+
+#[test]
+fn broken_agent_uses_no_retry_and_stays_in_quarantine_through_a_failover() {
+    let cluster = &mut with_broken_agent(2);
+    cluster.submit("sim", "batch", ARRAY, 20);
+    assert_eq!(cluster.result("sim"), Some(Succeeded));
+    cluster.fail_over();
+    cluster.launch_failure = None;
+    cluster.submit("pinned", "batch", "command='exit 0';constraints=['hostname == a0']", 5);
+    cluster.assert_explains("pinned", "a0, which is in quarantine");
+    cluster.jobs.lift_quarantine(&"a0".into());
+    cluster.run(3);
+    assert_eq!(cluster.result("pinned"), Some(Succeeded));
+}
+
+#[test]
+fn quarantine_doubles_until_the_agent_works_again() {
+    let cluster = &mut with_broken_agent(2);
+    for length in [MIN_QUARANTINE, 2 * MIN_QUARANTINE] {
+        cluster.submit("sim", "batch", ARRAY, length.as_secs() - 10);
+        assert_eq!(quarantined(cluster), ["a0"]);
+        cluster.run(20);
+        assert!(quarantined(cluster).is_empty());
+    }
+    cluster.launch_failure = None;
+    cluster.submit("sim", "batch", ARRAY, 10);
+    assert!(cluster.jobs.tables.quarantines.is_empty());
+}
+
+#[test]
+fn job_that_fails_everywhere_fails_soon_and_quarantines_nobody() {
+    for agents in [1, 3, 20] {
+        for lines in ["command='x'", ARRAY, "command='x';nodes=1"] {
+            let cluster = &mut with_broken_agent(agents);
+            cluster.broken = cluster.agents.keys().cloned().collect();
+            cluster.submit("sim", "batch", lines, 30);
+            assert_eq!(cluster.result("sim"), Some(Failed), "{agents} agents: {lines}");
+            assert!(quarantined(cluster).is_empty());
+        }
+    }
+}
+
+#[test]
+fn quarantine_needs_the_jobs_of_two_users() {
+    let cluster = &mut with_broken_agent(2);
+    for (name, user, expected) in [("a", "eve", 0), ("b", "eve", 0), ("c", "ann", 1)] {
+        let job = Submission { principal: Some(user.to_owned()), ..submission(name, "batch", ARRAY) };
+        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+        cluster.run(20);
+        assert_eq!((cluster.result(name), quarantined(cluster).len()), (Some(Succeeded), expected));
+    }
+}
+
+#[test]
+fn task_waits_for_a_busy_agent_if_only_a_broken_one_has_room() {
+    let cluster = &mut with_broken_agent(2);
+    cluster.submit("hog", "batch", "command='x';resources.cpus=4;constraints=['hostname == a1']", 1);
+    cluster.submit("sim", "batch", "command='exit 0'", 900);
+    cluster.assert_explains("sim", "a1, which is busy");
+    cluster.jobs.stop(&id("hog"));
+    cluster.run(3);
+    assert_eq!(cluster.result("sim"), Some(Succeeded));
+}
+
+#[test]
+fn lost_gpus_restarts_of_agents_and_errors_of_registries_are_excused_up_to_a_limit() {
+    let faults: [fn(&mut TaskStatus); 3] = [
+        |status| {
+            let resources = vec![v1::Resource { name: "gpus".to_owned(), ..v1::Resource::default() }];
+            let limitation = Some(v1::TaskResourceLimitation { resources });
+            status.details = Carried::new(&v1::TaskStatus { limitation, ..v1::TaskStatus::default() });
+            status.reason = Some(Reason::ContainerLimitation);
+        },
+        |status| {
+            status.source = Source::Agent;
+            status.reason = Some(Reason::ExecutorReregistrationTimeout);
+        },
+        |status| {
+            status.message = Some(format!("cannot pull: {}: 503", protocol::faults::TEMPORARY_ERROR));
+            status.reason = Some(Reason::ContainerLaunchFailed);
+        },
+    ];
+    for fault in faults {
+        let cluster = &mut ModelCluster { pulls_hang: true, ..ModelCluster::new(1) };
+        cluster.submit("sim", "batch", "command='x'", 1);
+        for _ in 0..400 {
+            for task in cluster.running_ids() {
+                cluster.report(&task, TaskState::Failed, fault);
+            }
+            cluster.run(1);
+        }
+        assert_eq!(
+            (cluster.result("sim"), cluster.launched.len() as u32),
+            (Some(Failed), MAX_EXCUSED_FAULTS + 1)
+        );
+    }
+}
+
+#[test]
+fn retry_prefers_another_agent() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("sim", "batch", "command='exit 1';retries=3", 20);
+    let agents: Vec<_> = cluster.launched.iter().map(|task| task.agent_id.as_str()).collect();
+    assert_eq!(agents, ["a0", "a1", "a0", "a1"]);
+}
+
+#[test]
+fn task_continues_if_its_agent_returns_before_a_replacement() {
+    for (kind, lines) in [("batch", ""), ("batch", "nodes=1"), ("service", "")] {
+        let cluster = &mut ModelCluster::new(1);
+        let agents = cluster.agents.clone();
+        cluster.submit("job", kind, &format!("command='x';{lines}"), 5);
+        cluster.partition("a0", |cluster| {
+            cluster.run(90);
+            cluster.fail_over();
+            // The agent is listed before it has reported its tasks.
+            cluster.agents = agents;
+            cluster.run(2);
+        });
+        cluster.run(60);
+        assert_eq!((cluster.launched.len(), cluster.running.len()), (1, 1), "{kind} {lines}");
+    }
+}
+
+#[test]
+fn late_result_counts_and_stops_the_replacement() {
+    let cluster = &mut ModelCluster::new(2);
+    let agents = cluster.agents.clone();
+    cluster.submit("sim", "batch", "command='x'", 2);
+    let first = cluster.first_task();
+    cluster.partition("a0", |cluster| {
+        cluster.run(5);
+        cluster.fail_over();
+        cluster.agents = agents;
+        cluster.report(&first, TaskState::Finished, |_| {});
+    });
+    cluster.run(2);
+    assert_eq!(variable(&cluster.launched[1], "MESETA_RESTART_COUNT"), "1");
+    assert_eq!((cluster.result("sim"), cluster.running.len()), (Some(Succeeded), 0));
+}
+
+/// Starts a service with three instances on `a0`, and drains that agent.
+fn drain(agents: usize, lines: &str) -> ModelCluster {
+    let mut cluster = ModelCluster::new(agents);
+    let others = cluster.agents.split_off(&AgentId::from("a1"));
+    cluster.run(1);
+    cluster.submit("web", "service", &format!("command='x';instances=3;{lines}"), 5);
+    cluster.agents.extend(others);
+    cluster.draining.insert("a0".into());
+    cluster.min_serving = usize::MAX;
+    for _ in 0..4 {
+        cluster.run(7);
+        cluster.fail_over();
+    }
+    cluster.run(1);
+    cluster
+}
+
+#[test]
+fn drain_starts_each_replacement_first() {
+    for lines in ["", "update={min_healthy=2,max_surge=0}", "constraints=['rack CLUSTER']"] {
+        let cluster = drain(2, lines);
+        assert_eq!((cluster.hosts().as_str(), cluster.extremes()), ("a1 a1 a1", (3, 4)), "{lines}");
+    }
+}
+
+#[test]
+fn drain_without_room_stops_at_the_minimum() {
+    for (lines, hosts) in [("", "a0 a0 a0"), ("update.min_healthy=2", "a0 a0")] {
+        let cluster = drain(1, lines);
+        assert_eq!((cluster.hosts().as_str(), cluster.jobs.moving_services().count()), (hosts, 1));
+    }
+}
+
+#[test]
+fn instance_leaves_the_agent_on_which_it_crashes() {
+    let cluster = &mut ModelCluster::new(3);
+    cluster.launch_failure = Some(LaunchFailure { starts: true, state: TaskState::Failed, reason: None });
+    cluster.submit("web", "service", "command='x';instances=3", 5);
+    assert_eq!((cluster.running.len(), cluster.launched.len()), (3, 4));
+}
+
+#[test]
+fn crashing_instance_is_failing_keeps_its_place_and_delays_no_other() {
+    let cluster = &mut ModelCluster::new(1);
+    let state = |cluster: &ModelCluster| summary(&cluster.jobs, &id("web"), Depth::InspectAgents).state;
+    cluster.submit("web", "service", "command='web';instances=2;resources.cpus=2", 5);
+    cluster.submit("sim", "batch", "command='sim';resources.cpus=2", 1);
+    let healthy = cluster.first_task();
+    for _ in 0..40 {
+        for task in cluster.running_ids().into_iter().filter(|task| *task != healthy) {
+            cluster.report(&task, TaskState::Failed, |_| {});
+        }
+        cluster.run(1);
+    }
+    cluster.report(&healthy, TaskState::Failed, |_| {});
+    cluster.run(2);
+    assert_eq!((cluster.census(command).as_str(), state(cluster)), ("web", JobState::Failing));
+    cluster.run(60);
+    assert_eq!((cluster.census(command).as_str(), state(cluster)), ("web web", JobState::Running));
+    assert!(cluster.jobs.waits_for_resources(&id("sim")));
+}
+
+#[test]
+fn volume_is_given_up_only_with_a_gone_agent_or_on_request() {
+    for (fate, needs_request) in [(TaskState::GoneByOperator, false), (TaskState::Unknown, true)] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("db", "service", DATABASE, 15);
+        let agent = cluster.launched[0].agent_id.clone();
+        cluster.report(&cluster.first_task(), TaskState::Killed, |status| {
+            status.reason = Some(Reason::AgentDraining)
+        });
+        cluster.agents.remove(&agent);
+        cluster.run(1);
+        assert!(cluster.jobs.replace_lost_volumes(&id("db")).is_err(), "the agent may be about to register");
+        cluster.fates.insert(agent, fate);
+        cluster.run(60);
+        if needs_request {
+            cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
+            cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
+            cluster.run(1);
+        }
+        assert_eq!(cluster.running.len(), 1, "{fate}");
+    }
+}

@@ -1,0 +1,51 @@
+//! The scheduler's findings about agents: quarantines, and the services that drains wait for.
+
+use std::collections::BTreeSet;
+
+use access::{Action, ActionKind, decide};
+use api::jobs::{AgentNotices, MoveNotice, QuarantineNotice};
+use protocol::AgentId;
+
+use super::Caller;
+use crate::core::Refusal;
+use crate::time::seconds;
+
+impl Caller<'_> {
+    pub(super) fn agent_notices(&self) -> AgentNotices {
+        let mut notices = AgentNotices::default();
+        for (id, quarantine) in self.jobs.quarantines() {
+            let mut reason = "launches keep failing".to_owned();
+            if self.subject.is_admin() || self.is_visible(&quarantine.job) {
+                reason += &format!(", last for {}: {}", quarantine.job, quarantine.message);
+            }
+            notices.quarantines.push(QuarantineNotice {
+                agent_id: id.clone(),
+                reason,
+                until: seconds(quarantine.until),
+            });
+        }
+        for name in self.jobs.moving_services() {
+            let message = if !self.is_visible(name) {
+                "moving a service of another team".to_owned()
+            } else if let Some(wait) = self.jobs.why_waiting(name) {
+                format!("moving {name}: {}", wait.message)
+            } else {
+                format!("moving {name}")
+            };
+            let moving = self.jobs.tasks(name).filter(|task| self.jobs.must_move(name, task));
+            for id in moving.map(|task| &task.agent_id).collect::<BTreeSet<_>>() {
+                notices.moves.push(MoveNotice { agent_id: id.clone(), message: message.clone() });
+            }
+        }
+        notices
+    }
+
+    pub(super) fn lift_quarantine(&mut self, id: &AgentId) -> Result<AgentNotices, Refusal> {
+        let decision = decide(self.policy, &self.subject, &Action::all(ActionKind::ReactivateAgent));
+        if !decision.allowed {
+            return Err(Refusal::Forbidden(decision.rejection(&self.subject)));
+        }
+        self.jobs.lift_quarantine(id);
+        Ok(self.agent_notices())
+    }
+}
