@@ -181,6 +181,10 @@ impl Scheduler for Forwarder {
         );
     }
 
+    fn agent_lost(&mut self, driver: &SchedulerDriver, agent_id: &AgentId) {
+        self.forward(driver, Callback::AgentLost(agent_id.clone()));
+    }
+
     fn error(&mut self, driver: &SchedulerDriver, message: &str) {
         self.forward(driver, Callback::Error(message.to_owned()));
     }
