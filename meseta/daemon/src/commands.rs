@@ -19,6 +19,7 @@ use crate::node::join_token;
 use crate::process::logging::LogFileError;
 use crate::program::Program;
 use crate::scheduler::SchedulerFlags;
+use crate::simulate::SimulateFlags;
 
 /// Adds the commands of the daemons to the tree of the commands for users.
 pub fn add_commands(root: Command) -> Command {
@@ -27,6 +28,7 @@ pub fn add_commands(root: Command) -> Command {
         flags::command::<AgentFlags>(),
         flags::command::<LocalFlags>(),
         command::<SchedulerFlags>("jobs"),
+        command::<SimulateFlags>("simulate"),
         command::<NameServerFlags>("dns"),
         command::<BalancerFlags>("lb"),
         command::<ConfigArgs>("config"),
@@ -56,6 +58,7 @@ pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
         ["agent"] => agent::run(arguments, program).map_err(failed_start),
         ["local"] => local::run(arguments, program).map_err(failed_start),
         ["jobs"] => line.parse_arguments().and_then(|flags: SchedulerFlags| flags.run(program)),
+        ["simulate"] => line.parse_arguments().and_then(SimulateFlags::run),
         ["dns"] => line.parse_arguments().and_then(NameServerFlags::run),
         ["lb"] => line.parse_arguments().and_then(BalancerFlags::run),
         ["masters", "repair"] => line.parse_arguments().and_then(RepairFlags::run),

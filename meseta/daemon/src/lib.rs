@@ -33,6 +33,7 @@ mod node;
 mod process;
 mod program;
 mod scheduler;
+mod simulate;
 mod usage;
 
 pub use self::agent::configured_masters;

@@ -22,6 +22,7 @@ use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
 use master::GroupHandle;
+use protocol::Scalar;
 use protocol::notation::ByteSize;
 use registry::replication::Leadership;
 
@@ -43,6 +44,33 @@ const DEFAULT_HISTORY: Duration = Duration::from_secs(7 * 86_400);
 /// Interval in which a scheduler that runs apart reads the policy of the masters.
 const POLICY_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Flags for the way in which fair share counts use.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+pub struct ShareFlags {
+    /// Time after which past use counts half in fair share (default: 1weeks).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    share_half_life: Option<Duration>,
+    /// Number of CPUs for which one GPU counts in fair share (default: 16).
+    #[arg(long, value_name = "CPUS")]
+    share_gpu_cost: Option<Scalar>,
+    /// Number of CPUs for which one gigabyte of memory counts in fair share (default: 0.25).
+    #[arg(long, value_name = "CPUS")]
+    share_mem_cost: Option<Scalar>,
+}
+
+impl ShareFlags {
+    /// Returns the settings, with the defaults for the absent flags.
+    pub fn settings(&self) -> ShareSettings {
+        let default = ShareSettings::default();
+        ShareSettings {
+            half_life: self.share_half_life.unwrap_or(default.half_life),
+            gpu_cost: self.share_gpu_cost.unwrap_or(default.gpu_cost),
+            gigabyte_cost: self.share_mem_cost.unwrap_or(default.gigabyte_cost),
+        }
+    }
+}
+
 /// Flags of a master for the scheduler that it runs.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Jobs")]
@@ -59,6 +87,8 @@ pub struct EmbeddedSchedulerFlags {
     /// Maximum size of each principal's keys in the store for frameworks.
     #[arg(long, value_name = "SIZE", default_value = "8MB")]
     pub store_quota: ByteSize,
+    #[command(flatten)]
+    shares: ShareFlags,
     #[command(flatten)]
     accounting: AccountingFlags,
 }
@@ -85,7 +115,7 @@ impl EmbeddedSchedulerFlags {
         }
         let service = JobsService::install(
             node,
-            config(node.address().to_string(), self.jobs_history, master.policy()),
+            config(node.address().to_string(), self.jobs_history, &self.shares, master.policy()),
             |install| accounting.install_routes(install),
         )?;
         let master = master.clone();
@@ -109,8 +139,8 @@ impl EmbeddedSchedulerFlags {
     }
 }
 
-fn config(masters: String, history: Duration, policy: SharedPolicy) -> JobsConfig {
-    JobsConfig { shares: ShareSettings::default(), masters, history, policy, adapters: marathon::adapters() }
+fn config(masters: String, history: Duration, shares: &ShareFlags, policy: SharedPolicy) -> JobsConfig {
+    JobsConfig { shares: shares.settings(), masters, history, policy, adapters: marathon::adapters() }
 }
 
 async fn changes_over_http(client: Client, query: ClusterQuery) -> Result<ClusterChanges> {
@@ -163,6 +193,8 @@ pub struct SchedulerFlags {
     #[arg(long)]
     insecure: bool,
     #[command(flatten)]
+    shares: ShareFlags,
+    #[command(flatten)]
     permissions: PermissionFlags,
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -199,6 +231,7 @@ impl SchedulerFlags {
         let has_address = self.ip.is_some() || self.advertise_ip.is_some() || self.port.is_some();
         has_address
             || self.jobs_history.is_some()
+            || self.shares.settings() != ShareSettings::default()
             || self.insecure
             || self.permissions.acls.is_some()
             || self.log.output.file("jobs").is_some()
@@ -228,7 +261,12 @@ impl SchedulerFlags {
         let local_acls = self.permissions.acls(self.insecure)?;
         let policy = SharedPolicy::new(policy_over_http(client.clone(), local_acls).await?);
         let following = follow_policy(client.without_retries(), policy.clone());
-        let config = config(masters.join(","), self.jobs_history.unwrap_or(DEFAULT_HISTORY), policy.clone());
+        let config = config(
+            masters.join(","),
+            self.jobs_history.unwrap_or(DEFAULT_HISTORY),
+            &self.shares,
+            policy.clone(),
+        );
         let mut signals = TerminationSignals::listen()?;
         let node = self.listen_config(&client)?.bind("", &program.version).await?;
         let login = client.clone();

@@ -78,7 +78,10 @@ pub(super) struct JobQueue {
     rivalry: rivals::Rivalry,
     /// Whether anything has changed since the last pass that could start a job or move a reservation.
     pub(super) needs_pass: bool,
+    /// The end of the pause after the last pass.
     next_pass_at: Time,
+    /// The time of the alarm for a pass.
+    pass_due: Option<Time>,
     /// The time until which agents may still be looking for a new leader.
     recovers_until: Time,
     /// Varies the ports of tasks and the IDs of volumes.

@@ -57,7 +57,7 @@ impl Jobs {
             return;
         }
         if self.now < self.queue.next_pass_at {
-            self.timers.set(Alarm::Pass, self.queue.next_pass_at);
+            self.schedule_pass(self.queue.next_pass_at);
             return;
         }
         self.queue.salt = self.random.next_u64();
@@ -84,12 +84,22 @@ impl Jobs {
         self.queue.next_pass_at = self.now + pause;
         self.queue.needs_pass = false;
         self.queue.has_stale_forecast = true;
-        if pass.due < UNKNOWN {
-            self.timers.set(Alarm::Pass, pass.due);
+        self.schedule_pass(pass.due);
+        self.publish_reservations();
+    }
+
+    fn schedule_pass(&mut self, time: Time) {
+        self.queue.pass_due = Some(time).filter(|time| *time < UNKNOWN);
+        if time < UNKNOWN {
+            self.timers.set(Alarm::Pass, time);
         } else {
             self.timers.cancel(&Alarm::Pass);
         }
-        self.publish_reservations();
+    }
+
+    /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
+    pub fn next_pass(&self) -> Option<Time> {
+        self.queue.pass_due.filter(|time| *time > self.now)
     }
 
     /// Lets services replace the instances that have just released resources, before any other job can take these.

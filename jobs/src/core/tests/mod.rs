@@ -11,9 +11,11 @@ mod framework;
 mod golden;
 mod history;
 mod pods;
+mod queue;
 mod scheduled;
 mod services;
 mod stored;
+mod workloads;
 
 use api::job_file::{JobId, JobSpec};
 use protocol::{TaskId, TaskInfo};

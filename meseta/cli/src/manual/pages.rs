@@ -52,6 +52,7 @@ pub const SECTIONS: &[Section] = &[
         entry("queue", ["queue", "queue --team=ml --watch"]),
         entry("job", ["status web", "scale web 5 --wait"]),
         entry("usage", ["usage --by=team,month --since=365d -o csv", "usage --tasks --job=train"]),
+        entry("simulate", ["simulate --add_nodes=8 --weight=ml=2", "simulate trace.swf.gz"]),
         entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
         entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
     ] },

@@ -38,6 +38,8 @@ fn usage_has_the_measurements_of_tasks_and_pods_after_their_jobs_are_removed() {
     let table = user.expect(&["usage"], 0, "of 2GB memory");
     assert!(table.contains("of 4 CPUs") && !table.contains("pod used"), "{table}");
     user.expect(&["usage", "--by=team,job", "--job=pod", "-o", "csv"], 0, "gpu_used\ndefault,pod,1,0,0.0");
+    user.expect(&["simulate", "--add_nodes=2"], 0, "2 on 3 agents");
+    user.expect(&["simulate", "--weight=ml=2"], 64, "no job belongs to 'ml'");
     user.expect(&["usage", "--by=day,month"], 64, "only one of");
     assert!(get(&address, "/meseta/v1/usage?taem=ml").contains("unknown parameter"));
 }

@@ -1,0 +1,92 @@
+use std::time::Duration;
+
+use protocol::JobClass;
+
+use super::{RecordedJob, RecordedWorkload, ReplayReport, SimulatedCluster};
+
+fn cluster(agents: usize) -> SimulatedCluster {
+    SimulatedCluster {
+        agents: vec!["cpus:1;mem:1024".parse().unwrap(); agents],
+        ..SimulatedCluster::default()
+    }
+}
+
+fn job(team: &str, submitted_hours: u64, run_hours: u64) -> RecordedJob {
+    let run_time = Duration::from_secs(3600 * run_hours);
+    RecordedJob {
+        submitted: Duration::from_secs(3600 * submitted_hours),
+        run_time,
+        time_limit: Some(run_time),
+        nodes: 1,
+        cpus: 1.0,
+        mem: 32.0,
+        team: team.to_owned(),
+        user: team.to_owned(),
+        ..RecordedJob::default()
+    }
+}
+
+fn replay(cluster: &SimulatedCluster, jobs: Vec<RecordedJob>) -> ReplayReport {
+    let report = cluster.replay(&RecordedWorkload { jobs, ..RecordedWorkload::default() }).unwrap();
+    assert_eq!(report.not_run, 0, "{:?}", report.first_refusal);
+    report
+}
+
+fn longest_wait(report: &ReplayReport, team: &str) -> f64 {
+    report.teams.iter().find(|one| one.team == team).unwrap().waits.longest_wait
+}
+
+#[test]
+fn trace_is_replayed_with_a_reservation_and_backfill() {
+    let trace = "; MaxProcs: 4
+        1  0 0 1000 2 -1 -1 2 1000 -1 1 1 1 -1 -1 -1 -1 -1
+        2 10 0  500 4 -1 -1 4  500 -1 1 2 1 -1 -1 -1 -1 -1
+        3 20 0 2000 1 -1 -1 1 2000 -1 1 3 1 -1 -1 -1 -1 -1
+        4 30 0  100 2 -1 -1 2  200 -1 1 4 1 -1 -1 -1 -1 -1
+        5 40 0   -1 2 -1 -1 2  200 -1 5 4 1 -1 -1 -1 -1 -1
+        6 50 0  100 9 -1 -1 9  200 -1 1 4 1 -1 -1 -1 -1 -1";
+    let workload = RecordedWorkload::from_swf(trace, 1).unwrap();
+    assert_eq!(workload.processors, Some(4));
+    let report = cluster(4).replay(&workload).unwrap();
+    assert_eq!(
+        ["user1", "user2", "user3", "user4"].map(|team| longest_wait(&report, team)),
+        [0.0, 990.0, 1480.0, 0.0]
+    );
+    assert_eq!([report.skipped, report.not_run], [1, 1]);
+    assert_eq!(report.total.cpu_utilisation, 6200.0 / 4.0 / 3500.0);
+    assert!(report.first_refusal.unwrap().contains("the gang needs 9 agents"));
+}
+
+#[test]
+fn malformed_line_is_named() {
+    assert_eq!(RecordedWorkload::from_swf("; comment\n1 2 three", 1).unwrap_err().line, 2);
+}
+
+#[test]
+fn shares_converge_to_the_weights_whatever_the_lengths_of_the_jobs() {
+    let cluster = SimulatedCluster { weights: [("a".to_owned(), 3000)].into(), ..cluster(8) };
+    let report = replay(&cluster, [vec![job("a", 0, 1); 500], vec![job("b", 0, 4); 125]].concat());
+    let contested = &report.periods[..14];
+    let share = contested.iter().filter_map(|period| period.shares.get("a")).sum::<f64>() / 14.0;
+    assert!((0.72..0.78).contains(&share), "{share}");
+}
+
+#[test]
+fn job_that_has_waited_for_a_day_moves_ahead_of_fair_share() {
+    let jobs = [vec![job("heavy", 0, 200), job("heavy", 201, 1)], vec![job("light", 200, 1); 90]].concat();
+    assert_eq!(longest_wait(&replay(&cluster(1), jobs), "heavy"), 24.0 * 3600.0);
+}
+
+#[test]
+fn flood_of_old_jobs_does_not_keep_a_newcomer_waiting() {
+    let jobs = [vec![job("flood", 0, 2); 80], vec![job("new", 101, 1)]].concat();
+    assert!(longest_wait(&replay(&cluster(1), jobs), "new") <= 3.0 * 3600.0);
+}
+
+#[test]
+fn preempted_job_runs_again_after_a_service() {
+    let scavenger = RecordedJob { class: JobClass::Scavenger, ..job("low", 0, 5) };
+    let service = RecordedJob { class: JobClass::Service, time_limit: None, ..job("high", 1, 1) };
+    let report = replay(&cluster(1), vec![scavenger, service]);
+    assert_eq!(["high", "low"].map(|team| longest_wait(&report, team)), [0.0, 7200.0]);
+}

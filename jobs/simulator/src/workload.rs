@@ -1,0 +1,170 @@
+//! The jobs to replay.
+
+use std::time::Duration;
+
+use api::job_file::limits::MAX_DURATION;
+use api::job_file::{JobKind, JobSpec, TaskSize, ValueError};
+use api::usage::EndedTask;
+use protocol::JobClass;
+
+/// Number of fields in a line of the Standard Workload Format.
+const SWF_FIELDS: usize = 18;
+/// The reasons of attempts that the cluster has ended and repeated. The replay makes its own preemptions.
+const INTERRUPTIONS: [&str; 2] = ["REASON_CONTAINER_PREEMPTED", "REASON_AGENT_DRAINING"];
+
+/// A trace is not in the Standard Workload Format.
+#[derive(Debug, thiserror::Error)]
+#[error("line {line} is not in the Standard Workload Format: expected {SWF_FIELDS} numbers")]
+pub struct TraceError {
+    /// The number of the line, from 1.
+    pub line: usize,
+}
+
+/// A job with one task, or a gang.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RecordedJob {
+    /// The time of the submission, from any fixed moment.
+    pub submitted: Duration,
+    /// The time for which the job runs once it has started.
+    pub run_time: Duration,
+    /// The time that the user has requested.
+    pub time_limit: Option<Duration>,
+    /// Number of tasks, each on an agent of its own.
+    pub nodes: u32,
+    /// Number of CPUs of each task.
+    pub cpus: f64,
+    /// Memory of each task, in megabytes.
+    pub mem: f64,
+    /// Number of GPUs of each task.
+    pub gpus: u32,
+    /// The upper level of fair share.
+    pub team: String,
+    /// The member of the team.
+    pub user: String,
+    /// The class in the queue. A job of the class `service` is replayed as a service.
+    pub class: JobClass,
+    /// The priority among the jobs of the user.
+    pub priority: i32,
+}
+
+impl RecordedJob {
+    pub(crate) fn spec(&self, name: &str) -> Result<JobSpec, ValueError> {
+        let resources = TaskSize {
+            cpus: self.cpus.to_string().parse()?,
+            mem: self.mem.ceil().to_string().parse()?,
+            gpus: self.gpus,
+            ..TaskSize::default()
+        };
+        Ok(JobSpec {
+            name: name.into(),
+            kind: Some(if self.class == JobClass::Service { JobKind::Service } else { JobKind::Batch }),
+            command: Some(api::job_file::CommandLine::Shell("true".to_owned())),
+            user: self.user.clone(),
+            role: Some(self.team.clone()),
+            class: Some(self.class),
+            priority: self.priority,
+            resources,
+            nodes: Some(self.nodes).filter(|nodes| *nodes > 1),
+            time_limit: self
+                .time_limit
+                .map(|limit| format!("{}s", limit.as_secs().max(1)).parse())
+                .transpose()?,
+            ..JobSpec::default()
+        })
+    }
+}
+
+/// The jobs of a trace or of a history.
+#[derive(Clone, Debug, Default)]
+pub struct RecordedWorkload {
+    /// The jobs, in any order.
+    pub jobs: Vec<RecordedJob>,
+    /// Number of records that describe no complete run, such as those of cancelled jobs.
+    pub skipped: usize,
+    /// Number of processors of the traced machine, if the trace states it.
+    pub processors: Option<u32>,
+}
+
+fn positive_time(seconds: f64) -> Option<Duration> {
+    Duration::try_from_secs_f64(seconds).ok().filter(|time| !time.is_zero() && *time <= MAX_DURATION)
+}
+
+impl RecordedWorkload {
+    /// Reads a trace in the Standard Workload Format. A job with more processors than `cpus_per_node` becomes a gang.
+    /// Each user is a team of its own, such as `user7`. Source: the Parallel Workloads Archive.
+    ///
+    /// # Errors
+    /// A line is malformed.
+    pub fn from_swf(text: &str, cpus_per_node: u32) -> Result<Self, TraceError> {
+        let mut workload = Self::default();
+        for (line, number) in text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty()) {
+            if let Some(comment) = line.strip_prefix(';') {
+                let stated =
+                    comment.trim().strip_prefix("MaxProcs:").and_then(|count| count.trim().parse().ok());
+                workload.processors = stated.or(workload.processors);
+                continue;
+            }
+            let fields: Option<Vec<f64>> = line.split_whitespace().map(|word| word.parse().ok()).collect();
+            let fields =
+                fields.and_then(|fields| fields.first_chunk().copied()).ok_or(TraceError { line: number })?;
+            workload.add(swf_job(fields, cpus_per_node.max(1)));
+        }
+        Ok(workload)
+    }
+
+    /// Converts accounting records. Each task of an array or of a service becomes a job of its own.
+    pub fn from_history(tasks: &[EndedTask]) -> Self {
+        let mut workload = Self::default();
+        for task in tasks.iter().filter(|task| task.nodes.is_none() || task.index == 0) {
+            workload.add(historic_job(task));
+        }
+        workload
+    }
+
+    fn add(&mut self, job: Option<RecordedJob>) {
+        self.skipped += usize::from(job.is_none());
+        self.jobs.extend(job);
+    }
+}
+
+fn swf_job(fields: [f64; SWF_FIELDS], cpus_per_node: u32) -> Option<RecordedJob> {
+    let [_, submitted, _, run_time, allocated, _, _, requested, time_limit, _, _, user, ..] = fields;
+    let processors = if requested > 0.0 { requested as u32 } else { allocated as u32 };
+    let nodes = Some(processors.div_ceil(cpus_per_node)).filter(|nodes| *nodes > 0)?;
+    let time_limit = positive_time(time_limit);
+    let user = format!("user{}", user as u32);
+    Some(RecordedJob {
+        submitted: Duration::try_from_secs_f64(submitted).ok()?,
+        run_time: positive_time(run_time)?.min(time_limit.unwrap_or(Duration::MAX)),
+        time_limit,
+        nodes,
+        cpus: processors.div_ceil(nodes).into(),
+        mem: 32.0,
+        team: user.clone(),
+        user,
+        ..RecordedJob::default()
+    })
+}
+
+fn historic_job(task: &EndedTask) -> Option<RecordedJob> {
+    if task.started_at.is_none()
+        || task.reason.as_deref().is_some_and(|reason| INTERRUPTIONS.contains(&reason))
+    {
+        return None;
+    }
+    // The instances of a service follow each other, so each one was wanted only from its launch on.
+    let submitted = if task.kind == JobKind::Service { task.launched_at } else { task.submitted_at };
+    Some(RecordedJob {
+        submitted: Duration::try_from_secs_f64(submitted).ok()?,
+        run_time: positive_time(task.seconds())?,
+        time_limit: task.time_limit_secs.and_then(positive_time),
+        nodes: task.nodes.unwrap_or(1),
+        cpus: task.resources.cpus,
+        mem: task.resources.mem,
+        gpus: task.resources.gpus as u32,
+        team: task.role.with_ancestors().last()?.to_string(),
+        user: task.user().to_owned(),
+        class: task.class,
+        priority: task.priority,
+    })
+}

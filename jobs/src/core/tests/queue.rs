@@ -1,0 +1,205 @@
+//! The order of the queue, reservations, backfill, preemption, estimates, and the cost of decisions.
+
+use std::time::Duration;
+
+use protocol::{Scalar, TaskState, Unavailability, UnixTime};
+
+use super::{ModelCluster, command, id, submission, variable};
+
+/// Submits a batch job whose command is its name, and lets a second pass.
+fn submit(cluster: &mut ModelCluster, name: &str, lines: &str) {
+    cluster.submit(name, "batch", &format!("command='{name}';{lines}"), 1);
+}
+
+/// Ends one task with a command.
+fn end(cluster: &mut ModelCluster, name: &str, state: TaskState) {
+    let task =
+        cluster.running.values().find(|task| command(&task.info) == name).unwrap().info.task_id.clone();
+    cluster.report(&task, state, |_| {});
+    cluster.run(1);
+}
+
+/// Returns two agents that are reserved for a gang, which waits for one task with a limit of ten minutes.
+fn reserved_cluster() -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
+    submit(&mut cluster, "first", "user='ann';resources.cpus=1;time_limit='10m'");
+    submit(&mut cluster, "gang", "user='ann';nodes=2;resources.cpus=4;time_limit='1h'");
+    cluster
+}
+
+#[test]
+fn only_jobs_that_end_in_time_use_reserved_agents_also_after_a_failover() {
+    let cluster = &mut reserved_cluster();
+    submit(cluster, "long", "user='bob';resources.cpus=1;time_limit='1h'");
+    submit(cluster, "endless", "user='bob';resources.cpus=1");
+    cluster.fail_over();
+    submit(cluster, "short", "user='bob';resources.cpus=1;time_limit='5m'");
+    assert_eq!(cluster.census(command), "first short");
+    assert_eq!(cluster.reserved.len(), 2, "the reservation must bind other frameworks");
+    cluster.assert_explains("long", "are reserved for an earlier job");
+    cluster.run(400);
+    end(cluster, "short", TaskState::Finished);
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(cluster.census(command), "gang gang");
+}
+
+#[test]
+fn status_and_plan_estimate_starts_from_the_time_limits() {
+    let cluster = &mut reserved_cluster();
+    cluster.assert_explains("gang", "number 1 in the queue; has a reservation for 2026-03-01 00:10:32 UTC");
+    let lines = "resources.cpus=1;time_limit='1h'";
+    let plan = cluster.jobs.plan(submission("long", "batch", &format!("command='x';{lines}"))).unwrap();
+    assert!(!plan.fits && plan.message.ends_with("expected to start by 2026-03-01 01:11:02 UTC"), "{plan:?}");
+    submit(cluster, "long", lines);
+    assert_eq!(cluster.jobs.explain(&id("long")), plan.message);
+}
+
+#[test]
+fn scavenger_uses_reserved_agents_until_the_job_can_start() {
+    let cluster = &mut reserved_cluster();
+    submit(cluster, "filler", "class='scavenger';resources.cpus=4");
+    assert_eq!(cluster.census(command), "filler first");
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(cluster.census(command), "gang gang");
+}
+
+#[test]
+fn urgent_array_preempts_just_enough_tasks_at_once_and_they_return() {
+    let cluster = &mut ModelCluster::new(2);
+    submit(cluster, "slow", "array='1-8';resources.cpus=1");
+    submit(cluster, "later", "resources.cpus=1");
+    submit(cluster, "urgent", "class='urgent';array='1-6';resources.cpus=1");
+    cluster.assert_explains("urgent", "has preempted");
+    for remaining in (1..=6).rev() {
+        let victims: Vec<_> =
+            cluster.jobs.tasks(&id("slow")).filter(|task| task.preempted_at.is_some()).collect();
+        assert_eq!(victims.len(), remaining);
+        cluster.report(&victims[0].id.clone(), TaskState::Killed, |_| {});
+        cluster.run(2);
+    }
+    assert_eq!(cluster.census(command), "slow slow urgent urgent urgent urgent urgent urgent");
+    end(cluster, "urgent", TaskState::Finished);
+    let last = cluster.launched.last().unwrap();
+    assert_eq!(
+        [command(last), variable(last, "SLURM_RESTART_COUNT"), variable(last, "MESETA_ATTEMPT")],
+        ["slow", "1", "0"]
+    );
+}
+
+#[test]
+fn service_preempts_scavengers_but_no_normal_jobs() {
+    for (class, expected) in [("normal", "batch"), ("scavenger", "web")] {
+        let cluster = &mut ModelCluster::new(1);
+        submit(cluster, "batch", &format!("class='{class}';resources.cpus=4"));
+        cluster.submit("web", "service", "command='web'", 2);
+        assert_eq!(cluster.census(command), expected);
+    }
+}
+
+#[test]
+fn job_that_does_not_fit_beside_services_blocks_nobody() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", "command='web'", 1);
+    submit(cluster, "large", "resources.cpus=4");
+    submit(cluster, "small", "resources.cpus=1");
+    assert_eq!(cluster.census(command), "small web");
+    cluster.assert_explains("large", "services use the resources");
+}
+
+#[test]
+fn past_use_decides_whatever_the_roles_and_survives_a_failover() {
+    let cluster = &mut ModelCluster::new(1);
+    submit(cluster, "a", "user='ann';resources.cpus=4");
+    submit(cluster, "again", "user='ann';resources.cpus=4;role='invented';priority=9");
+    submit(cluster, "b", "user='bob';array='1-9';resources.cpus=4");
+    cluster.run(60);
+    end(cluster, "a", TaskState::Finished);
+    cluster.fail_over();
+    cluster.run(30);
+    end(cluster, "b", TaskState::Finished);
+    cluster.run(60);
+    end(cluster, "b", TaskState::Finished);
+    assert_eq!(cluster.launched.iter().map(command).collect::<Vec<_>>(), ["a", "b", "b", "again"]);
+}
+
+#[test]
+fn batch_tasks_are_packed_on_preferred_agents_first() {
+    let cluster = &mut ModelCluster::new(3);
+    submit(cluster, "a", "array='1-4';resources.cpus=2;prefer=['rack == r2']");
+    assert_eq!(cluster.hosts(), "a0 a0 a2 a2");
+}
+
+#[test]
+fn job_that_would_run_into_a_maintenance_starts_after_it() {
+    let cluster = &mut ModelCluster::new(1);
+    let start = UnixTime((cluster.now + Duration::from_secs(100)).as_nanos());
+    cluster.windows.insert("a0".into(), Unavailability { start, duration: Some(Duration::from_secs(50)) });
+    submit(cluster, "long", "time_limit='1h'");
+    submit(cluster, "short", "time_limit='1m'");
+    cluster.assert_explains("long", "would not end before the maintenance of a0");
+    cluster.run(147);
+    assert_eq!(cluster.census(command), "short");
+    cluster.run(1);
+    assert_eq!(cluster.census(command), "long short");
+}
+
+#[test]
+fn small_jobs_do_not_starve_a_large_one_within_a_quota() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.roles.limits.insert("lab".into(), [("cpus".to_owned(), Scalar::from_units(2))].into());
+    for (name, cpus) in [("first", 1), ("huge", 3), ("large", 2), ("small", 1)] {
+        submit(cluster, name, &format!("role='lab';resources.cpus={cpus}"));
+    }
+    cluster.assert_explains("huge", "can never fit here: it needs 3 cpus");
+    cluster.assert_explains("large", "limit of the role 'lab': 1 of 2 cpus are in use");
+    assert!(
+        !cluster.jobs.plan(submission("p", "batch", "command='p';role='lab';resources.cpus=2")).unwrap().fits
+    );
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(cluster.census(command), "large");
+}
+
+#[test]
+fn user_stays_within_the_limits_of_gpus_and_running_jobs() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.agents.values_mut().next().unwrap().resources += "gpus:8".parse::<protocol::Resources>().unwrap();
+    let queue = access::QueueLimits { gpus: Some(3), running_jobs: Some(2), ..Default::default() };
+    let mut policy = cluster.jobs.policy().clone();
+    std::sync::Arc::make_mut(&mut policy.directory).users.entry("ann".to_owned()).or_default().queue = queue;
+    cluster.jobs.set_policy(&policy);
+    for (name, lines) in [("a", "array='1-5';resources.gpus=1"), ("b", ""), ("c", "")] {
+        let mut job = submission(name, "batch", &format!("command='{name}';{lines}"));
+        job.principal = Some("ann".to_owned());
+        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+    }
+    cluster.run(1);
+    assert_eq!(cluster.census(command), "a a a b");
+    cluster.assert_explains("c", "limit of the user 'ann': 2 of 2 running jobs");
+}
+
+#[test]
+fn launch_that_loses_a_race_with_another_framework_leaves_no_trace() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.used_by_others.insert("a0".into(), "cpus:4".parse().unwrap());
+    cluster.try_submit("a", "batch", "command='a'").unwrap();
+    cluster.settle();
+    assert_eq!((cluster.conflicts, cluster.hosts().as_str()), (1, "a1"));
+    assert!(cluster.jobs.tables.ended.is_empty());
+}
+
+#[test]
+fn cost_of_a_decision_depends_neither_on_the_agents_nor_on_the_waiting_jobs() {
+    let cost = |agents: usize, waiting: usize| {
+        let cluster = &mut ModelCluster::new(agents);
+        let lines = "command='x';resources.cpus=4;time_limit='1h'";
+        let jobs = (0..agents + waiting).map(|number| submission(&format!("j{number}"), "batch", lines));
+        cluster.jobs.at(cluster.now).submit(jobs.collect()).unwrap();
+        cluster.run(3);
+        let before = cluster.jobs.decision_steps();
+        cluster.submit("further", "batch", lines, 1);
+        end(cluster, "x", TaskState::Finished);
+        assert_eq!(cluster.launched.len(), agents + 1);
+        cluster.jobs.decision_steps() - before
+    };
+    assert_eq!(cost(400, 1000), cost(50, 5));
+}

@@ -1,0 +1,241 @@
+//! `meseta simulate`: replays a trace or the cluster's history through the scheduler.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api::usage::UsageFilter;
+use clap::Args;
+use cli::connection::ConnectionArgs;
+use cli::exit::usage;
+use cli::output::{JsonArgs, Listing, print, print_json, print_progress, units};
+use protocol::wire::convert;
+use protocol::{Resources, Scalar};
+use simulator::{RecordedWorkload, ReplayReport, SimulatedCluster};
+
+use crate::flags::parsers::duration;
+use crate::scheduler::ShareFlags;
+
+/// Maximum size of a trace, in bytes.
+const MAX_TRACE_BYTES: u64 = 1 << 30;
+/// Maximum number of simulated agents.
+const MAX_AGENTS: usize = 200_000;
+/// The resources of an agent for a trace, which counts only processors.
+const TRACE_AGENT: &str = "cpus:1;mem:1024";
+/// The part of the history that is replayed by default.
+const DEFAULT_PERIOD: Duration = Duration::from_secs(30 * 86_400);
+/// Width of a plot, in characters.
+const BAR_WIDTH: f64 = 20.0;
+/// Number of teams that the table shows.
+const SHOWN_TEAMS: usize = 12;
+
+/// Replay a trace or the cluster's history through the scheduler.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+pub struct SimulateFlags {
+    /// A file in the Standard Workload Format, also as .gz (default: the history of the cluster).
+    trace: Option<PathBuf>,
+    /// Replay the tasks that have ended within this time (default: 30days).
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "trace")]
+    since: Option<Duration>,
+    /// Number of equal agents (default: the processors of the trace, or the agents of the cluster).
+    #[arg(long, value_name = "COUNT")]
+    nodes: Option<u32>,
+    /// Number of further agents.
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    add_nodes: u32,
+    /// Size of these agents, such as 'cpus:64;mem:512000;gpus:8' (default: one CPU for a trace, or the cluster's largest agent).
+    #[arg(long, value_name = "RESOURCES")]
+    node_resources: Option<Resources>,
+    /// Another weight for a team, such as ml=2; can be repeated.
+    #[arg(long, value_name = "TEAM=WEIGHT", value_parser = parse_weight)]
+    weight: Vec<TeamWeight>,
+    #[command(flatten)]
+    shares: ShareFlags,
+    #[command(flatten)]
+    output: JsonArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+#[derive(Clone, Debug)]
+struct TeamWeight {
+    team: String,
+    weight: Scalar,
+}
+
+fn parse_weight(text: &str) -> Result<TeamWeight> {
+    let parsed = text
+        .split_once('=')
+        .and_then(|(team, weight)| Some(TeamWeight { team: team.to_owned(), weight: weight.parse().ok()? }));
+    parsed
+        .filter(|one| one.weight > Scalar::ZERO)
+        .context("expected a team and a weight above zero, such as ml=2")
+}
+
+fn read_trace(path: &Path) -> Result<String> {
+    let mut source: Box<dyn Read> = Box::new(File::open(path)?);
+    if path.extension().is_some_and(|extension| extension == "gz") {
+        source = Box::new(flate2::read::MultiGzDecoder::new(source));
+    }
+    let mut bytes = Vec::new();
+    let length = source.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)?;
+    ensure!((length as u64) < MAX_TRACE_BYTES, "it is larger than {}", units::size(MAX_TRACE_BYTES));
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+impl SimulateFlags {
+    /// Replays the workload, and prints the report.
+    ///
+    /// # Errors
+    /// The trace or the history cannot be read, or the flags do not describe a cluster for it.
+    pub fn run(self) -> Result<ExitCode> {
+        let mut cluster = SimulatedCluster { shares: self.shares.settings(), ..SimulatedCluster::default() };
+        let workload = match &self.trace {
+            Some(path) => self.load_trace(path, &mut cluster)?,
+            None => self.load_history(&mut cluster)?,
+        };
+        for TeamWeight { team, weight } in &self.weight {
+            if workload.jobs.iter().all(|job| job.team != *team) {
+                return Err(usage(format!(
+                    "no job belongs to '{team}'; a run without --weight lists the teams"
+                )));
+            }
+            cluster.weights.insert(team.clone(), weight.millis());
+        }
+        print_progress(
+            "simulate",
+            &format!("replaying {} jobs on {} agents", workload.jobs.len(), cluster.agents.len()),
+        );
+        let report = cluster.replay(&workload)?;
+        if self.output.json {
+            print_json(&report);
+        } else {
+            print(&[summary(&report), periods(&report), teams(&report)].join("\n"));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn load_trace(&self, path: &Path, cluster: &mut SimulatedCluster) -> Result<RecordedWorkload> {
+        let size = self.node_resources.clone().unwrap_or(TRACE_AGENT.parse()?);
+        let cpus = (size.cpus().as_f64() as u32).max(1);
+        let text = read_trace(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let workload = RecordedWorkload::from_swf(&text, cpus)?;
+        let nodes = self.nodes.or(workload.processors.map(|processors| processors.div_ceil(cpus)));
+        let nodes = nodes.ok_or_else(|| usage("the trace does not state its MaxProcs; add --nodes"))?;
+        self.add_agents(cluster, nodes, size)?;
+        Ok(workload)
+    }
+
+    fn load_history(&self, cluster: &mut SimulatedCluster) -> Result<RecordedWorkload> {
+        if self.node_resources.is_some() && self.nodes.is_none() && self.add_nodes == 0 {
+            return Err(usage("--node_resources needs --nodes or --add_nodes"));
+        }
+        let client = self.connection.connect()?;
+        let since = units::now() - self.since.unwrap_or(DEFAULT_PERIOD).as_secs_f64();
+        let history = client.ended_tasks(&UsageFilter { since: Some(since), ..UsageFilter::default() })?;
+        for warning in &history.warnings {
+            print_progress("simulate", warning);
+        }
+        cluster
+            .weights
+            .extend(client.roles()?.into_iter().map(|role| (role.name, (role.weight * 1e3) as u64)));
+        for agent in client.agents()?.agents {
+            cluster.agents.push(convert::resources(&agent.total_resources)?);
+        }
+        let largest = cluster.agents.iter().max_by_key(|total| (total.gpus(), total.cpus(), total.mem()));
+        let size = self.node_resources.as_ref().or(largest).cloned();
+        let size = size.ok_or_else(|| usage("the cluster has no agent; add --nodes and --node_resources"))?;
+        if self.nodes.is_some() {
+            cluster.agents.clear();
+        }
+        self.add_agents(cluster, self.nodes.unwrap_or(0), size)?;
+        Ok(RecordedWorkload::from_history(&history.tasks))
+    }
+
+    fn add_agents(&self, cluster: &mut SimulatedCluster, nodes: u32, size: Resources) -> Result<()> {
+        let count = nodes as usize + self.add_nodes as usize;
+        if count > MAX_AGENTS {
+            return Err(usage(format!(
+                "at most {MAX_AGENTS} agents can be simulated; use larger --node_resources"
+            )));
+        }
+        cluster.agents.extend(std::iter::repeat_n(size, count));
+        Ok(())
+    }
+}
+
+/// Plots a fraction from 0 to 1 beside its label.
+fn bar(label: &str, fraction: f64) -> String {
+    format!("{label:>5} {}", "█".repeat((fraction.clamp(0.0, 1.0) * BAR_WIDTH).round() as usize))
+}
+
+fn percent(fraction: f64) -> String {
+    format!("{:.0}%", fraction * 100.0)
+}
+
+fn summary(report: &ReplayReport) -> String {
+    let total = &report.total;
+    let of_gpus =
+        total.gpu_utilisation.map(|used| format!(", {} of the GPUs", percent(used))).unwrap_or_default();
+    let mut lines = vec![
+        format!(
+            "jobs:                  {} on {} agents in {}",
+            total.waits.jobs,
+            report.agents,
+            units::duration(total.length)
+        ),
+        format!("utilisation:           {} of the CPUs{of_gpus}", percent(total.cpu_utilisation)),
+        format!("mean wait:             {:.1} minutes", total.waits.mean_wait / 60.0),
+        format!("longest wait:          {:.1} hours", total.waits.longest_wait / 3600.0),
+        format!("mean bounded slowdown: {:.1}", total.waits.mean_bounded_slowdown),
+    ];
+    if report.skipped > 0 {
+        lines.push(format!("skipped:               {} records without a complete run", report.skipped));
+    }
+    if report.not_run > 0 {
+        let reason = report.first_refusal.as_deref().unwrap_or("it was still waiting at the end");
+        lines.push(format!("could not run:         {} jobs; the first: {reason}", report.not_run));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn periods(report: &ReplayReport) -> String {
+    let resource = if report.total.gpu_utilisation.is_some() { "GPUS IN USE" } else { "CPUS IN USE" };
+    let mut listing = Listing::new(&["FROM", "JOBS", resource, "MEAN WAIT"], &[]);
+    let longest = report.periods.iter().map(|period| period.waits.mean_wait).fold(1.0, f64::max);
+    for period in &report.periods {
+        let used = period.gpu_utilisation.unwrap_or(period.cpu_utilisation);
+        let wait = period.waits.mean_wait;
+        let cells = [
+            units::duration(period.start),
+            period.waits.jobs.to_string(),
+            bar(&percent(used), used),
+            bar(&units::duration(wait), wait / longest),
+        ];
+        listing.push(cells, period);
+    }
+    listing.text()
+}
+
+fn teams(report: &ReplayReport) -> String {
+    let mut listing = Listing::new(&["TEAM", "JOBS", "SHARE", "MEAN WAIT", "LONGEST WAIT"], &[]);
+    for team in report.teams.iter().take(SHOWN_TEAMS) {
+        let cells = [
+            team.team.clone(),
+            team.waits.jobs.to_string(),
+            bar(&percent(team.share), team.share / report.teams[0].share),
+            units::duration(team.waits.mean_wait),
+            units::duration(team.waits.longest_wait),
+        ];
+        listing.push(cells, team);
+    }
+    let mut text = listing.text();
+    if report.teams.len() > SHOWN_TEAMS {
+        text += &format!("--json lists all {} teams\n", report.teams.len());
+    }
+    text
+}
