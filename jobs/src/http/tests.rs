@@ -136,7 +136,7 @@ fn submit_all(cluster: &mut ModelCluster, names: &str, lines: &str) {
 }
 
 #[test]
-fn queue_ends_with_held_and_dependent_jobs() {
+fn queue_has_the_places_of_the_summaries_and_ends_with_held_and_dependent_jobs() {
     let cluster = &mut ModelCluster::new(1);
     submit_all(cluster, "running a b c", "type='batch';command='x';resources.cpus=4;time_limit='1h'");
     submit_all(cluster, "d", "type='batch';command='x';after=['c']");
@@ -149,7 +149,8 @@ fn queue_ends_with_held_and_dependent_jobs() {
     assert_eq!(entries[2].waiting, WaitReason::Held);
     for (entry, name) in entries.iter().zip(["b", "c", "a", "d"]) {
         let summary: JobSummary = cluster.get(jobs::SUMMARY, &format!("name={name}"));
-        assert_eq!(entry.name, Some(summary.name));
+        assert_eq!((entry.name.clone(), Some(entry.waiting)), (Some(summary.name), summary.waiting));
+        assert_eq!(entry.place, summary.queue.unwrap_or_default());
     }
     assert_eq!(cluster.get::<QueuePage>(jobs::QUEUE, &format!("offset={}", usize::MAX)).entries, []);
 }

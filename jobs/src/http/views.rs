@@ -57,7 +57,6 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         ended_at: job.ended_at.map(seconds),
         waiting: wait.as_ref().map(|wait| wait.reason),
         queue: jobs.queue_place(name),
-        wanted_offer: None,
         held: job.hold.is_some(),
         message: wait.map_or_else(|| job.result_reason().to_owned(), |wait| wait.message),
     }

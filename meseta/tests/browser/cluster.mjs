@@ -56,8 +56,9 @@ describe('the web interface', () => {
 
   it('shows the queue, and holds and releases a job', async (test) => {
     const page = await open(test, '#/queue');
-    await shows(page, 'tbody tr', 'huge');
+    await shows(page, 'tbody tr', /huge.*Never fits/);
     await click(page, 'link', 'huge');
+    await shows(page, '.facts', 'Place in the queue');
     await act(page, 'Hold');
     await shows(page, '.notice', 'is held');
     await act(page, 'Release');

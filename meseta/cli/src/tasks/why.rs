@@ -4,11 +4,10 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use api::explain::{ExplainQuery, OfferExplanation, OfferExplanations, OfferObstacle};
-use api::jobs::{JobSummary, WantedOffer};
+use api::jobs::JobSummary;
 use api::tasks::FoundTask;
 use clap::Args;
 use client::Client;
-use serde::Serialize;
 
 use super::job::headline;
 use super::lookup::NamedTasks;
@@ -22,7 +21,7 @@ pub struct WhyArgs {
     /// Name of a job, a framework or a role, or the ID of a task or a framework
     #[arg(value_name = "JOB|TASK|FRAMEWORK|ROLE")]
     about: String,
-    /// Resources that one offer must contain (default for a job: those of one task)
+    /// Resources that one offer to a framework or a role must contain
     #[arg(long, value_name = "NAME:AMOUNT;...")]
     resources: Option<String>,
     /// Role of the framework (default: all of its roles)
@@ -34,29 +33,11 @@ pub struct WhyArgs {
     scheduler: SchedulerArgs,
 }
 
-/// The reasons of the scheduler, and those of the master while the job waits for resources.
-#[derive(Serialize)]
-struct JobReasons {
-    #[serde(flatten)]
-    job: JobSummary,
-    #[serde(flatten)]
-    offers: OfferExplanations,
-}
-
-/// Returns the question for the master about the offer that a job waits for.
-pub(super) fn question_about(offer: &WantedOffer) -> ExplainQuery {
-    ExplainQuery {
-        about: offer.framework_id.to_string(),
-        role: Some(offer.role.to_string()),
-        resources: Some(offer.resources.clone()),
-    }
-}
-
 impl WhyArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
         if let Some(job) = client.find_job(&self.about.as_str().into())? {
-            self.explain_job(&client, job)?;
+            self.explain_job(&job)?;
         } else {
             let offers = self.explain_other(&client)?;
             if self.output.json {
@@ -68,24 +49,14 @@ impl WhyArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn explain_job(&self, client: &Client, job: JobSummary) -> anyhow::Result<()> {
-        if self.role.is_some() {
-            return Err(usage(format!("the job {} has only one role; remove --role", job.name)));
-        }
-        // The reasons of the scheduler are useful even if the master then fails to give its own.
-        if !self.output.json {
-            print(&(headline(&job) + "\n"));
-        }
-        let mut offers = OfferExplanations::default();
-        if let Some(offer) = &job.wanted_offer {
-            let mut question = question_about(offer);
-            question.resources = self.resources.clone().or(question.resources);
-            offers = client.explain(&question).context("the master has no explanation")?;
+    fn explain_job(&self, job: &JobSummary) -> anyhow::Result<()> {
+        if self.role.is_some() || self.resources.is_some() {
+            return Err(usage("a job has its own role and resources; try others with 'meseta plan'"));
         }
         if self.output.json {
-            print_json(&JobReasons { job, offers });
+            print_json(job);
         } else {
-            print(&text(&offers));
+            print(&(headline(job) + "\n"));
         }
         Ok(())
     }

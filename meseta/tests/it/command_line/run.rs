@@ -41,13 +41,9 @@ fn quota_is_named_as_the_reason_of_a_wait() {
     place.succeed("quota set batch --limit=cpus:1");
     let mut limited = place.spawn("run --name=big --role=batch --cpus=2 true", &[]);
     place.spawn("run --gpus=1 true", &[]).wait_for("can never fit here: gpus: 1 needed, 0 available");
-    limited.wait_for("The role 'batch' would exceed the limit of its quota");
-    let reasons = place.succeed("why big");
-    let (of_scheduler, of_master) = reasons.split_once('\n').unwrap();
-    assert!(
-        of_scheduler.contains("waits for an offer") && of_master.contains("limit of its quota"),
-        "{reasons}"
-    );
+    limited.wait_for("the role 'batch'");
+    let reason = place.succeed("why big");
+    assert!(reason.contains("the role 'batch'") && reason.contains("limit"), "{reason}");
     place.succeed("quota rm batch");
     assert!(limited.wait().0.success());
     assert!(place.succeed("why big").contains("succeeded"));

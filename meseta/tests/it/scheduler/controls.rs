@@ -41,6 +41,7 @@ fn queue_shows_waiting_and_held_jobs() {
         user.expect(&["submit", name, "--time_limit=90m", "--", "true"], 0, "");
     }
     user.expect(&["job", "hold", "a"], 0, "job a is held");
+    user.until("b", |job| job["queue"]["position"] == 1 && job["queue"]["estimated_start"].is_number());
     user.expect(&["queue", "--filter=job=b", "--filter=place=1"], 0, "90m");
     user.expect(&["queue", "--filter=job=a"], 0, "held");
     user.expect(&["plan", "--", "true"], 1, "no task would start now");

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use protocol::{AgentId, FrameworkId, JobClass, Reason, Role, TaskId, TaskState, TeamName};
+use protocol::{AgentId, FrameworkId, JobClass, Reason, TaskId, TaskState, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -430,19 +430,6 @@ impl std::fmt::Display for WaitReason {
     }
 }
 
-/// The offer that a job waits for. Its fields are the question for the master's explanation.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct WantedOffer {
-    /// The framework that launches the job's tasks.
-    #[schema(value_type = String)]
-    pub framework_id: FrameworkId,
-    /// The role whose resources the job uses.
-    #[schema(value_type = String)]
-    pub role: Role,
-    /// The resources of one task with its sidecars, such as `cpus:1; mem:128`.
-    pub resources: String,
-}
-
 /// A page of the jobs that the client may see, without the runs of scheduled jobs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobList {
@@ -554,8 +541,6 @@ pub struct JobSummary {
     /// The place in the queue, while tasks of the job wait for resources.
     #[serde(default)]
     pub queue: Option<QueuePlace>,
-    /// Present while tasks of the job wait for resources.
-    pub wanted_offer: Option<WantedOffer>,
     /// Whether the job starts no tasks until it is released.
     #[serde(default)]
     pub held: bool,

@@ -13,7 +13,6 @@ use tokio::sync::mpsc;
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::output::print_progress;
 use crate::tasks::scheduler::JobWatch;
-use crate::tasks::why::question_about;
 
 /// Time without a task after which the user is told why.
 const NO_TASK_DELAY: Duration = Duration::from_secs(5);
@@ -23,8 +22,6 @@ const EXPLANATION_INTERVAL: Duration = Duration::from_secs(30);
 const RENEWALS_PER_LEASE: u32 = 5;
 /// Maximum number of unread events, and of actions that wait for the scheduler.
 const MAX_QUEUED: usize = 16;
-/// Maximum number of the master's causes in an explanation.
-const MAX_CAUSES: usize = 3;
 
 /// Something that has happened to an attached job.
 #[derive(Debug)]
@@ -148,7 +145,7 @@ impl JobLink {
                 explain_at = client.clock().now() + NO_TASK_DELAY;
             } else if client.clock().now() >= explain_at {
                 explain_at = client.clock().now() + EXPLANATION_INTERVAL;
-                let explanation = explain(&client, &job);
+                let explanation = format!("{}: {}", job.name, job.message);
                 if explanation != explained {
                     explained.clone_from(&explanation);
                     self.report(SessionEvent::Note(explanation));
@@ -194,21 +191,4 @@ impl JobLink {
 fn is_stalled(job: &JobSummary) -> bool {
     let is_visible = matches!(job.waiting, None | Some(WaitReason::Starting | WaitReason::UnreachableAgent));
     job.running == 0 && !is_visible
-}
-
-/// Returns the scheduler's reason why a job waits, and the master's if it withholds free resources.
-fn explain(client: &Client, job: &JobSummary) -> String {
-    let of_scheduler = format!("{}: {}", job.name, job.message);
-    let Some(offer) = job.wanted_offer.as_ref().filter(|_| job.waiting == Some(WaitReason::Offer)) else {
-        return of_scheduler;
-    };
-    let answer = match client.explain(&question_about(offer)) {
-        Ok(answer) => answer,
-        Err(error) => return format!("{of_scheduler}. The master has no explanation: {error}"),
-    };
-    let causes = answer.explanations.iter().flat_map(|explanation| &explanation.causes);
-    // Agents that are too small or busy are no news.
-    let causes = causes.filter(|cause| !matches!(cause.cause.as_str(), "AGENT_TOO_SMALL" | "IN_USE"));
-    let texts: Vec<&str> = causes.take(MAX_CAUSES).map(|cause| cause.text.as_str()).collect();
-    format!("{of_scheduler}. {}", texts.join(" "))
 }
