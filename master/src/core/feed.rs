@@ -37,7 +37,7 @@ enum FeedEntry {
 struct RoleUsage {
     /// The position in the log up to which changes are included.
     position: Option<u64>,
-    by_agent: BTreeMap<AgentId, Vec<((FrameworkId, Role), Resources)>>,
+    by_agent: BTreeMap<AgentId, BTreeMap<(FrameworkId, Role), Resources>>,
     sums: BTreeMap<(FrameworkId, Role), Resources>,
 }
 
@@ -228,7 +228,7 @@ impl Master {
             for (user, resources) in self.used_on(&id) {
                 let amounts = quota_amounts(&resources);
                 *usage.sums.entry(user.clone()).or_default() += &amounts;
-                usage.by_agent.entry(id.clone()).or_default().push((user, amounts));
+                *usage.by_agent.entry(id.clone()).or_default().entry(user).or_default() += amounts;
             }
         }
         usage.sums.retain(|_, amounts| !amounts.is_empty());

@@ -203,14 +203,9 @@ impl Script {
                 let stream_id = (*stream != "-").then(|| (*stream).to_owned());
                 let framework_id = self.full(id).into();
                 let call = self.scheduler_call(rest)?;
-                let ask = self.ask();
-                self.input(Input::Call {
-                    request_id: ask,
-                    subject: self.subject.clone(),
-                    framework_id,
-                    stream_id,
-                    call,
-                })
+                let request_id = self.ask();
+                let subject = self.subject.clone();
+                self.input(Input::Call { request_id, subject, framework_id, stream_id, call })
             }
             ["operator", rest @ ..] => {
                 let request = self.operator_request(rest)?;

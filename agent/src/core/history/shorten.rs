@@ -22,7 +22,7 @@ pub(super) fn task(framework: &FrameworkInfo, task: &mut Task) {
     if is_large(&task.statuses) {
         task.statuses = task.statuses.pop().into_iter().collect();
     }
-    if let Some(last) = task.statuses.last_mut().filter(|last| is_large(last)) {
+    if let Some(last) = task.statuses.last_mut().filter(is_large) {
         last.message = Some(DROPPED.to_owned());
         last.data = Default::default();
         last.labels = Vec::new();

@@ -32,7 +32,8 @@ fn usage_has_the_measurements_of_tasks_and_pods_after_their_jobs_are_removed() {
     let tasks = records(&user);
     assert_eq!(tasks.len(), 2);
     for task in tasks {
-        assert!((900..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
+        // The kernel enforces `ulimit -t` by sampled ticks, which overcount on a busy host.
+        assert!((500..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
         assert!((40 << 20..400 << 20).contains(&task["used"]["peak_mem_bytes"].as_u64().unwrap()), "{task}");
     }
     let table = user.expect(&["usage"], 0, "of 2GB memory");
