@@ -135,13 +135,17 @@ impl Agent {
     /// Delivers tasks again that a reconnected executor may have missed: those that it neither lists as unacknowledged
     /// nor has ever reported.
     fn redeliver_tasks(&mut self, container_id: &ContainerId, listed: &[TaskInfo], out: &mut Vec<Output>) {
+        let switches_user = self.config.switch_user;
         let Some(executor) = self.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         let unlisted = |task: &TaskInfo| !listed.iter().any(|listed| listed.task_id == task.task_id);
         for delivered in &executor.delivered {
             if let Some(missed) = delivered.clone().filter(unlisted) {
                 tracing::info!(%container_id, "the reconnected executor has missed a task; delivering it again");
-                out.push(Output::ToExecutor { to: to.clone(), event: missed.into_launch_event() });
+                out.push(Output::ToExecutor {
+                    to: to.clone(),
+                    event: missed.into_launch_event(switches_user),
+                });
             }
         }
     }
@@ -181,10 +185,14 @@ impl Agent {
 
     /// Delivers the queued tasks to an executor that has subscribed.
     fn deliver_queued_tasks(&mut self, container_id: &ContainerId, out: &mut Vec<Output>) {
+        let switches_user = self.config.switch_user;
         let Some(executor) = self.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         for queued in executor.queued.drain(..) {
-            out.push(Output::ToExecutor { to: to.clone(), event: queued.clone().into_launch_event() });
+            out.push(Output::ToExecutor {
+                to: to.clone(),
+                event: queued.clone().into_launch_event(switches_user),
+            });
             executor.delivered.push_back(queued);
         }
     }

@@ -91,11 +91,12 @@ impl Agent {
 
     /// Sends tasks to an existing executor, or queues them if it is not connected.
     fn deliver(&mut self, container_id: &ContainerId, work: TaskOrGroup, out: &mut Vec<Output>) {
+        let switches_user = self.config.switch_user;
         self.update_container_resources(container_id, out);
         let Some(executor) = self.executor_mut(container_id) else { return };
         match executor.state.pid().cloned() {
             Some(to) => {
-                out.push(Output::ToExecutor { to, event: work.clone().into_launch_event() });
+                out.push(Output::ToExecutor { to, event: work.clone().into_launch_event(switches_user) });
                 executor.delivered.push_back(work);
             }
             None => executor.queued.push_back(work),

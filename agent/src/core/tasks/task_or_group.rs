@@ -37,10 +37,16 @@ impl TaskOrGroup {
         }
     }
 
-    /// Converts it to the event that launches it on an executor.
-    pub(in crate::core) fn into_launch_event(self) -> ExecutorEvent {
+    /// Converts it to the event that launches it on an executor. The command executor would switch to the user of the
+    /// command by itself, so it does not learn that user unless the agent switches users.
+    pub(in crate::core) fn into_launch_event(self, switches_user: bool) -> ExecutorEvent {
         match self {
-            TaskOrGroup::Task(task) => ExecutorEvent::Launch(*task),
+            TaskOrGroup::Task(mut task) => {
+                if let Some(command) = task.command.as_mut().filter(|_| !switches_user) {
+                    command.user = None;
+                }
+                ExecutorEvent::Launch(*task)
+            }
             TaskOrGroup::Group(tasks) => ExecutorEvent::LaunchGroup(tasks),
         }
     }

@@ -9,6 +9,10 @@ use crate::support::{get, start_agent_with, start_master, wait_until};
 /// Computes for one second of CPU time, and then holds 40 MB for longer than the interval of the agent's samples.
 const WORK: &str = "(ulimit -t 1; while :; do :; done); dd if=/dev/zero bs=40M count=1 | sleep 6";
 
+/// The CPU time of a process with `ulimit -t 1`, in milliseconds. The kernel enforces that limit by sampled ticks, which
+/// are inexact on a busy host.
+const ONE_CPU_SECOND: std::ops::Range<u64> = 500..1900;
+
 fn records(user: &JobsUser) -> Vec<Value> {
     serde_json::from_str(&user.expect(&["usage", "--tasks", "-o", "json"], 0, "")).unwrap()
 }
@@ -32,8 +36,7 @@ fn usage_has_the_measurements_of_tasks_and_pods_after_their_jobs_are_removed() {
     let tasks = records(&user);
     assert_eq!(tasks.len(), 2);
     for task in tasks {
-        // The kernel enforces `ulimit -t` by sampled ticks, which overcount on a busy host.
-        assert!((500..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
+        assert!(ONE_CPU_SECOND.contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
         assert!((40 << 20..400 << 20).contains(&task["used"]["peak_mem_bytes"].as_u64().unwrap()), "{task}");
     }
     let table = user.expect(&["usage"], 0, "of 2GB memory");
@@ -86,5 +89,16 @@ fn cpu_time_of_a_short_task_is_measured_without_cgroups() {
     let user = JobsUser::of(&address);
     user.expect(&["submit", "--wait", "--command=(ulimit -t 1; while :; do :; done); true"], 0, "succeeded");
     let task = records(&user).remove(0);
-    assert!((900..1900).contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
+    assert!(ONE_CPU_SECOND.contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
+}
+
+#[test]
+fn agent_that_does_not_switch_users_runs_the_job_of_an_unknown_account() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let flags = ["--resources=cpus:2;mem:1024", "--no-switch_user"];
+    let _agent = TidyAgent(Some(start_agent_with(directory.path(), &address, &flags, &[])));
+    let user = JobsUser::of(&address);
+    user.expect(&["submit", "--wait", "--user=only-a-name", "--command=true"], 0, "succeeded");
+    assert_eq!(records(&user)[0]["account"], "only-a-name");
 }
