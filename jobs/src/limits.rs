@@ -100,7 +100,9 @@ pub(crate) const FORGOTTEN_AFTER_HALF_LIVES: u32 = 16;
 pub(crate) const AGE_STEP: Duration = Duration::from_secs(86_400);
 /// Number of these steps beyond which fair share decides again between old jobs.
 pub(crate) const MAX_AGE_STEPS: u64 = 3;
-/// Time after the end of an owner's promoted task in which fair share gives its resources to the next job.
+/// Number of an owner's waiting jobs above which promotions alternate with fair share.
+pub(crate) const FLOOD_JOBS: usize = 16;
+/// Time after the end of such an owner's promoted task in which fair share gives its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
 /// Service ports that are assigned automatically. Source: Marathon.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;

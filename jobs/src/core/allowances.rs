@@ -12,6 +12,7 @@ use protocol::{JobClass, TeamName};
 
 use super::submissions::is_scaling;
 use super::{JobVersion, Jobs, Refusal, Submission};
+use crate::limits::MAX_PREEMPTION_GRACE;
 
 /// The settings that apply to the jobs of one submitter in one team.
 struct Allowance {
@@ -129,6 +130,13 @@ impl Jobs {
     fn check_time(&self, spec: &JobSpec, allowance: &Allowance) -> Result<(), Refusal> {
         let Some((limit, max)) = spec.time_limit().zip(allowance.max_time) else { return Ok(()) };
         let old = self.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
+        if old.is_none() && spec.kill_grace() > MAX_PREEMPTION_GRACE {
+            return Err(Refusal::Conflict(format!(
+                "the job '{}' has a maximum time, so its kill_grace can be at most {}; use --signal for an earlier warning",
+                spec.name,
+                Span(MAX_PREEMPTION_GRACE)
+            )));
+        }
         if limit <= max || old.is_some_and(|old| !is_extended(old, spec)) {
             return Ok(());
         }

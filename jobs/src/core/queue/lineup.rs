@@ -11,7 +11,7 @@ use super::shares::ShareKey;
 use super::standing::{Standing, Tier};
 use super::waiting::{Demand, Rank};
 use crate::core::{Jobs, TaskKey};
-use crate::limits::{AGE_STEP, MAX_AGE_STEPS, PROMOTION_PAUSE};
+use crate::limits::{AGE_STEP, FLOOD_JOBS, MAX_AGE_STEPS, PROMOTION_PAUSE};
 
 /// The claims of a job that come before fair share. The lowest value is first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,7 +189,10 @@ impl Jobs {
     pub(super) fn end_promotion(&mut self, standing: &Standing, task: &TaskKey) {
         let promotion = self.queue.promotions.get_mut(&standing.account.member);
         if let Some(promotion) = promotion.filter(|promotion| promotion.task == *task) {
-            promotion.until = self.now + PROMOTION_PAUSE;
+            let own = self.queue.groups.iter().filter(|(key, _)| key.standing.account == standing.account);
+            let backlog: usize = own.map(|(_, group)| group.by_rank.len()).sum();
+            // If each job of a flood fills the cluster, then one promotion after the other would keep everybody out.
+            promotion.until = if backlog > FLOOD_JOBS { self.now + PROMOTION_PAUSE } else { self.now };
         }
     }
 }

@@ -78,3 +78,13 @@ fn class_and_preferences_change_while_tasks_continue() {
         assert_eq!(task.kill_policy.unwrap().grace().as_secs(), grace_secs);
     }
 }
+
+#[test]
+fn long_grace_does_not_evade_the_maximum_time() {
+    let cluster = &mut ModelCluster::new(1);
+    let mut policy = cluster.jobs.policy().clone();
+    std::sync::Arc::make_mut(&mut policy.rules).max_time_secs = Some(60);
+    cluster.jobs.set_policy(&policy);
+    let refusal = cluster.try_submit("a", "batch", "command='x';kill_grace='30d'").unwrap_err();
+    assert!(refusal.to_string().contains("kill_grace can be at most"), "{refusal}");
+}
