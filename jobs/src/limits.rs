@@ -76,6 +76,8 @@ pub(crate) const MAX_SORTED_AGENTS: usize = 256;
 pub(crate) const MAX_EXPLAINED_AGENTS: usize = 256;
 /// Maximum number of reservations.
 pub(crate) const MAX_RESERVATIONS: usize = 32;
+/// Number of jobs of one member and tier for which a pass tries to reserve agents.
+pub(crate) const MAX_OWN_RESERVATIONS: usize = 4;
 /// Number of jobs that find only reserved agents, after which a pass makes no further reservation.
 pub(crate) const MAX_FAILED_RESERVATIONS: usize = 32;
 /// Further jobs for the same kind of agents get reservations while one of this many agents is reserved at most.

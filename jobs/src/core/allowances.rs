@@ -109,6 +109,14 @@ impl Jobs {
     fn check_class(&self, version: &JobVersion, allowance: &Allowance) -> Result<(), Refusal> {
         let spec = &version.spec;
         let class = spec.class();
+        let time_to_stop =
+            spec.kill_grace() + spec.shutdown_delay.as_ref().map_or(Duration::ZERO, |delay| delay.0);
+        if class == JobClass::Scavenger && time_to_stop > MAX_PREEMPTION_GRACE {
+            return Err(Refusal::Invalid(format!(
+                "a scavenger must stop within {}; shorten its kill_grace and its shutdown_delay",
+                Span(MAX_PREEMPTION_GRACE)
+            )));
+        }
         let is_retained = self.active_spec(&spec.name).is_some_and(|old| {
             old.class() == class
                 && spec.size() <= old.size()

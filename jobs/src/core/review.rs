@@ -249,6 +249,7 @@ impl Jobs {
             return Duration::ZERO;
         }
         match &spec.shutdown_delay {
+            Some(delay) if task.preempted_at.is_some() => delay.0.min(SHUTDOWN_DELAY),
             Some(delay) => delay.0,
             None if spec.kind() == JobKind::Service && !task.ports.is_empty() => SHUTDOWN_DELAY,
             None => Duration::ZERO,

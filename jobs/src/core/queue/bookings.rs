@@ -133,8 +133,14 @@ impl Jobs {
         agent_id: &AgentId,
         resources: Resources,
     ) -> Booking {
+        let current = self.current(key.job());
+        let mut class = current.spec.class();
+        if current.template != version.template {
+            // An update must not protect the old tasks, which may have started only because they can be preempted.
+            class = class.min(version.spec.class());
+        }
         Booking {
-            standing: self.standing(version, self.current(key.job()).spec.class()),
+            standing: self.standing(version, class),
             key,
             agent_id: agent_id.clone(),
             size: size_of_task(&version.spec),

@@ -11,12 +11,14 @@ use super::placement::{Placer, counts_tasks};
 use super::quotas::Allowance;
 use super::reservations::QueuePlan;
 use super::search::HostSearch;
+use super::shares::ShareKey;
+use super::standing::Tier;
 use super::waiting::Demand;
 use super::{NEVER, UNKNOWN};
 use crate::core::{Alarm, Jobs};
 use crate::limits::{
-    FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS, MAX_PASS_PAUSE,
-    MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
+    FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS, MAX_OWN_RESERVATIONS,
+    MAX_PASS_PAUSE, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
 };
 
 /// The state of one pass.
@@ -28,8 +30,10 @@ struct QueuePass {
     launched: usize,
     /// The size of the descriptions of the launched tasks.
     bytes: u64,
-    /// Whether a job has got no reservation. Those of later jobs must then remain open to it.
-    has_skipped: bool,
+    /// The last tier in which a job has got no reservation. Those of later jobs in that tier must remain open to it.
+    skipped_tier: Option<Tier>,
+    /// Number of attempts to reserve, by member and tier.
+    attempts: BTreeMap<(ShareKey, Tier), usize>,
     failed_reservations: usize,
     /// The first time at which a decision changes without any event.
     due: Time,
@@ -39,6 +43,21 @@ impl QueuePass {
     fn is_full(&self, steps: u64) -> bool {
         let is_slow = self.launched > 0 && steps - self.first_step > MAX_PASS_STEPS;
         is_slow || self.launched >= TASKS_PER_TURN || self.bytes >= LAUNCH_BYTES_PER_TURN
+    }
+
+    /// Counts an attempt to reserve agents, unless the job's owner or the whole pass has had enough of them.
+    fn begin_reservation(&mut self, demand: &Demand, has_room: bool) -> bool {
+        let standing = demand.standing();
+        let attempts = self.attempts.entry((standing.account.member.clone(), standing.tier)).or_default();
+        if *attempts >= MAX_OWN_RESERVATIONS {
+            return false;
+        }
+        if !has_room || self.failed_reservations >= MAX_FAILED_RESERVATIONS {
+            self.skipped_tier = Some(standing.tier);
+            return false;
+        }
+        *attempts += 1;
+        true
     }
 
     fn repeat_at(&mut self, time: Time, now: Time) {
@@ -67,7 +86,8 @@ impl Jobs {
             first_step: self.queue.fleet.steps(),
             launched: 0,
             bytes: 0,
-            has_skipped: false,
+            skipped_tier: None,
+            attempts: BTreeMap::new(),
             failed_reservations: 0,
             due: self.end_of_next_pause().unwrap_or(NEVER),
         };
@@ -78,7 +98,9 @@ impl Jobs {
         let mut pause =
             PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
         if pass.is_full(self.queue.fleet.steps()) {
-            pause = FULL_TURN_PAUSE;
+            if steps + FREE_STEPS <= MAX_PASS_STEPS {
+                pause = FULL_TURN_PAUSE;
+            }
             pass.repeat_at(self.now + pause, self.now);
         }
         self.queue.next_pass_at = self.now + pause;
@@ -218,6 +240,10 @@ impl Jobs {
     /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
     fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
         let name = demand.name();
+        let outlook = self.queue.groups[&demand.group].outlook.get();
+        if outlook.is_some_and(|outlook| outlook.epoch == self.queue.fleet.epoch && !outlook.fits) {
+            return false;
+        }
         let new_placer = || Placer::new(self, demand.version(), self.tasks(name));
         let placer = pass.placers.entry(name.clone()).or_insert_with(new_placer);
         let found = HostSearch::new(self, demand, placer).each_instance().find_map(HostSearch::place);
@@ -261,8 +287,7 @@ impl Jobs {
         }
         self.queue.plan.hungry_roles.insert(demand.standing().role.clone());
         let has_room = self.queue.plan.has_room_for(demand, turn.is_firm(), self.queue.fleet.usable);
-        if !has_room || pass.failed_reservations >= MAX_FAILED_RESERVATIONS {
-            pass.has_skipped = true;
+        if !pass.begin_reservation(demand, has_room) {
             return;
         }
         let previous = pass.previous.of(name);
@@ -272,7 +297,7 @@ impl Jobs {
         let found = searches.find_map(|search| Some((search, search.reserve(previous, is_exact)?)));
         drop(searches);
         let Some((search, mut reservation)) = found else {
-            pass.has_skipped = true;
+            pass.skipped_tier = Some(demand.standing().tier);
             pass.failed_reservations += 1;
             return;
         };
@@ -296,7 +321,10 @@ impl Jobs {
             for allowance in &allowances {
                 self.queue.plan.pledges.add(name, allowance);
             }
-            if reservation.has_idle_resources && !turn.is_firm() && !pass.has_skipped {
+            if reservation.has_idle_resources
+                && !turn.is_firm()
+                && pass.skipped_tier != Some(demand.standing().tier)
+            {
                 self.make_firm(name);
             }
         }

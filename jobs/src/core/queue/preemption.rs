@@ -59,8 +59,11 @@ impl HostSearch<'_> {
     /// Reports whether the reserved agents have tasks that were preempted, or that must be now.
     pub(super) fn is_preempting(self, reservation: &AgentReservation) -> bool {
         let mut bookings = reservation.agents.keys().flat_map(|id| self.fleet().bookings_on(id));
-        bookings.any(|booking| booking.notice.is_none() && self.demand.standing().preempts(&booking.standing))
-            || self.victims(reservation).iter().any(|victim| victim.due <= self.jobs.now)
+        bookings.any(|booking| {
+            booking.notice.is_none()
+                && booking.end.max(self.jobs.now) == reservation.start
+                && self.demand.standing().preempts(&booking.standing)
+        }) || self.victims(reservation).iter().any(|victim| victim.due <= self.jobs.now)
     }
 
     /// Extends a preempting reservation to as many as `tasks` of its group. They would otherwise wait for one notice
@@ -72,7 +75,12 @@ impl HostSearch<'_> {
         tasks: u64,
     ) -> Vec<Victim> {
         let shape = self.demand.shape();
-        if shape.members > 1 || shape.job.is_some() || shape.ports.iter().any(Option::is_some) {
+        let has_custom_resources = shape.size.iter().any(|one| shape.load.named(&one.name).is_none());
+        if has_custom_resources
+            || shape.members > 1
+            || shape.job.is_some()
+            || shape.ports.iter().any(Option::is_some)
+        {
             return self.victims(reservation);
         }
         let now = self.jobs.now;
@@ -91,8 +99,7 @@ impl HostSearch<'_> {
                 let is_leaving = |booking: &&Arc<Booking>| {
                     let is_victim =
                         standing.preempts(&booking.standing) && (counts_victims || booking.notice.is_none());
-                    booking.end_for(standing, now) < UNKNOWN
-                        && (is_victim || booking.end <= reservation.start)
+                    booking.end_for(standing, now) < UNKNOWN && (is_victim || booking.end <= now)
                 };
                 let leaving = host.bookings.iter().filter(is_leaving);
                 let load = leaving.clone().fold(host.free_load, |load, booking| load.plus(booking.load));

@@ -182,6 +182,11 @@ impl Jobs {
 
     pub(super) fn insert_demand(&mut self, demand: Demand) {
         self.want_role(&demand.standing().role);
+        // Otherwise an owner could collect firm reservations, by putting one job after the other in front.
+        let head = self.queue.groups.get(&demand.group).and_then(|group| group.by_rank.first());
+        if let Some(displaced) = head.filter(|head| demand.rank < **head).cloned() {
+            self.end_firm_reservation(&displaced.job);
+        }
         let queue = &mut self.queue;
         queue.standings.insert(demand.group.standing.clone());
         let group = queue.groups.entry(demand.group.clone()).or_default();

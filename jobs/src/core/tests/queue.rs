@@ -203,3 +203,59 @@ fn cost_of_a_decision_depends_neither_on_the_agents_nor_on_the_waiting_jobs() {
     };
     assert_eq!(cost(400, 1000), cost(50, 5));
 }
+
+#[test]
+fn blocked_jobs_of_one_user_leave_reservations_to_others() {
+    let cluster = &mut ModelCluster::new(2);
+    submit(cluster, "block", "user='eve';resources.cpus=1");
+    submit(cluster, "filler", "class='scavenger';resources.cpus=4");
+    for number in 0..40 {
+        let lines = format!(
+            "command='x';user='eve';resources.cpus=4;constraints=['hostname == a0','rack != x{number}']"
+        );
+        cluster.submit(&format!("s{number}"), "service", &lines, 0);
+    }
+    submit(cluster, "large", "user='ann';resources.cpus=4");
+    assert_eq!(cluster.census(command), "block large");
+}
+
+#[test]
+fn job_that_never_fits_is_not_searched_for_in_each_pass() {
+    let cluster = &mut ModelCluster::new(100);
+    submit(cluster, "never", "constraints=['hostname LIKE none']");
+    let before = cluster.jobs.decision_steps();
+    submit(cluster, "a", "");
+    assert!(cluster.jobs.decision_steps() - before < 100);
+}
+
+#[test]
+fn rising_priorities_collect_no_firm_reservations() {
+    let cluster = &mut reserved_cluster();
+    submit(cluster, "next", "user='ann';nodes=2;resources.cpus=4;time_limit='1h';priority=1");
+    assert_eq!(cluster.jobs.tables.jobs.keys_where(|job| job.reserved_since.is_some()), [id("next")]);
+}
+
+#[test]
+fn scavenger_escapes_preemption_neither_by_delays_nor_by_an_update() {
+    let cluster = &mut ModelCluster::new(1);
+    assert!(cluster.try_submit("a", "batch", "command='x';class='scavenger';kill_grace='9d'").is_err());
+    let lines = "command='web';resources.cpus=4;shutdown_delay='50m'";
+    cluster.submit("web", "service", &format!("{lines};class='scavenger'"), 15);
+    cluster.submit("web", "service", &format!("{lines};constraints=['rack == none']"), 1);
+    submit(cluster, "normal", "");
+    cluster.run(3);
+    assert_eq!(cluster.census(command), "normal");
+}
+
+#[test]
+fn stopping_scavenger_causes_no_preemption_for_a_distant_reservation() {
+    let cluster = &mut ModelCluster::new(1);
+    submit(cluster, "long", "resources.mem=7000;time_limit='5h'");
+    submit(cluster, "slow", "class='scavenger';resources.cpus=1");
+    submit(cluster, "filler", "class='scavenger';resources.cpus=2");
+    submit(cluster, "array", "array='1-2';resources={cpus=2,mem=4000}");
+    cluster.jobs.stop(&id("slow"));
+    cluster.run(5);
+    assert_eq!(cluster.launched.len(), 3);
+    assert_eq!(cluster.census(command), "filler long slow");
+}
