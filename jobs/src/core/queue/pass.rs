@@ -280,14 +280,18 @@ impl Jobs {
     fn make_reservation(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) {
         let name = demand.name();
         let Some(placer) = pass.placers.remove(name) else { return };
+        if !HostSearch::new(self, demand, &placer).fits_eventually() {
+            return;
+        }
+        self.pledge_beside_guarantees(&demand.group);
         // A reservation would keep resources from the very roles to which they are guaranteed.
-        let is_denied = self.starts_beside_guarantees(&demand.group) == Some(0);
-        if is_denied || !HostSearch::new(self, demand, &placer).fits_eventually() {
+        if self.starts_beside_guarantees(&demand.group) == Some(0) {
             return;
         }
         self.queue.plan.hungry_roles.insert(demand.standing().role.clone());
         let has_room = self.queue.plan.has_room_for(demand, turn.is_firm(), self.queue.fleet.usable);
         if !pass.begin_reservation(demand, has_room) {
+            self.preempt_for_backfill(demand, &placer);
             return;
         }
         let previous = pass.previous.of(name);
@@ -299,6 +303,7 @@ impl Jobs {
         let Some((search, mut reservation)) = found else {
             pass.skipped_tier = Some(demand.standing().tier);
             pass.failed_reservations += 1;
+            self.preempt_for_backfill(demand, &placer);
             return;
         };
         let allowances = self.allowances(&demand.group);

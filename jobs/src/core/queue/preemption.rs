@@ -9,9 +9,11 @@ use libactor::Time;
 use super::UNKNOWN;
 use super::bookings::{Booking, BookingKey};
 use super::fleet::{Host, HostOrder};
+use super::placement::Placer;
 use super::reservations::AgentReservation;
 use super::search::HostSearch;
 use super::standing::Standing;
+use super::waiting::Demand;
 use crate::core::{Jobs, TaskKey};
 use crate::limits::MAX_PREEMPTED_AGENTS;
 
@@ -120,6 +122,34 @@ impl HostSearch<'_> {
 }
 
 impl Jobs {
+    /// Preempts tasks on a reserved agent for a single task that ends before the reservation begins.
+    pub(super) fn preempt_for_backfill(&mut self, demand: &Demand, placer: &Placer) {
+        if demand.shape().members > 1 {
+            return;
+        }
+        let search = HostSearch::new(self, demand, placer);
+        let plan = &self.queue.plan;
+        let hosts = search.hosts(HostOrder::Below(demand.standing().tier)).take(MAX_PREEMPTED_AGENTS);
+        let gaps = hosts.filter(|host| !plan.borrowed.contains(&host.id)).filter_map(|host| {
+            let reserved_from = plan.on(&host.id)?.start;
+            let start = search.room_at(host);
+            let is_last_victim = |booking: &Arc<Booking>| {
+                demand.standing().preempts(&booking.standing)
+                    && booking.end_for(demand.standing(), self.now) == start
+            };
+            let is_in_time =
+                demand.tenure.end(start) < reserved_from && search.after_maintenance(host, start) == start;
+            (is_in_time && host.bookings.iter().any(is_last_victim)).then_some((start, host))
+        });
+        let Some((start, host)) = gaps.min_by_key(|(start, _)| *start) else { return };
+        let victims = search.victims_on(host, start, 1);
+        let agent_id = host.id.clone();
+        self.queue.plan.borrowed.insert(agent_id);
+        for victim in victims {
+            self.preempt(&victim.task, demand.standing());
+        }
+    }
+
     /// Stops a task for a more important job. The members of a gang stop together.
     pub(super) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
         let task = &self.tables.tasks[victim];

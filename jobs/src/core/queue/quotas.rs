@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use access::QueueLimits;
 use api::job_file::JobId;
 use protocol::{Resources, Role, Scalar, TeamName};
 
 use super::bookings::Booking;
+use super::load::Load;
 use super::waiting::GroupKey;
 use crate::core::Jobs;
 
@@ -217,6 +219,24 @@ impl Jobs {
     /// Returns how often a group can start without resources that are guaranteed to other roles. Absent if no such
     /// guarantee is unmet. Source: Mesos, which keeps this headroom free.
     pub(super) fn starts_beside_guarantees(&self, group: &GroupKey) -> Option<u64> {
+        let earlier = self.queue.plan.first_beside_guarantees.as_deref().filter(|first| *first != group);
+        self.starts_within_headroom(group, self.queue.fleet.free_load, earlier)
+    }
+
+    /// Keeps the need of the first job that waits beside unmet guarantees, provided that batch tasks will free enough.
+    pub(super) fn pledge_beside_guarantees(&mut self, group: &Arc<GroupKey>) {
+        let eventually_free = self.queue.fleet.free_load.plus(self.queue.fleet.passing_load);
+        if self.starts_within_headroom(group, eventually_free, None).is_some_and(|starts| starts > 0) {
+            self.queue.plan.first_beside_guarantees.get_or_insert_with(|| group.clone());
+        }
+    }
+
+    fn starts_within_headroom(
+        &self,
+        group: &GroupKey,
+        free: Load,
+        earlier: Option<&GroupKey>,
+    ) -> Option<u64> {
         let guarantees = &self.queue.roles.guarantees;
         let of_resource = |name: &str| {
             let mut of_others = 0_u64;
@@ -235,7 +255,8 @@ impl Jobs {
                     of_others = of_others.saturating_add(unmet);
                 }
             }
-            let free = self.queue.fleet.free_load.named(name).filter(|_| of_others > 0)?;
+            let free = free.named(name).filter(|_| of_others > 0)?;
+            let free = free.saturating_sub(earlier.map_or(0, |earlier| earlier.need(name)));
             free.saturating_sub(of_others).max(own).checked_div(group.need(name))
         };
         group.shape.size.iter().filter_map(|resource| of_resource(&resource.name)).min()

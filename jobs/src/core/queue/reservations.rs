@@ -76,6 +76,10 @@ pub(super) struct QueuePlan {
     /// The kinds of agents that have a reservation with a known start.
     served: BTreeSet<AgentKind>,
     pub(super) pledges: Pledges,
+    /// The group that is next for the resources which are not guaranteed to other roles.
+    pub(super) first_beside_guarantees: Option<Arc<GroupKey>>,
+    /// Reserved agents on which a job has preempted tasks, to run before the reservation begins.
+    pub(super) borrowed: BTreeSet<AgentId>,
     /// The roles with jobs that lack only resources.
     pub(super) hungry_roles: BTreeSet<Role>,
 }
@@ -153,7 +157,7 @@ impl Host {
 
 impl<'a> HostSearch<'a> {
     /// Returns the first time at which an agent has room for the task, or [`NEVER`].
-    fn room_at(self, host: &Host) -> Time {
+    pub(super) fn room_at(self, host: &Host) -> Time {
         if self.has_room(host) {
             return self.jobs.now;
         }

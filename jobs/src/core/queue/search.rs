@@ -129,7 +129,9 @@ impl<'a> HostSearch<'a> {
             return Some(Hindrance::Maintenance);
         }
         let reservation = self.jobs.queue.plan.on(&host.id)?;
-        self.would_delay(reservation, host, copies).then_some(Hindrance::Reservation(reservation))
+        let is_borrowed = self.jobs.queue.plan.borrowed.contains(&host.id);
+        (is_borrowed || self.would_delay(reservation, host, copies))
+            .then_some(Hindrance::Reservation(reservation))
     }
 
     /// Returns the agents on which a task can start now, in the order of packing or spreading.

@@ -29,7 +29,7 @@ pub(super) struct Standing {
     /// Whether jobs with a higher role priority may preempt the tasks, whatever their class is.
     pub(super) has_preemptible_role: bool,
     /// The innermost role with a guarantee. It protects the tasks from preemption by jobs outside of that role.
-    guarantor: Option<Role>,
+    pub(super) guarantor: Option<Role>,
 }
 
 impl Standing {

@@ -259,3 +259,32 @@ fn stopping_scavenger_causes_no_preemption_for_a_distant_reservation() {
     assert_eq!(cluster.launched.len(), 3);
     assert_eq!(cluster.census(command), "filler long slow");
 }
+
+#[test]
+fn unused_guarantee_does_not_let_small_tasks_starve_a_large_one() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.roles.guarantees.insert("lab".into(), [("cpus".to_owned(), Scalar::from_units(1))].into());
+    submit(cluster, "small", "user='ann';array='1-99';resources.cpus=1");
+    submit(cluster, "huge", "user='bob';resources.cpus=4");
+    submit(cluster, "large", "user='bob';resources.cpus=3");
+    submit(cluster, "lab", "role='lab';resources.cpus=1");
+    assert_eq!(cluster.census(command), "lab small small small");
+    for name in ["lab", "small", "small", "small"] {
+        end(cluster, name, TaskState::Finished);
+    }
+    assert_eq!(cluster.census(command), "large");
+}
+
+#[test]
+fn short_job_preempts_scavengers_on_reserved_agents() {
+    let cluster = &mut reserved_cluster();
+    submit(cluster, "slow", "class='scavenger';array='1-9';resources.cpus=2");
+    submit(cluster, "short", "resources.cpus=4;time_limit='1m'");
+    for _ in 0..2 {
+        let victim =
+            cluster.jobs.tasks(&id("slow")).find(|task| task.preempted_at.is_some()).unwrap().id.clone();
+        cluster.report(&victim, TaskState::Killed, |_| {});
+        cluster.run(2);
+    }
+    assert_eq!(cluster.census(command), "first short slow");
+}
