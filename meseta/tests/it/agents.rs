@@ -133,7 +133,7 @@ impl TwoAgentCluster {
         let arguments =
             ["run", &master, &mark, "--resources=cpus:0.1;mem:32", "--kill_grace_period=1hrs", stubborn];
         let mut job = Meseta::start(&arguments);
-        job.wait_for("TASK_RUNNING");
+        job.wait_for_start();
         job
     }
 }

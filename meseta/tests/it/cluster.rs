@@ -45,7 +45,7 @@ fn an_interrupted_run_kills_tasks_that_ignore_sigterm_and_leave_their_session() 
     let variable = &format!("--env={mark}");
     let mut job =
         run(&cluster.address, &[variable, "--kill_grace_period=100ms", &format!("--command={script}")]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     job.signal(Signal::SIGINT);
     job.wait_for("TASK_KILLED");
     let (status, ..) = job.wait();
@@ -59,7 +59,7 @@ fn a_job_survives_the_kill_and_restart_of_its_agent() {
     let cluster = LocalCluster::start(directory.path());
     let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     cluster.agent.signal(Signal::SIGKILL);
     cluster.agent.wait();
     let _agent = start_agent(directory.path(), &cluster.address);
@@ -79,7 +79,7 @@ fn an_agent_stops_its_tasks_on_sigusr1() {
     let mark = unique_mark();
     let variable = &format!("--env={mark}");
     let mut job = run(&cluster.address, &[variable, "--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     cluster.agent.signal(Signal::SIGUSR1);
     let (status, _, stderr) = cluster.agent.wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
@@ -115,7 +115,7 @@ fn a_lost_master_is_reported_once() {
     let cluster = LocalCluster::start(directory.path());
     let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     cluster.master.signal(Signal::SIGKILL);
     job.wait_for("lost connection to the master; reconnecting");
     job.signal(Signal::SIGINT);
@@ -138,7 +138,7 @@ fn agents_and_jobs_reconnect_to_a_restarted_master() {
     let list = format!("127.0.0.1:1,master@{address}");
     let mut agent = start_agent(directory.path(), &list);
     let mut job = run(&list, &["--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     master.signal(Signal::SIGKILL);
     master.wait();
     job.wait_for("lost connection to the master; reconnecting");

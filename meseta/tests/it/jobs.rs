@@ -96,7 +96,7 @@ fn a_job_survives_its_terminal() {
     let cluster = LocalCluster::start(directory.path());
     let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     job.signal(Signal::SIGHUP);
     job.wait_for("the terminal was closed (SIGHUP); the job continues");
     job.signal(Signal::SIGTERM);
@@ -114,7 +114,7 @@ fn impossible_and_busy_read_differently() {
         Meseta::start(&["run", &master, &format!("--resources={resources}"), &format!("--command={command}")])
     };
     let mut busy = start("cpus:3;mem:32", "sleep 1000");
-    busy.wait_for("TASK_RUNNING");
+    busy.wait_for_start();
     let mut waiting = start("cpus:2;mem:32", "true");
     let mut impossible = start("cpus:64;mem:32", "true");
     impossible.wait_for("can never fit here: cpus: 64 needed, 4 available");
@@ -145,7 +145,7 @@ fn a_job_runs_as_its_caller_and_may_use_gpus() {
     let cluster = LocalCluster::start(directory.path());
     let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     let answer = get(&cluster.address, "/frameworks");
     let (_, body) = answer.split_once("\r\n\r\n").unwrap();
     let page: serde_json::Value = serde_json::from_str(body).unwrap();
@@ -183,7 +183,7 @@ fn run_never_changes_an_active_job_and_repeats_an_ended_one() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
     let mut first = run(&cluster.address, &["--name=only", "--command=sleep 1000"]);
-    first.wait_for("TASK_RUNNING");
+    first.wait_for_start();
     let (status, _, stderr) = run(&cluster.address, &["--name=only", "--command=true"]).wait();
     assert_eq!(status.code(), Some(65), "{stderr:?}");
     first.signal(Signal::SIGINT);

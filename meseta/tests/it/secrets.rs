@@ -76,7 +76,7 @@ fn tasks_get_secrets_that_no_file_page_or_log_contains() {
     let finish = directory.path().join("finish");
     let wait = format!("while ! test -e {}; do sleep 0.05; done; {PRINT_HASH}", finish.display());
     let mut job = start(&address, &wait, "");
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     cluster.agent.signal(Signal::SIGKILL);
     let (_, _, first_log) = cluster.agent.wait();
     let agent = start_agent(directory.path(), &address);
@@ -124,7 +124,7 @@ fn secret_volumes_survive_their_agent_and_leave_nothing() {
     let wait = format!("while ! test -e {}; do sleep 0.05; done", finish.display());
     let command = format!("id -un; stat -c '%U %a' keys/db; {wait}; sha256sum < keys/db");
     let mut job = start_with(&address, &command, &["--secret_volume=keys/db=db", "--user=nobody"], "");
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     cluster.agent.signal(Signal::SIGKILL);
     let (_, _, first_log) = cluster.agent.wait();
     let agent = start_agent(directory.path(), &address);

@@ -1,5 +1,6 @@
 //! Starts the program and reads its output.
 
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::TcpStream;
@@ -29,6 +30,8 @@ pub(crate) struct Meseta {
     lines: Receiver<Line>,
     /// Lines that were read already.
     output: Vec<Line>,
+    /// Lines of standard output that have overtaken the start of their task. The next waits search them first.
+    early: VecDeque<String>,
     /// The value of `--work_dir`.
     work_dir: Option<String>,
 }
@@ -80,7 +83,13 @@ impl Meseta {
             });
         }
         let work_dir = arguments.iter().find_map(|argument| argument.strip_prefix("--work_dir="));
-        Self { child, lines, output: Vec::new(), work_dir: work_dir.map(str::to_owned) }
+        Self {
+            child,
+            lines,
+            output: Vec::new(),
+            early: VecDeque::new(),
+            work_dir: work_dir.map(str::to_owned),
+        }
     }
 
     /// Returns the process ID.
@@ -92,8 +101,24 @@ impl Meseta {
         kill(Pid::from_raw(self.child.id() as i32), signal).unwrap();
     }
 
+    /// Waits until `meseta run` reports that its task runs. The first output of the task may arrive before that report.
+    pub(crate) fn wait_for_start(&mut self) {
+        let known = self.output.len();
+        self.wait_for("TASK_RUNNING");
+        self.early = self.output[known..]
+            .iter()
+            .filter(|line| !line.from_stderr)
+            .map(|line| line.text.clone())
+            .collect();
+    }
+
     /// Waits for a line with this text, and returns the word after the text.
     pub(crate) fn wait_for(&mut self, text: &str) -> String {
+        while let Some(line) = self.early.pop_front() {
+            if let Some((_, rest)) = line.split_once(text) {
+                return rest.split_whitespace().next().unwrap_or_default().to_owned();
+            }
+        }
         loop {
             match self.lines.recv_timeout(TIMEOUT) {
                 Ok(line) => {

@@ -78,7 +78,7 @@ impl Workplace {
     fn task(&self, name_and_flags: &str, script: &str) -> Meseta {
         let mut job =
             self.spawn(&format!("run --cpus=0.1 --mem=64MB --name={name_and_flags} --command"), &[script]);
-        job.wait_for("TASK_RUNNING");
+        job.wait_for_start();
         job
     }
 

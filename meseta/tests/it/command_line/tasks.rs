@@ -198,6 +198,6 @@ fn tasks_that_the_master_has_forgotten_are_read_by_the_history_of_their_job() {
 fn kill_succeeds_if_the_master_forgets_the_task_at_once() {
     let place = Workplace::start_with(&["--max_completed_tasks_per_framework=1"], &[]);
     let mut job = place.task("pair --array=0-1", "sleep 1000");
-    job.wait_for("TASK_RUNNING");
+    job.wait_for_start();
     assert_eq!(place.succeed("kill --all pair.").lines().count(), 2);
 }
