@@ -51,7 +51,7 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 37 | `LaunchPlan::device_groups` |
 /// | 38 | the GPUs of a task that has survived a restore |
 /// | 39 | `Assignment::order` |
-pub const PROTOCOL: u32 = 39;
+pub const PROTOCOL: u32 = 199;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 5;
