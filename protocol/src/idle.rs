@@ -1,4 +1,4 @@
-//! The framework messages about idle tasks. Agents measure, and the scheduler of jobs decides. Not in Mesos.
+//! The framework messages about idleness and load. Agents measure, and the scheduler of jobs decides. Not in Mesos.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,6 +7,8 @@ use std::time::Duration;
 pub const MAX_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// The label by which the scheduler marks the tasks of an interactive session.
 pub const SESSION_LABEL: &str = "meseta.session";
+/// The label by which the scheduler requests a [`LoadSample`] of a task in each interval.
+pub const LOAD_LABEL: &str = "meseta.load";
 /// Start of a message whose rest the command executor adds to the standard error of its task.
 pub const NOTICE_PREFIX: &str = "meseta: ";
 
@@ -31,5 +33,30 @@ impl IdleReport {
 impl fmt::Display for IdleReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "idle {} {}", self.session.as_millis(), self.gpus.as_millis())
+    }
+}
+
+/// The load of a task since its previous sample. The agent sends it in the name of the executor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoadSample {
+    /// The used CPUs, in thousandths.
+    pub cpu_millis: u32,
+    /// The average utilization of the task's GPUs. Absent if it has none, or their utilization is unknown.
+    pub gpu_percent: Option<u32>,
+}
+
+impl LoadSample {
+    /// Reads a message of the form `load THOUSANDTHS [PERCENT]`. Returns `None` for other messages.
+    pub fn from_message(message: &[u8]) -> Option<Self> {
+        let mut words = str::from_utf8(message).ok()?.strip_prefix("load ")?.split(' ');
+        let cpu_millis = words.next()?.parse().ok()?;
+        Some(Self { cpu_millis, gpu_percent: words.next().and_then(|word| word.parse().ok()) })
+    }
+}
+
+impl fmt::Display for LoadSample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "load {}", self.cpu_millis)?;
+        self.gpu_percent.map_or(Ok(()), |percent| write!(f, " {percent}"))
     }
 }

@@ -89,6 +89,8 @@ pub enum Input {
     },
     /// A container of a job is idle, or is in use again.
     IdlenessMeasured { container_id: ContainerId, report: protocol::idle::IdleReport },
+    /// The load of a container was measured, because its service scales by it.
+    LoadMeasured { container_id: ContainerId, sample: protocol::idle::LoadSample },
     /// The QoS controller requests the end of a container with revocable resources.
     Preempt { container_id: ContainerId, message: String },
     /// The work requested by [`Output::ChangeVolumes`] has ended.

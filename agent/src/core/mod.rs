@@ -163,7 +163,10 @@ impl Agent {
             Input::RevocableEstimated { total } => self.revocable_estimated(total, out),
             Input::HealthChecked { problem } => self.health_checked(problem, out),
             Input::IdlenessMeasured { container_id, report } => {
-                self.report_idleness(&container_id, report, out)
+                self.report_measurement(&container_id, &report, out)
+            }
+            Input::LoadMeasured { container_id, sample } => {
+                self.report_measurement(&container_id, &sample, out)
             }
             Input::Preempt { container_id, message } => self.preempt(container_id, message, out),
             Input::Shutdown => self.operator_shutdown(now, out),

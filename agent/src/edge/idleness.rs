@@ -1,5 +1,7 @@
 //! Measures for how long the tasks of jobs have been idle, and reports that to their scheduler, which alone knows the
 //! other members of a gang. Only observed time counts, so all times start at zero when the agent restarts.
+//!
+//! The same samples yield the load of the services that scale by it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,13 +11,36 @@ use access::IdleLimits;
 use containerizer::plan::Usage;
 use libactor::Time;
 use libactor::sync::lock;
-use protocol::idle::{IdleReport, MAX_SAMPLE_INTERVAL};
+use protocol::idle::{IdleReport, LOAD_LABEL, LoadSample, MAX_SAMPLE_INTERVAL};
 use protocol::{ContainerId, Owner};
 
 use super::api::Api;
 use super::limits::{BUSY_CPU_PERCENT, SAMPLES_PER_IDLE_LIMIT};
 use super::snapshot::Snapshot;
 use crate::core::Input;
+
+/// The CPU time of a container at its last load sample.
+#[derive(Debug, Default)]
+struct LoadMeter {
+    sampled_at: Option<Time>,
+    cpu_time: Duration,
+}
+
+impl LoadMeter {
+    /// Returns the load since the last sample, unless that was too recent for a steady value.
+    fn advance(&mut self, usage: &Usage, now: Time) -> Option<LoadSample> {
+        let elapsed = self.sampled_at.map(|at| now.since(at));
+        if elapsed.is_some_and(|elapsed| elapsed < MAX_SAMPLE_INTERVAL / 2) {
+            return None;
+        }
+        self.sampled_at = Some(now);
+        let previous = std::mem::replace(&mut self.cpu_time, usage.cpus_user + usage.cpus_system);
+        let cpu_millis = self.cpu_time.checked_sub(previous)?.as_micros() / elapsed?.as_millis();
+        let percents: Option<u32> = usage.gpus.iter().map(|gpu| gpu.utilization_percent).sum();
+        let gpu_percent = percents.and_then(|sum| sum.checked_div(usage.gpus.len() as u32));
+        Some(LoadSample { cpu_millis: cpu_millis.try_into().ok()?, gpu_percent })
+    }
+}
 
 /// The observations of one container.
 #[derive(Debug, Default)]
@@ -25,6 +50,7 @@ struct IdleClock {
     cpu_time: Duration,
     has_input: bool,
     is_reported: bool,
+    load: LoadMeter,
 }
 
 impl IdleClock {
@@ -55,7 +81,7 @@ impl IdleClock {
     }
 }
 
-/// The clocks of the containers to which a limit applies.
+/// The clocks of the containers to which a limit applies, or whose load is reported.
 #[derive(Debug, Default)]
 pub(crate) struct IdleClocks(Mutex<BTreeMap<ContainerId, IdleClock>>);
 
@@ -68,13 +94,14 @@ impl IdleClocks {
     }
 }
 
-struct LimitedContainer {
+struct SampledContainer {
     pid: u32,
     has_gpus: bool,
     limits: IdleLimits,
+    reports_load: bool,
 }
 
-fn limited_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, LimitedContainer> {
+fn sampled_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, SampledContainer> {
     let directory = api.policy.latest().directory;
     let mut all = BTreeMap::new();
     for view in snapshot.framework_views() {
@@ -86,11 +113,15 @@ fn limited_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, L
             limits
                 .session
                 .take_if(|_| !labels.clone().any(|label| label.key == protocol::idle::SESSION_LABEL));
+            let reports_load = labels.clone().any(|label| label.key == LOAD_LABEL);
             if let Some(pid) = run.os_pid
-                && limits.shortest().is_some()
+                && (reports_load || limits.shortest().is_some())
                 && labels.any(|label| label.key == ::api::jobs::JOB_LABEL)
             {
-                all.insert(run.container_id.clone(), LimitedContainer { pid, has_gpus, limits });
+                all.insert(
+                    run.container_id.clone(),
+                    SampledContainer { pid, has_gpus, limits, reports_load },
+                );
             }
         }
     }
@@ -99,7 +130,7 @@ fn limited_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, L
 
 async fn sample(api: &Api) -> Vec<Input> {
     let Some(snapshot) = api.view.snapshot().await else { return Vec::new() };
-    let containers = limited_containers(api, &snapshot);
+    let containers = sampled_containers(api, &snapshot);
     let processes = containers.iter().map(|(id, container)| (id.clone(), container.pid)).collect();
     let measured = api.statistics.measure_containers(processes).await;
     let mut clocks = lock(&api.idle_clocks.0);
@@ -108,7 +139,13 @@ async fn sample(api: &Api) -> Vec<Input> {
     for (container_id, container) in containers {
         let clock = clocks.entry(container_id.clone()).or_default();
         let usage = measured.get(&container_id).map(|measurement| &measurement.usage);
-        clock.advance(usage, container.has_gpus, api.node.clock().now());
+        let now = api.node.clock().now();
+        if container.reports_load
+            && let Some(sample) = usage.and_then(|usage| clock.load.advance(usage, now))
+        {
+            inputs.push(Input::LoadMeasured { container_id: container_id.clone(), sample });
+        }
+        clock.advance(usage, container.has_gpus, now);
         inputs.extend(
             clock.report(container.limits).map(|report| Input::IdlenessMeasured { container_id, report }),
         );
@@ -116,18 +153,16 @@ async fn sample(api: &Api) -> Vec<Input> {
     inputs
 }
 
-/// Takes samples while any team or user has a limit, until the agent terminates.
+/// Takes samples until the agent terminates.
 pub(crate) async fn watch(api: Arc<Api>) {
     let mut policies = api.policy.changes();
     loop {
-        let Some(limit) = IdleLimits::of_anyone(&api.policy.latest().directory).shortest() else {
-            lock(&api.idle_clocks.0).clear();
-            if policies.changed().await.is_err() {
-                return;
-            }
-            continue;
-        };
-        api.node.clock().sleep(MAX_SAMPLE_INTERVAL.min(limit / SAMPLES_PER_IDLE_LIMIT)).await;
+        let shortest = IdleLimits::of_anyone(&api.policy.latest().directory).shortest();
+        if let Some(limit) = shortest {
+            api.node.clock().sleep(MAX_SAMPLE_INTERVAL.min(limit / SAMPLES_PER_IDLE_LIMIT)).await;
+        } else if let Ok(Err(_closed)) = tokio::time::timeout(MAX_SAMPLE_INTERVAL, policies.changed()).await {
+            return;
+        }
         for input in sample(&api).await {
             if api.feeder.feed(input).await.is_err() {
                 return;
@@ -166,6 +201,21 @@ mod tests {
     fn one_busy_or_unmeasured_gpu_counts_as_work() {
         assert_eq!(observe(0, &[Some(0), Some(1)], false), [0, 0]);
         assert_eq!(observe(0, &[Some(0), None], false), [0, 0]);
+    }
+
+    #[test]
+    fn load_needs_two_samples_with_a_rising_cpu_time() {
+        let gpus =
+            [20, 60].map(|percent| GpuUsage { utilization_percent: Some(percent), ..GpuUsage::default() });
+        let mut meter = LoadMeter::default();
+        let mut sample = |cpu_secs: u32, at_secs: u32| {
+            let usage = Usage { cpus_user: SECOND * cpu_secs, gpus: gpus.to_vec(), ..Usage::default() };
+            meter.advance(&usage, Time::default() + SECOND * at_secs)
+        };
+        assert_eq!(sample(100, 0), None);
+        assert_eq!(sample(101, 1), None);
+        assert_eq!(sample(102, 5), Some(LoadSample { cpu_millis: 400, gpu_percent: Some(40) }));
+        assert_eq!(sample(50, 10), None);
     }
 
     #[test]

@@ -14,7 +14,7 @@
 //! | `containers` | its calls on nested and standalone containers |
 //! | `v0` | the older, read-only endpoints |
 //! | `statistics`, `job_metrics` | resource usage of containers, and its sums by job |
-//! | `idleness` | the times for which jobs have been idle |
+//! | `idleness` | the times for which jobs have been idle, and the load of services |
 //! | `sandboxes` | serves sandboxes as files |
 //! | `inspector` | reads files and usage for the clients of a master |
 //! | `volumes`, `volume_files` | creates and erases persistent volumes; exports and imports their files |

@@ -9,6 +9,7 @@
 //! | [`backups`] | the backups of a master, and their key |
 //! | [`events`], [`notifications`], [`targets`] | what happens to jobs, who learns of it, and what Prometheus scrapes |
 //! | [`uploads`] | the projects and files that users send along with their jobs |
+//! | [`scaling`] | the load of services, and the agents that the queue needs |
 //! | [`usage`] | the records of ended tasks, and their sums |
 //! | [`volumes`] | persistent volumes and their files |
 //! | [`tasks`] | finding and killing the tasks of all frameworks |
@@ -54,6 +55,7 @@ pub mod notifications;
 pub mod permissions;
 pub mod recovery;
 pub mod sandboxes;
+pub mod scaling;
 pub mod secrets;
 pub mod targets;
 pub mod tasks;

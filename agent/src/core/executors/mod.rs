@@ -75,10 +75,10 @@ impl Agent {
     }
 
     /// Passes a measurement to the scheduler. The next one replaces a lost message.
-    pub(in crate::core) fn report_idleness(
+    pub(in crate::core) fn report_measurement(
         &mut self,
         container_id: &ContainerId,
-        report: protocol::idle::IdleReport,
+        report: &impl std::fmt::Display,
         out: &mut Vec<Output>,
     ) {
         if let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() {

@@ -11,6 +11,7 @@
 //! # Ok::<(), api::job_file::JobFileError>(())
 //! ```
 
+mod autoscale;
 mod calendar;
 mod constraint;
 mod diagnose;
@@ -53,6 +54,7 @@ use utoipa::ToSchema;
 
 use crate::notifications::NotifyRule;
 
+pub use autoscale::AutoscaleSpec;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
 pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
@@ -237,6 +239,10 @@ pub struct JobSpec {
     pub instances: Option<u32>,
     /// Services: a check that a task must pass to receive traffic. Failing it never kills the task.
     pub readiness: Option<Box<CheckSpec>>,
+    /// Services: let the load decide the number of tasks. Use this instead of `instances`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<AutoscaleSpec>"))]
+    pub autoscale: Since<190, Option<Box<AutoscaleSpec>>>,
     /// Services: how to roll out a new version.
     #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
     pub update: Sparse<UpdatePolicy>,
@@ -554,7 +560,11 @@ impl JobSpec {
     }
 
     /// Returns the number of instances, array tasks or nodes.
+    /// For a service that scales by its load, this is the upper bound.
     pub fn size(&self) -> u32 {
+        if let Some(rules) = self.autoscale.as_deref() {
+            return rules.max;
+        }
         self.instances.unwrap_or_else(|| self.elements().saturating_mul(self.members()))
     }
 
@@ -629,6 +639,7 @@ impl JobSpec {
             instances: None,
             priority: 0,
             class: None,
+            autoscale: self.autoscale_of_tasks().into(),
             prefer: Vec::new(),
             time_limit: None,
             update: Sparse::default(),

@@ -94,6 +94,7 @@ impl JobSpec {
             "must not start with 'meseta.'",
         )?;
         self.validate_kind()?;
+        self.validate_autoscale()?;
         self.validate_queueing()?;
         self.validate_policies()?;
         self.validate_queue_options()?;

@@ -666,6 +666,8 @@ pub struct JobDetails {
     pub tasks: Vec<TaskReport>,
     /// The retained runs of a scheduled job, oldest first.
     pub runs: Vec<JobSummary>,
+    /// The state of the autoscaler, if the job is an active service that scales by its load.
+    pub scaling: Option<crate::scaling::ScalingStatus>,
     /// The retained versions, oldest first.
     pub versions: Vec<VersionReport>,
     /// Recent events, oldest first.
@@ -824,6 +826,8 @@ pub struct ServiceEndpoints {
     /// Maps each active task's ID to whether it should receive traffic.
     #[schema(value_type = BTreeMap<String, bool>)]
     pub tasks: BTreeMap<TaskId, bool>,
+    /// Present if the service scales by its requests.
+    pub scaling: Option<crate::scaling::IngressScaling>,
 }
 
 /// One of a service's ports, with the addresses of the tasks that listen on it.
