@@ -136,7 +136,7 @@ impl Jobs {
         template: u64,
         is_wanted: impl Fn(&Retry) -> bool,
     ) -> BTreeSet<u32> {
-        let size = self.current(name).spec.size();
+        let size = self.size(name);
         let own =
             self.tables.jobs[name].retries.range(instance_key(template, 0)..instance_key(template + 1, 0));
         own.filter(|(_, retry)| is_wanted(retry))

@@ -64,8 +64,7 @@ fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<TaskKey> {
 }
 
 impl Bounds {
-    fn of(spec: &JobSpec) -> Self {
-        let size = spec.size() as usize;
+    fn of(spec: &JobSpec, size: usize) -> Self {
         let min_ready = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
         if spec.is_exclusive() {
             return Self { min_ready: min_ready.min(size.saturating_sub(1)), max_total: size };
@@ -76,6 +75,11 @@ impl Bounds {
 }
 
 impl Jobs {
+    /// Returns the number of tasks that an existing job should have now.
+    pub fn size(&self, name: &JobId) -> u32 {
+        self.current(name).spec.size()
+    }
+
     /// Returns the last working version, if its tasks differ from those of the current one.
     pub(crate) fn fallback(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
         let stable = self.version(name, self.tables.jobs[name].stable?);
@@ -86,7 +90,7 @@ impl Jobs {
     pub(crate) fn canaries(&self, name: &JobId) -> Option<usize> {
         let rollout = self.tables.jobs[name].rollout.as_ref()?;
         let spec = &self.current(name).spec;
-        let count = spec.update.canaries.min(spec.size()) as usize;
+        let count = spec.update.canaries.min(self.size(name)) as usize;
         (count > 0 && !rollout.promoted && self.fallback(name).is_some()).then_some(count)
     }
 
@@ -138,7 +142,11 @@ impl Jobs {
     fn finish_moves(&self, name: &JobId, census: &Census<'_>) -> Vec<TaskKey> {
         let spec = &self.current(name).spec;
         let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
-        let needed = if is_blocked { Bounds::of(spec).min_ready } else { spec.size() as usize };
+        let needed = if is_blocked {
+            Bounds::of(spec, self.size(name) as usize).min_ready
+        } else {
+            self.size(name) as usize
+        };
         let others = census.old.iter().chain(&census.moving);
         let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
         self.spare_instances(&census.moving, &mut available, needed)
@@ -172,7 +180,7 @@ impl Jobs {
             live.into_iter().partition(|(_, task)| self.must_move(name, task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
-        if !old.is_empty() || new.len() > spec.size() as usize {
+        if !old.is_empty() || new.len() > self.size(name) as usize {
             self.sort_for_stopping(spec, &mut new);
             self.sort_for_stopping(spec, &mut old);
         }
@@ -207,7 +215,7 @@ impl Jobs {
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Instance| spec.is_stateful() && task.position >= spec.size();
+        let is_surplus = |task: &Instance| spec.is_stateful() && task.position >= self.size(&spec.name);
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
                 is_surplus(task),
@@ -239,7 +247,7 @@ impl Jobs {
         let holds_position = |task: &&Instance| {
             version.spec.is_exclusive() || (task.template == version.template && self.stays(name, task))
         };
-        let size = self.current(name).spec.size().min(if version.spec.single { 1 } else { u32::MAX });
+        let size = self.size(name).min(if version.spec.single { 1 } else { u32::MAX });
         let positions = free_positions(
             size,
             self.tasks(name).filter(holds_position).map(|task| task.position).chain(delayed),
@@ -267,10 +275,10 @@ impl Jobs {
         let Census { new, old, moving, settled, leaving } = census;
         let version = self.current(name);
         let spec = &version.spec;
-        let size = spec.size() as usize;
-        let Bounds { min_ready, max_total } = Bounds::of(spec);
+        let size = self.size(name) as usize;
+        let Bounds { min_ready, max_total } = Bounds::of(spec, size);
         let misplaced =
-            new.iter().filter(|(_, task)| spec.is_stateful() && task.position >= spec.size()).count();
+            new.iter().filter(|(_, task)| spec.is_stateful() && task.position >= self.size(name)).count();
         let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
         let mut available =
             settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
@@ -303,7 +311,7 @@ impl Jobs {
         count: usize,
     ) -> Moves {
         let version = self.current(name);
-        let size = version.spec.size() as usize;
+        let size = self.size(name) as usize;
         // Canaries of a version that was never promoted go first.
         let mut old = census.old.clone();
         old.sort_by_key(|(_, task)| task.template == stable.template);
@@ -317,7 +325,7 @@ impl Jobs {
 
     /// Retains the new instances that serve, and fills up with the stable version.
     fn hold(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
-        let size = self.current(name).spec.size() as usize;
+        let size = self.size(name) as usize;
         let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
             census.new.iter().partition(|(_, task)| task.is_serving());
         kept.extend(&census.old);
@@ -332,7 +340,7 @@ impl Jobs {
         let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
         let version = self.current(name).clone();
         let settled = self.census(name).settled;
-        let size = version.spec.size() as usize;
+        let size = self.size(name) as usize;
         if settled == size && self.tasks(name).count() == size {
             self.complete_rollout(name);
             return;

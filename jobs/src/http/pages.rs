@@ -112,7 +112,7 @@ impl Caller<'_> {
             number: *version.job_number,
             team: name.team(),
             name: Some(name.clone()),
-            tasks: (spec.size() as usize).saturating_sub(started),
+            tasks: (self.jobs.size(name) as usize).saturating_sub(started),
             resources: launch::sizes(spec).into_iter().sum::<Resources>().to_string(),
             submitted_at: seconds(job.submitted_at),
         }

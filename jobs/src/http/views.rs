@@ -26,7 +26,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
-    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(spec.size()) };
+    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.size(name)) };
     let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
     let running = (running_tasks + jobs.active_runs(name).len()) as u64;
     let wait = if depth == Depth::RecordsOnly && jobs.waits_for_resources(name) {

@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`jobs`], [`job_file`] | services, batch jobs and scheduled jobs |
+//! | [`application`] | several jobs that are started and stopped together |
 //! | [`backups`] | the backups of a master, and their key |
 //! | [`events`], [`notifications`], [`targets`] | what happens to jobs, who learns of it, and what Prometheus scrapes |
 //! | [`uploads`] | the projects and files that users send along with their jobs |
@@ -36,6 +37,7 @@
 #![warn(missing_docs)]
 
 pub mod allocation;
+pub mod application;
 pub mod backups;
 pub mod cluster;
 pub mod diagnosis;

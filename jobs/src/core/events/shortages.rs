@@ -29,7 +29,7 @@ impl Jobs {
         let Some(version) = self.find_current(name).filter(|one| one.spec.kind() == JobKind::Service) else {
             return;
         };
-        let wanted = version.spec.size() as usize;
+        let wanted = self.size(name) as usize;
         let ready = self.tasks(name).filter(|task| task.is_serving()).count();
         let job = &self.tables.jobs[name];
         if !job.is_active() {

@@ -41,7 +41,7 @@ impl Jobs {
         let mut positions: Vec<u32> = self.tasks(name).map(|task| task.position).collect();
         positions.sort_unstable();
         if self.recovery.last.is_some_and(|hold| hold.cause == HoldCause::NoState)
-            && positions.into_iter().eq(0..self.current(name).spec.size())
+            && positions.into_iter().eq(0..self.size(name))
             && self.tasks(name).all(|task| task.template != UNKNOWN_TEMPLATE)
         {
             self.edit_recovery(name).is_exempt = true;

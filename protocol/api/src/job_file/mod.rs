@@ -21,6 +21,7 @@ mod file_pattern;
 mod gpus;
 mod habits;
 mod id;
+mod lifecycle;
 pub mod limits;
 mod outline;
 mod parse;
@@ -61,6 +62,7 @@ pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
 pub use file_pattern::{FilePattern, PatternField, PatternValues};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
 pub use id::JobId;
+pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
 pub use session::SessionSpec;
@@ -104,6 +106,10 @@ pub struct JobSpec {
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub team: Option<TeamName>,
+    /// The application that the job belongs to. 'meseta up' sets it.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub application: Since<110, Option<String>>,
     /// The job type (required). A service runs until it is stopped, a batch job runs to completion, and a
     /// scheduled job starts batch runs on a schedule.
     #[serde(rename = "type")]
@@ -223,7 +229,7 @@ pub struct JobSpec {
     /// Never run two copies of a task at once. The old task stops before its replacement starts, and tasks
     /// are not replaced while their agent is unreachable.
     pub single: bool,
-    /// How long to wait before restarting a failed task.
+    /// How long to wait before restarting a failed task, and when to give up.
     #[cfg_attr(test, schemars(with = "RestartPolicy"))]
     pub restart: Sparse<RestartPolicy>,
     /// Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
@@ -246,6 +252,15 @@ pub struct JobSpec {
     /// Services: how to roll out a new version.
     #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
     pub update: Sparse<UpdatePolicy>,
+    /// Services: a task that must succeed before the first start and before each update, such as a migration.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<BeforeUpdate>"))]
+    pub before_update: Since<112, Option<Box<BeforeUpdate>>>,
+    /// Services: run one task on every agent that meets the constraints, including agents that join later. These
+    /// tasks stay on an agent that is drained.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub every_agent: Since<111, bool>,
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
     /// SIGTERM. Default: 2s if the service has ports.
     pub shutdown_delay: Option<Written<Span>>,

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use protocol::notation::Span;
+use protocol::version::Since;
 use protocol::{Scalar, UnixTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Cron, Dependency, Interval, Portion, Written, Zone, is_default};
+use super::{Cron, Dependency, Interval, Portion, RestartCondition, Written, Zone, is_default};
 
 crate::share_defaults!(UpdatePolicy, RestartPolicy);
 
@@ -110,11 +111,30 @@ pub struct RestartPolicy {
     pub factor: Written<Scalar>,
     /// Maximum delay. An instance that ran at least this long before failing is restarted immediately.
     pub max_delay: Written<Span>,
+    /// Services: give up on an instance that fails again after this many restarts. Default: no limit.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<u32>"))]
+    pub attempts: Since<113, Option<u32>>,
+    /// Services: the period in which the attempts are counted, from the first failure on. Default: until the next update.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
+    pub window: Since<114, Option<Written<Span>>>,
+    /// Services: restart after every "exit" (the default), or only after a "failure".
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "RestartCondition"))]
+    pub on: Since<115, RestartCondition>,
 }
 
 impl Default for RestartPolicy {
     fn default() -> Self {
-        Self { delay: Written::of("1s"), factor: Written::of("2"), max_delay: Written::of("5m") }
+        Self {
+            delay: Written::of("1s"),
+            factor: Written::of("2"),
+            max_delay: Written::of("5m"),
+            attempts: Since::default(),
+            window: Since::default(),
+            on: Since::default(),
+        }
     }
 }
 

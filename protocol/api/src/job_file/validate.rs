@@ -97,6 +97,7 @@ impl JobSpec {
         self.validate_autoscale()?;
         self.validate_queueing()?;
         self.validate_policies()?;
+        self.validate_lifecycle()?;
         self.validate_queue_options()?;
         self.validate_containers()?;
         self.validate_workplace()?;
@@ -510,7 +511,7 @@ impl JobSpec {
     }
 }
 
-fn validate_container(
+pub(super) fn validate_container(
     prefix: &str,
     command: Option<&CommandLine>,
     has_image: bool,

@@ -1,0 +1,124 @@
+//! Services on every agent, the task before an update, limits for restarts, and membership in an application.
+
+use std::collections::BTreeMap;
+
+use protocol::notation::Span;
+use serde::{Deserialize, Serialize};
+
+use super::limits::MAX_RESTART_ATTEMPTS;
+use super::validate::{Validity, require};
+use super::{CommandLine, JobKind, JobSpec, Rule, TaskSize, UpdatePolicy, Written};
+
+/// A task that must succeed before a new version of a service starts, such as a database migration. It has the image,
+/// the environment, the secrets, the files and the network of the new version.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct BeforeUpdate {
+    /// Required. A shell command, or a program and its arguments as a list.
+    pub command: Option<CommandLine>,
+    /// Environment variables to set in addition to those of the service.
+    pub env: BTreeMap<String, String>,
+    /// Resources to allocate to the task. Default: those of one instance.
+    pub resources: Option<TaskSize>,
+    /// Kill the task once it has run for this long. Default: the deadline of the update.
+    pub time_limit: Option<Written<Span>>,
+    /// How many times to retry the task if it fails.
+    pub retries: u32,
+}
+
+/// The exits after which an instance of a service starts again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RestartCondition {
+    /// Restart after every exit.
+    #[default]
+    Exit,
+    /// Restart only after a failure. An instance that exits with status 0 has finished its work.
+    Failure,
+}
+
+impl JobSpec {
+    /// Returns the name without the application and the team, such as `db` for `shop/db@ml`.
+    pub fn short_name(&self) -> &str {
+        let name = self.name.base();
+        let application = self.application.as_deref();
+        application.and_then(|prefix| name.strip_prefix(prefix)?.strip_prefix('/')).unwrap_or(name)
+    }
+
+    pub(super) fn validate_lifecycle(&self) -> Validity {
+        require(
+            self.application.is_none() || self.short_name() != self.name.base(),
+            "application",
+            "must be the first part of the job's name, as \"shop\" is in \"shop/db\": remove it",
+        )?;
+        let is_service = self.kind() == JobKind::Service;
+        for (field, is_set) in
+            [("every_agent", *self.every_agent), ("before_update", self.before_update.is_some())]
+        {
+            require(is_service || !is_set, field, "is only for services: remove it, or change the type")?;
+        }
+        for (field, is_set) in [
+            ("restart.attempts", self.restart.attempts.is_some()),
+            ("restart.on", *self.restart.on != RestartCondition::default()),
+        ] {
+            require(is_service || !is_set, field, "is only for services: use 'retries' for other jobs")?;
+        }
+        require(
+            *self.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),
+            "restart.attempts",
+            &format!("can be at most {MAX_RESTART_ATTEMPTS}: remove it to restart without a limit"),
+        )?;
+        require(
+            self.restart.window.is_none() || *self.restart.attempts > Some(0),
+            "restart.window",
+            "has no effect without attempts: remove it, or set 'restart.attempts'",
+        )?;
+        self.validate_every_agent()?;
+        self.validate_before_update()
+    }
+
+    fn validate_every_agent(&self) -> Validity {
+        if !*self.every_agent {
+            return Ok(());
+        }
+        for (field, is_set) in [
+            ("instances", self.instances.is_some()),
+            ("single", self.single),
+            ("prefer", !self.prefer.is_empty()),
+            ("replace_after", self.replace_after.is_some()),
+            ("update.canaries", self.update.canaries > 0),
+            ("update.max_surge", self.update.max_surge != UpdatePolicy::default().max_surge),
+        ] {
+            require(
+                !is_set,
+                field,
+                "does not work with 'every_agent', which runs one task per agent: remove it",
+            )?;
+        }
+        require(
+            !self.is_stateful() && !self.is_bound(),
+            "volumes",
+            "cannot be persistent with 'every_agent': use 'host_path' for data that belongs to each agent",
+        )?;
+        for constraint in &self.constraints {
+            require(
+                matches!(
+                    constraint.rule,
+                    Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_)
+                ),
+                "constraints",
+                &format!("allow only ==, !=, HAS, LIKE and UNLIKE with 'every_agent': remove '{constraint}'"),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn validate_before_update(&self) -> Validity {
+        let Some(task) = self.before_update.as_deref() else { return Ok(()) };
+        let size = task.resources.as_ref().unwrap_or(&self.resources);
+        require(task.command.is_some(), "before_update.command", "is missing: set the command to run")?;
+        super::validate::validate_container("before_update.", task.command.as_ref(), false, size)
+    }
+}
