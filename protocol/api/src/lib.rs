@@ -23,6 +23,7 @@
 //! | [`teams`] | teams and users |
 //! | [`login`] | how a client without a token logs in |
 //! | [`diagnosis`] | the condition and the logs of masters and agents |
+//! | [`ingress`] | the reports of load balancers, and the addresses of services |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -47,6 +48,7 @@ pub mod explain;
 pub mod host_list;
 pub mod hosts;
 pub mod images;
+pub mod ingress;
 pub mod job_file;
 pub mod jobs;
 pub mod keys;

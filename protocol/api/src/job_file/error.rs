@@ -80,6 +80,9 @@ pub enum ValueError {
         "'{0:.200}' is not the path of a file with the placeholders %j, %J, %A, %a, %x, %u, %N, %n, %t, %s and %%"
     )]
     FilePattern(String),
+    /// The value names no [`CertificateSource`](super::CertificateSource).
+    #[error("'{0:.100}' is not a source of certificates: expected acme, cluster, secret:NAME or none")]
+    Certificate(String),
     /// The value names no [`Workplace`](super::Workplace).
     #[error("'{0}' is not a workplace: expected shared, upload or sandbox")]
     Workplace(String),

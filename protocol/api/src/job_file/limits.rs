@@ -35,6 +35,12 @@ pub const MAX_STEP_NODES: u32 = 512;
 pub const MAX_TASKS_PER_NODE: u32 = 1024;
 /// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
+/// Maximum length of a host name or a path of a route, in bytes. Source: DNS.
+pub const MAX_HOST_BYTES: usize = 253;
+/// Maximum number of paths of a route. The ingress may compare each request with all of them.
+pub const MAX_ROUTE_PATHS: usize = 16;
+/// Maximum time for which open streams can delay the end of an instance.
+pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// Maximum number of preferences of a job. Each one can cause a further search for an agent.
 pub const MAX_PREFERENCES: usize = 8;
 /// Maximum of any duration in a job file, so that sums of times cannot overflow.

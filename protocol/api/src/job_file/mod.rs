@@ -12,6 +12,7 @@
 //! ```
 
 mod autoscale;
+mod balancing;
 mod calendar;
 mod constraint;
 mod diagnose;
@@ -28,6 +29,7 @@ mod parse;
 mod policies;
 mod project;
 mod queue;
+mod route;
 mod session;
 mod shape;
 mod sparse;
@@ -56,6 +58,7 @@ use utoipa::ToSchema;
 use crate::notifications::NotifyRule;
 
 pub use autoscale::AutoscaleSpec;
+pub use balancing::PortBalancing;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
 pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
@@ -65,6 +68,7 @@ pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
+pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
 pub use steps::StepsSpec;
@@ -202,7 +206,7 @@ pub struct JobSpec {
     pub env: BTreeMap<String, String>,
     /// Secrets to expose as environment variables. Maps each variable name to a secret name.
     pub secrets: BTreeMap<String, String>,
-    /// Labels to attach to each task. Labels that start with HAPROXY_ configure 'meseta lb'.
+    /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
     pub labels: BTreeMap<String, String>,
     /// Files to download into the sandbox.
     pub fetch: Vec<FetchSpec>,
@@ -264,6 +268,10 @@ pub struct JobSpec {
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
     /// SIGTERM. Default: 2s if the service has ports.
     pub shutdown_delay: Option<Written<Span>>,
+    /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<IngressSpec>"))]
+    pub ingress: Since<181, Option<Box<IngressSpec>>>,
     /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     /// task gets its index in MESETA_INDEX.
     pub array: Option<Written<Array>>,
@@ -433,6 +441,10 @@ pub struct PortSpec {
     pub container_port: Option<u16>,
     /// The port that load balancers expose the service on. Default: a free port from 10000 to 20000.
     pub service_port: Option<u16>,
+    /// Services: the host names and paths under which the ingress serves this port over HTTPS.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<RouteSpec>"))]
+    pub route: Since<180, Option<Box<RouteSpec>>>,
     /// "tcp" (the default), "udp" or "udp,tcp".
     pub protocol: Option<String>,
     /// Labels for service discovery.
@@ -440,6 +452,11 @@ pub struct PortSpec {
 }
 
 impl PortSpec {
+    /// Reports whether the port accepts TCP.
+    pub fn has_tcp(&self) -> bool {
+        self.protocols().any(|protocol| protocol == "tcp")
+    }
+
     /// Returns the names of the port's protocols.
     pub fn protocols(&self) -> impl Iterator<Item = &str> {
         self.protocol.as_deref().unwrap_or("tcp").split(',')
@@ -669,7 +686,11 @@ impl JobSpec {
             array: self.array.as_ref().and_then(|array| array.with_limit(None).ok()),
             ..self.clone()
         };
-        for port in &mut spec.ports {
+        *spec.ingress = self.ingress.is_some().then(Box::default);
+        for (index, port) in spec.ports.iter_mut().enumerate() {
+            // In the network of the cluster, only a routed port takes a port of its host.
+            let is_mapped = self.network.as_deref() == Some("cluster") && self.is_routed(index);
+            *port.route = is_mapped.then(Box::default);
             port.service_port = None;
         }
         spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));

@@ -71,6 +71,7 @@ impl JobSpec {
         )?;
         self.validate_user()?;
         self.validate_gpus()?;
+        self.validate_routes()?;
         let lists = [
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),

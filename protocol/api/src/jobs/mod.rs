@@ -660,6 +660,9 @@ pub struct JobDetails {
     pub spec: JobSpec,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
+    /// The addresses of a service at the ingress, and whether they work.
+    #[serde(default)]
+    pub addresses: Vec<crate::ingress::RouteAddress>,
     /// The exact images that the current version runs, as `NAME@DIGEST`.
     pub images: Vec<String>,
     /// Active tasks, followed by finished tasks from newest to oldest.
@@ -819,6 +822,9 @@ pub struct JobPlan {
 pub struct ServiceEndpoints {
     /// The name of the service.
     pub name: JobId,
+    /// The current version of the job.
+    #[serde(default)]
+    pub version: u64,
     /// The labels of the service.
     pub labels: BTreeMap<String, String>,
     /// The ports, in the order they appear in the job file.
@@ -839,6 +845,12 @@ pub struct ServicePort {
     pub service_port: u16,
     /// Whether the job file names the service port.
     pub explicit: bool,
+    /// Whether the agents serve the service port themselves, so that load balancers must not open it.
+    #[serde(default)]
+    pub served_by_agents: bool,
+    /// The route in the job file.
+    #[schema(value_type = Option<Object>)]
+    pub route: Option<Box<crate::job_file::RouteSpec>>,
     /// Whether the port accepts TCP.
     pub tcp: bool,
     /// Whether a check uses HTTP on this port.

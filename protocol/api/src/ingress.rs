@@ -1,0 +1,163 @@
+//! The ingress: the reports of its copies, their certificates, and the addresses that users see.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::job_file::JobId;
+
+/// `GET` returns the [`IngressStatus`].
+pub const STATUS: &str = "/meseta/v1/jobs/ingress";
+/// `POST` of an [`IngressReport`] returns [`IngressInstructions`].
+pub const REPORT: &str = "/meseta/v1/jobs/ingress/report";
+
+/// The name of the job that runs the ingress, in the team `default`.
+pub const JOB_NAME: &str = "ingress";
+/// The default port for HTTP.
+pub const HTTP_PORT: u16 = 80;
+/// The default port for HTTPS.
+pub const HTTPS_PORT: u16 = 443;
+
+/// One copy of the ingress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct IngressCopy {
+    /// The ID of its task, or another unique name if the copy is no task.
+    pub name: String,
+    /// The host on which the copy runs.
+    pub host: String,
+    /// The port on which the copy accepts HTTP, if that is open.
+    pub http_port: Option<u16>,
+    /// The port on which the copy accepts HTTPS, if that is open.
+    pub https_port: Option<u16>,
+    /// The reason why the copy cannot serve all routes.
+    pub problem: Option<String>,
+}
+
+/// The state that each copy sends to the leader about once a second.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct IngressReport {
+    /// The sender of the report.
+    pub copy: IngressCopy,
+    /// The services that the copy is configured for.
+    #[schema(value_type = BTreeMap<String, ServedService>)]
+    pub services: BTreeMap<JobId, ServedService>,
+    /// The instances that can still get requests from this copy, or have open streams.
+    #[schema(value_type = Vec<String>)]
+    pub in_use: BTreeSet<SocketAddr>,
+    /// The revision of the certificates that the copy has received.
+    pub revision: Option<u64>,
+    /// The names for which the copy presents a certificate.
+    pub secured: BTreeSet<String>,
+    /// The names whose newest certificates HAProxy has rejected.
+    pub rejected: BTreeSet<String>,
+}
+
+/// A service at one copy of the ingress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct ServedService {
+    /// The version of the job whose routes are in effect.
+    pub version: u64,
+    /// The ports that the copy serves.
+    pub ports: Vec<ServedPort>,
+}
+
+/// A port of a service at one copy of the ingress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct ServedPort {
+    /// The position of the port in the job file.
+    pub index: usize,
+    /// Whether at least one instance accepts connections from the copy.
+    pub is_reachable: bool,
+    /// The reason why the service port is not open.
+    pub problem: Option<String>,
+}
+
+/// The leader's response to a report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct IngressInstructions {
+    /// The port for HTTP, if the administrator has chosen one.
+    pub http_port: Option<u16>,
+    /// The port for HTTPS, if the administrator has chosen one.
+    pub https_port: Option<u16>,
+    /// Absent if the copy has the newest revision.
+    pub certificates: Option<CertificateBundle>,
+}
+
+/// The certificates of all routes, with their private keys.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct CertificateBundle {
+    /// Changes whenever another field does.
+    pub revision: u64,
+    /// The chain and the key in PEM format, by host name or by `:PORT`. For a name without a value, the copy
+    /// continues with its previous certificate.
+    pub entries: BTreeMap<String, Option<String>>,
+    /// The host names for which the copy answers ACME's HTTP challenges.
+    pub acme_hosts: BTreeSet<String>,
+    /// The thumbprint of the ACME account, which is a part of each answer.
+    pub thumbprint: Option<String>,
+}
+
+impl fmt::Debug for CertificateBundle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CertificateBundle").field("revision", &self.revision).finish_non_exhaustive()
+    }
+}
+
+/// The ingress with the addresses that the client may see.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct IngressStatus {
+    /// The copies that have reported recently.
+    pub copies: Vec<IngressCopy>,
+    /// The addresses of services.
+    pub addresses: Vec<RouteAddress>,
+    /// The URL of the ACME server, if there is one.
+    pub acme_server: Option<String>,
+    /// The certificate of the cluster's authority for routes, in PEM format. Absent while no copy has reported.
+    pub authority: Option<String>,
+}
+
+/// An address under which the ingress serves a job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RouteAddress {
+    /// The service behind the address.
+    pub job: JobId,
+    /// The URL, such as `https://shop.example.com/api`. The host of a service port is `*`.
+    pub url: String,
+    /// Whether requests reach the service.
+    pub state: AddressState,
+    /// The reason why the address does not work, or details of its certificate.
+    pub message: String,
+}
+
+/// Whether an address works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressState {
+    /// Every host of the ingress has the route and its certificate, and reaches an instance.
+    Works,
+    /// The address should work soon without any action.
+    Pending,
+    /// Requests fail on at least one host of the ingress.
+    Broken,
+}
+
+impl fmt::Display for RouteAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { url, message, .. } = self;
+        match self.state {
+            AddressState::Works if message.is_empty() => write!(f, "{url} works"),
+            AddressState::Works => write!(f, "{url} works ({message})"),
+            AddressState::Pending => write!(f, "{url} does not work yet: {message}"),
+            AddressState::Broken => write!(f, "{url} does not work: {message}"),
+        }
+    }
+}
