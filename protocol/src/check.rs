@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use crate::CommandInfo;
+use crate::validate::Invalid;
 use crate::wire::v1;
+use crate::{CommandInfo, Label};
+
+/// The label of a task with [`ReadinessPolicy::unready_interval`].
+const UNREADY_INTERVAL_LABEL: &str = "meseta.check.unready_interval_ms";
+/// The label of a task with [`ReadinessPolicy::tolerated_failures`].
+const TOLERATED_FAILURES_LABEL: &str = "meseta.check.tolerated_failures";
 
 /// A health check. A task that fails it several times in a row is killed. Source: Mesos `HealthCheck`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +31,46 @@ pub struct Check {
     pub probe: Probe,
     /// The delay, interval and timeout of the probe.
     pub timing: ProbeTiming,
+}
+
+/// Settings for a general check that decides whether a task gets traffic. The default is the behavior of Mesos.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReadinessPolicy {
+    /// Replaces the interval of the check while the task is not ready.
+    pub unready_interval: Option<Duration>,
+    /// Number of consecutive failures after a success that are not reported.
+    pub tolerated_failures: u32,
+}
+
+impl ReadinessPolicy {
+    /// Returns the labels that carry the policy in a task.
+    pub fn to_labels(self) -> Vec<Label> {
+        let label = |key: &str, number: u32| Label { key: key.to_owned(), value: Some(number.to_string()) };
+        let mut labels = Vec::new();
+        if let Some(interval) = self.unready_interval {
+            labels.push(label(UNREADY_INTERVAL_LABEL, interval.as_millis().try_into().unwrap_or(u32::MAX)));
+        }
+        if self.tolerated_failures > 0 {
+            labels.push(label(TOLERATED_FAILURES_LABEL, self.tolerated_failures));
+        }
+        labels
+    }
+
+    /// Reads the policy from the labels of a task.
+    ///
+    /// # Errors
+    /// The value of one of the labels is not a number.
+    pub fn from_labels(labels: &[Label]) -> Result<Self, Invalid> {
+        let number = |key: &str| {
+            let label = labels.iter().find(|label| label.key == key);
+            let parsed = label.map(|label| label.value.as_deref().unwrap_or_default().parse::<u32>());
+            parsed.transpose().map_err(|_| Invalid(format!("The label '{key}' must be a number")))
+        };
+        Ok(Self {
+            unready_interval: number(UNREADY_INTERVAL_LABEL)?.map(u64::from).map(Duration::from_millis),
+            tolerated_failures: number(TOLERATED_FAILURES_LABEL)?.unwrap_or(0),
+        })
+    }
 }
 
 /// A way to determine the condition of a task.

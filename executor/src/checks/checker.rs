@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use libactor::Machine;
+use protocol::check::ReadinessPolicy;
 use protocol::wire::convert;
 use protocol::{Check, CheckStatus, HealthCheck, Probe, TaskInfo};
 
@@ -15,6 +16,7 @@ use crate::error::LaunchFailure;
 pub(crate) struct TaskChecks {
     health: Option<HealthCheck>,
     general: Option<Check>,
+    policy: ReadinessPolicy,
 }
 
 impl TaskChecks {
@@ -32,6 +34,8 @@ impl TaskChecks {
         let general = details.check.as_ref().map(convert::check).transpose();
         Ok(Self {
             health: health.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
+            policy: ReadinessPolicy::from_labels(&task.labels)
+                .map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
             general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
         })
     }
@@ -68,7 +72,7 @@ impl Checker {
         if checks == TaskChecks::default() {
             return None;
         }
-        let machine = Checks::new(checks.health.as_ref(), checks.general.as_ref());
+        let machine = Checks::new(checks.health.as_ref(), checks.general.as_ref()).with_policy(checks.policy);
         let mut checker = Self {
             machine,
             prober: Box::new(prober),

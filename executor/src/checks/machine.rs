@@ -16,6 +16,7 @@
 use std::time::Duration;
 
 use libactor::{Machine, Time};
+use protocol::check::ReadinessPolicy;
 use protocol::{Check, CheckStatus, HealthCheck, ProbeTiming};
 
 use crate::limits::{MIN_PROBE_INTERVAL, MIN_REPORT_INTERVAL};
@@ -108,6 +109,9 @@ struct General {
     reported: Reported<CheckStatus>,
     /// The status of this kind of check without a result.
     no_result: CheckStatus,
+    policy: ReadinessPolicy,
+    /// Number of further failures that leave the task ready.
+    tolerance: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -252,6 +256,14 @@ impl General {
         if !self.schedule.probe_finished(now) {
             return;
         }
+        if failure(result).is_none() {
+            self.tolerance = self.policy.tolerated_failures;
+        } else if self.tolerance > 0 {
+            self.tolerance -= 1;
+            return;
+        } else if let Some(interval) = self.policy.unready_interval {
+            self.schedule.state = ScheduleState::Waiting { until: now + interval.max(MIN_PROBE_INTERVAL) };
+        }
         self.last = match (result, self.no_result) {
             (ProbeResult::Exited(status), CheckStatus::Command(_)) => CheckStatus::Command(Some(*status)),
             (ProbeResult::HttpStatus(code), CheckStatus::Http(_)) => CheckStatus::Http(Some(*code)),
@@ -297,9 +309,19 @@ impl Checks {
                     // The first updates of the task carry it.
                     reported: Reported { value: Some(no_result), next: Time::default() },
                     no_result,
+                    policy: ReadinessPolicy::default(),
+                    tolerance: 0,
                 }
             }),
         }
+    }
+
+    /// Applies a policy to the general check.
+    pub(crate) fn with_policy(mut self, policy: ReadinessPolicy) -> Self {
+        if let Some(general) = &mut self.general {
+            general.policy = policy;
+        }
+        self
     }
 }
 

@@ -5,8 +5,17 @@ use protocol::wire::v1::{CheckInfo, CommandInfo, HealthCheck, check_info, health
 
 use super::TaskContext;
 
-fn shell(text: &str) -> CommandInfo {
-    CommandInfo { value: Some(text.to_owned()), ..CommandInfo::default() }
+/// Returns the command of a check that starts a process.
+fn process(check: &CheckSpec) -> Option<CommandInfo> {
+    if let Some(text) = &check.command {
+        return Some(CommandInfo { value: Some(text.clone()), ..CommandInfo::default() });
+    }
+    Some(CommandInfo {
+        shell: Some(false),
+        value: Some(check.program.first()?.clone()),
+        arguments: check.program.to_vec(),
+        ..CommandInfo::default()
+    })
 }
 
 /// Returns the request of a health check that uses HTTP or gRPC.
@@ -39,9 +48,9 @@ impl TaskContext<'_> {
             consecutive_failures: Some(if check.failures == 0 { u32::MAX } else { check.failures }),
             ..HealthCheck::default()
         };
-        if let Some(command) = &check.command {
+        if let Some(command) = process(check) {
             info.set_type(health_check::Type::Command);
-            info.command = Some(shell(command));
+            info.command = Some(command);
         } else if let Some(request) = request(check, port) {
             info.set_type(health_check::Type::Http);
             info.http = Some(request);
@@ -60,9 +69,9 @@ impl TaskContext<'_> {
             timeout_seconds: Some(check.timeout.0.as_secs_f64()),
             ..CheckInfo::default()
         };
-        if let Some(command) = &check.command {
+        if let Some(command) = process(check) {
             info.set_type(check_info::Type::Command);
-            info.command = Some(check_info::Command { command: shell(command) });
+            info.command = Some(check_info::Command { command });
         } else if let Some(path) = &check.http {
             info.set_type(check_info::Type::Http);
             info.http = Some(check_info::Http { port, path: Some(path.clone()) });

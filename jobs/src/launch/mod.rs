@@ -282,6 +282,7 @@ impl TaskContext<'_> {
             ..v1::TaskInfo::default()
         });
         task.labels.extend(self.version.owner().labels());
+        task.labels.extend(readiness.iter().flat_map(|check| check.readiness_policy().to_labels()));
         task.labels.extend(self.task.gpus.as_deref().filter(|_| member.is_own).map(GpuPlan::to_label));
         task.labels.extend(BorrowedVolume::label(self.borrowed));
         task.labels.extend(self.origin.iter().filter(|_| member.is_own).map(|origin| origin.to_label()));

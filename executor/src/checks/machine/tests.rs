@@ -129,6 +129,25 @@ fn general_checks_report_changes() {
 }
 
 #[test]
+fn unready_tasks_are_probed_sooner_and_ready_ones_may_miss_a_probe() {
+    let policy = ReadinessPolicy { unready_interval: Some(Duration::from_secs(2)), tolerated_failures: 1 };
+    let policy = ReadinessPolicy::from_labels(&policy.to_labels()).unwrap();
+    let checks = checks(&["general", "command", "delay=0", "interval=100"]).with_policy(policy);
+    let mut script = Script { checks, now: START };
+    script.step("start");
+    for (time, status, report) in [
+        ("at 0ns", 1, "Command(Some(1))"),
+        ("at 2s", 0, "Command(Some(0))"),
+        ("at 102s", 1, ""),
+        ("at 202s", 1, "Command(Some(1))"),
+        ("at 204s", 0, "Command(Some(0))"),
+    ] {
+        assert_eq!(script.step("wait")[0], time);
+        assert_eq!(script.step(&format!("after 0 exited {status}")).concat(), report);
+    }
+}
+
+#[test]
 fn reports_are_rate_limited() {
     golden("rate_limit");
 }

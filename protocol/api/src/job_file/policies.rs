@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::check::ReadinessPolicy;
 use protocol::notation::Span;
 use protocol::version::Since;
 use protocol::{Scalar, UnixTime};
@@ -11,8 +12,8 @@ use super::{Cron, Dependency, Interval, Portion, RestartCondition, Written, Zone
 
 crate::share_defaults!(UpdatePolicy, RestartPolicy);
 
-/// A check that probes the task. If you set none of `http`, `https`, `grpc` or `command`, the check tries to
-/// open a TCP connection.
+/// A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the check
+/// tries to open a TCP connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -27,6 +28,10 @@ pub struct CheckSpec {
     pub grpc: Option<String>,
     /// A shell command that must exit with 0.
     pub command: Option<String>,
+    /// Like `command`, but a program and its arguments as a list, for images that have no shell.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub program: Since<120, Vec<String>>,
     /// The name of one of the job's ports, or a number. Default: the first port.
     pub port: Option<Written<String>>,
     /// Time before the first probe.
@@ -41,6 +46,29 @@ pub struct CheckSpec {
     pub failures: u32,
     /// Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399.
     pub statuses: Vec<u32>,
+    /// Readiness checks: time between probes while the task is not ready. Default: the same as `interval`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
+    pub unready_interval: Since<121, Option<Written<Span>>>,
+    /// Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "u32"))]
+    pub tolerated_failures: Since<122, u32>,
+}
+
+impl CheckSpec {
+    /// Reports whether the check starts a process, instead of connecting to a port.
+    pub fn starts_process(&self) -> bool {
+        self.command.is_some() || !self.program.is_empty()
+    }
+
+    /// Returns the settings of a readiness check that Mesos's checks lack.
+    pub fn readiness_policy(&self) -> ReadinessPolicy {
+        ReadinessPolicy {
+            unready_interval: self.unready_interval.as_ref().map(|interval| interval.0),
+            tolerated_failures: *self.tolerated_failures,
+        }
+    }
 }
 
 impl Default for CheckSpec {
@@ -50,6 +78,7 @@ impl Default for CheckSpec {
             https: None,
             grpc: None,
             command: None,
+            program: Since::default(),
             port: None,
             delay: Written::of("0s"),
             interval: Written::of("2s"),
@@ -57,6 +86,8 @@ impl Default for CheckSpec {
             grace: Written::of("1m"),
             failures: 3,
             statuses: Vec::new(),
+            unready_interval: Since::default(),
+            tolerated_failures: Since::default(),
         }
     }
 }

@@ -429,9 +429,10 @@ impl JobSpec {
                 check.https.is_some(),
                 check.grpc.is_some(),
                 check.command.is_some(),
+                !check.program.is_empty(),
             ]) <= 1,
             field,
-            "can have only one of http, https, grpc and command",
+            "can have only one of http, https, grpc, command and program",
         )?;
         require(
             check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),
@@ -440,12 +441,18 @@ impl JobSpec {
         )?;
         let has_port = self.port_of(check, &vec![1; self.ports.len()]).is_some();
         require(
-            check.command.is_some() || has_port,
+            check.starts_process() || has_port,
             &within("port"),
             "must be a number, or name an entry of 'ports'",
         )?;
         require(check.interval.0.as_millis() >= 100, &within("interval"), "must be at least 100ms")?;
         let default = CheckSpec::default();
+        require(
+            check.readiness_policy() == default.readiness_policy()
+                || (matches!(purpose, Purpose::Traffic) && check.statuses.is_empty()),
+            field,
+            "cannot have unready_interval and tolerated_failures, which are for readiness checks without statuses",
+        )?;
         let can_kill = check.grace != default.grace || check.failures != default.failures;
         let is_for_health = can_kill || check.https.is_some() || check.grpc.is_some();
         require(
