@@ -1,0 +1,1 @@
+//! Translates Compose files into Meseta's applications.
