@@ -40,6 +40,7 @@ pub mod check;
 pub mod command;
 pub mod constraints;
 pub mod container;
+pub mod container_options;
 pub mod domain;
 pub mod executor;
 pub mod faults;

@@ -11,6 +11,10 @@ use crate::{Label, Resource, Resources, Role, Scalar, TaskInfo};
 const BORROWED_LABEL: &str = "meseta.borrowed_volumes";
 /// The label of a reservation whose disk space counts for a volume of the same role. Its value is the volume's ID.
 pub const ADDITION_LABEL: &str = "meseta.addition";
+/// The label of the reservation of a named volume. Its value is the volume's full name.
+pub const NAME_LABEL: &str = "meseta.name";
+/// The label of the reservation of a named volume without a size. Such a volume reserves only a token amount.
+pub const UNLIMITED_LABEL: &str = "meseta.unlimited";
 /// The label of a command task whose CSI volume is a disk that its scheduler has attached for it. The value is the
 /// plugin's `publish_context` as JSON. `docs/internals/disks.md` has the design.
 pub const DISK_LABEL: &str = "meseta.disk";
@@ -90,6 +94,11 @@ impl BorrowedVolume {
 }
 
 impl Resource {
+    /// Reports whether this is a named volume without a size.
+    pub fn is_unlimited_volume(&self) -> bool {
+        self.reservation_label(UNLIMITED_LABEL).is_some()
+    }
+
     /// Returns the value of a label of the innermost reservation.
     pub fn reservation_label(&self, key: &str) -> Option<&str> {
         self.reservations.last()?.labels.iter().find(|label| label.key == key)?.value.as_deref()

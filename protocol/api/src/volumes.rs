@@ -91,6 +91,12 @@ pub struct VolumeSummary {
     /// The profile of a network disk. Absent for a volume on an agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
+    /// The full name of a named volume, such as `shop/data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<JobId>,
+    /// Whether the volume has no size, so that it may fill the free space of its agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unlimited: bool,
 }
 
 /// The current state of a volume.

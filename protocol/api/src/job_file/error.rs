@@ -26,6 +26,9 @@ pub enum ValueError {
     /// The value is no signal with a time.
     #[error("{0}")]
     Signal(protocol::validate::Invalid),
+    /// The value is no limit of a process.
+    #[error("'{0}' is not a limit such as 4096, \"1024:4096\" or -1")]
+    Ulimit(String),
     /// The value is no size of memory or disk space.
     #[error("'{0}' is not a size such as 512MB or 2GB")]
     Size(String),

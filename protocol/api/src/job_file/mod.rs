@@ -24,12 +24,14 @@ mod habits;
 mod id;
 mod lifecycle;
 pub mod limits;
+mod mounts;
 mod outline;
 mod parse;
 mod policies;
 mod project;
 mod queue;
 mod route;
+mod runtime;
 mod session;
 mod shape;
 mod sparse;
@@ -69,6 +71,7 @@ pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
+pub use runtime::{RUNTIME_PROTOCOL, RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
 pub use steps::StepsSpec;
@@ -156,6 +159,10 @@ pub struct JobSpec {
     pub read_only: bool,
     /// Run the image with the Docker daemon instead of the built-in container runtime.
     pub docker: Option<DockerSpec>,
+    /// Capabilities, kernel parameters, devices and other settings for the container of an image.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
+    pub runtime: Since<130, Sparse<RuntimeSpec>>,
     /// Network to join, such as "bridge". Default: the host network.
     pub network: Option<String>,
     /// Additional CNI networks to join. Port mappings apply only to the first network.
@@ -463,7 +470,8 @@ impl PortSpec {
     }
 }
 
-/// A volume to mount. Set exactly one of `size`, `from`, `host_path`, `secret`, `shared` or `tmpfs`.
+/// A volume to mount. Its source is one of `name`, `size`, `local`, `from`, `host_path`, `secret`, `shared`,
+/// `scratch` and `tmpfs`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -471,7 +479,7 @@ pub struct VolumeSpec {
     /// Required. The mount point in the container. Relative paths are resolved against the sandbox.
     pub path: String,
     /// Create a persistent volume of this size. Without a `profile`, the instance or run is then always placed on
-    /// the agent that holds its data.
+    /// the agent that holds its data. With `name` or `tmpfs`, this is the size of that volume instead.
     pub size: Option<Written<ByteSize>>,
     /// Create the volume as a network disk that follows its instance to other agents. The operator defines the
     /// available profiles with `--disk_profiles`.
@@ -492,6 +500,32 @@ pub struct VolumeSpec {
     pub tmpfs: bool,
     /// Mount the volume read-only.
     pub read_only: bool,
+    /// Mount the persistent volume with this name, which all jobs of the application or group share. It is created
+    /// on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your team.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub name: Since<131, Option<String>>,
+    /// Mount only this directory of the named volume.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub subpath: Since<132, Option<String>>,
+    /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
+    /// is the first content of that volume.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub local: Since<133, Option<String>>,
+    /// The hash of the uploaded `local` files. The command line sets it; remove it to upload them again.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub upload: Since<134, Option<Box<ChunkHash>>>,
+    /// Mount a directory on the disk that lasts as long as the task.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub scratch: Since<135, bool>,
+    /// Do not fill an empty named volume or scratch directory with the image's files at `path`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub no_copy: Since<136, bool>,
 }
 
 /// The fields of a volume that is a network disk.
@@ -622,7 +656,7 @@ impl JobSpec {
 
     /// Returns the persistent volumes on agents with their sizes.
     pub fn persistent_volumes(&self) -> impl Iterator<Item = (&VolumeSpec, Scalar)> {
-        let local = self.volumes.iter().filter(|volume| volume.profile.is_none());
+        let local = self.volumes.iter().filter(|volume| volume.is_per_instance() && volume.profile.is_none());
         local.filter_map(|volume| Some((volume, volume.size.as_ref()?.amount())))
     }
 
@@ -655,14 +689,14 @@ impl JobSpec {
         Some(JobId::from(from.job.as_str()).in_team(&self.name.team()))
     }
 
-    /// Reports whether own or borrowed volumes bind the job's tasks to agents.
+    /// Reports whether own, named or borrowed volumes bind the job's tasks to agents.
     pub fn is_bound(&self) -> bool {
-        self.has_data() || self.borrowed_volumes().next().is_some()
+        self.has_data() || self.has_named_volumes() || self.borrowed_volumes().next().is_some()
     }
 
     /// Reports whether a task must have ended before its replacement starts.
     pub fn is_exclusive(&self) -> bool {
-        self.single || self.is_stateful()
+        self.single || self.is_stateful() || self.serves_named_volume()
     }
 
     /// Returns the job without the fields that can change while its tasks continue.

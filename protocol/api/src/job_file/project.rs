@@ -19,10 +19,13 @@ impl JobSpec {
         *self.workplace == Some(Workplace::Upload)
     }
 
-    /// Returns the project, and the uploads that the job's containers fetch.
+    /// Returns the project, and the uploads that the job's containers fetch, mount or run.
     pub fn uploads(&self) -> impl Iterator<Item = ChunkHash> + '_ {
         let files = self.fetch.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.fetch));
-        files.filter_map(|file| ChunkHash::in_uri(&file.uri)).chain(self.project.as_deref().copied())
+        let volumes = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        let mounted = volumes.filter_map(|volume| volume.upload.as_deref().copied());
+        let uris = files.map(|file| file.uri.as_str()).chain(self.images());
+        uris.filter_map(ChunkHash::in_uri).chain(mounted).chain(self.project.as_deref().copied())
     }
 
     pub(super) fn validate_project(&self) -> Validity {

@@ -102,6 +102,11 @@ impl JobSpec {
         let has_new_notation = (self.array.is_some() && self.nodes.is_some())
             || self.constraints.iter().chain(&self.prefer).any(|one| matches!(one.rule, Rule::Has(_)))
             || self.after.iter().any(|dependency| dependency.follows_tasks());
+        let mut volumes =
+            self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        if volumes.any(|volume| volume.tmpfs && volume.size.is_some()) || self.has_uploaded_image() {
+            return required_protocol(self).max(super::RUNTIME_PROTOCOL);
+        }
         required_protocol(self).max(if has_new_notation { NOTATION_PROTOCOL } else { 0 })
     }
 

@@ -29,7 +29,7 @@ pub(super) fn require(holds: bool, field: &str, problem: &str) -> Validity {
     if holds { Ok(()) } else { Err(SpecError { field: field.to_owned(), problem: problem.to_owned() }) }
 }
 
-fn is_word(text: &str) -> bool {
+pub(super) fn is_word(text: &str) -> bool {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     text.starts_with(|letter: char| letter.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
 }
@@ -101,6 +101,8 @@ impl JobSpec {
         self.validate_lifecycle()?;
         self.validate_queue_options()?;
         self.validate_containers()?;
+        self.validate_mounts()?;
+        self.validate_runtime()?;
         self.validate_workplace()?;
         self.validate_project()?;
         self.validate_steps()?;
@@ -334,7 +336,7 @@ impl JobSpec {
         )?;
         self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
         require(
-            sidecar.volumes.iter().all(|volume| volume.size.is_none()),
+            sidecar.volumes.iter().all(|volume| !volume.is_per_instance()),
             "sidecars.volumes.size",
             "is only for the job's own volumes",
         )?;
@@ -345,7 +347,8 @@ impl JobSpec {
     /// Checks that all volumes of a task can be on one agent.
     fn validate_bindings(&self) -> Validity {
         if self.disk().is_some() {
-            let lasting = self.volumes.iter().filter(|volume| volume.size.is_some() || volume.from.is_some());
+            let lasting =
+                self.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
             require(
                 lasting.count() == 1,
                 "volumes.profile",
@@ -387,32 +390,7 @@ impl JobSpec {
 
     fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
         require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
-        for VolumeSpec { path, size, profile, from, host_path, secret, shared, tmpfs, read_only } in volumes {
-            require(profile.is_none() || size.is_some(), &format!("{field}.profile"), "needs a size")?;
-            let sources = count(&[
-                size.is_some(),
-                from.is_some(),
-                host_path.is_some(),
-                secret.is_some(),
-                shared.is_some(),
-                *tmpfs,
-            ]);
-            require(
-                sources == 1 && !path.is_empty(),
-                field,
-                "need a path, and exactly one of size, from, host_path, secret, shared and tmpfs",
-            )?;
-            require(
-                size.is_none() || !read_only,
-                &format!("{field}.read_only"),
-                "would leave a persistent volume empty",
-            )?;
-            require(
-                size.as_ref().is_none_or(|size| size.amount() > Scalar::ZERO),
-                &format!("{field}.size"),
-                "must be above zero",
-            )?;
-        }
+        volumes.iter().try_for_each(|volume| volume.validate(field))?;
         require(
             !self.is_bound() || !self.role().is_default(),
             "role",

@@ -1,0 +1,157 @@
+//! The sources of volumes, and the named volumes that the jobs of an application share.
+
+use std::collections::BTreeSet;
+
+use protocol::Scalar;
+use protocol::upload::ChunkHash;
+
+use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
+use super::validate::{Validity, is_word, require};
+use super::{JobId, JobKind, JobSpec, VolumeSpec};
+
+impl VolumeSpec {
+    /// Reports whether each instance gets a persistent volume or a network disk of its own.
+    pub fn is_per_instance(&self) -> bool {
+        self.size.is_some() && self.name.is_none() && !self.tmpfs
+    }
+
+    /// Returns the path that the uploaded file or directory has in its archive, and so in the sandbox.
+    pub fn upload_path(&self) -> String {
+        format!(".meseta-files/{:.16}", ChunkHash::of(self.path.as_bytes()).to_string())
+    }
+
+    pub(super) fn validate(&self, field: &str) -> Validity {
+        let within = |name: &str| format!("{field}.{name}");
+        let is_named = self.name.is_some();
+        let is_local = self.local.is_some();
+        require(
+            self.profile.is_none() || self.is_per_instance(),
+            &within("profile"),
+            "needs a size, and no name",
+        )?;
+        let sources = [
+            self.is_per_instance(),
+            self.from.is_some(),
+            self.host_path.is_some(),
+            self.secret.is_some(),
+            self.shared.is_some(),
+            self.tmpfs,
+            is_named,
+            *self.scratch || (is_local && !is_named),
+        ];
+        require(
+            sources.into_iter().filter(|is_set| *is_set).count() == 1 && !self.path.is_empty(),
+            field,
+            "need a path, and exactly one of size, from, host_path, secret, shared, tmpfs, name, local and scratch",
+        )?;
+        require(
+            !self.is_per_instance() || !self.read_only,
+            &within("read_only"),
+            "would leave a persistent volume empty",
+        )?;
+        require(
+            self.size.as_ref().is_none_or(|size| size.amount() > Scalar::ZERO),
+            &within("size"),
+            "must be above zero",
+        )?;
+        let is_name = |name: &str| {
+            name.len() <= MAX_NAME_BYTES
+                && name.strip_prefix('/').map_or(is_word(name), |full| full.split('/').all(is_word))
+        };
+        require(
+            self.name.as_deref().is_none_or(is_name),
+            &within("name"),
+            "must start with a letter or a digit, and have only those, '-', '_' and '.'",
+        )?;
+        let is_subpath = |path: &str| {
+            path.len() <= MAX_NAME_BYTES && path.split('/').all(|name| !["", ".", ".."].contains(&name))
+        };
+        require(
+            self.subpath.as_deref().is_none_or(|path| is_named && is_subpath(path)),
+            &within("subpath"),
+            "must be a relative path in a volume with a name",
+        )?;
+        require(
+            !*self.no_copy || ((is_named || *self.scratch) && !is_local),
+            &within("no_copy"),
+            "needs 'name' or 'scratch', and excludes 'local'",
+        )?;
+        require(
+            self.local.as_deref().is_none_or(|path| (1..=MAX_PATH_BYTES).contains(&path.len())),
+            &within("local"),
+            "must be a path",
+        )?;
+        require(
+            !is_local || is_named || *self.scratch || self.read_only,
+            &within("local"),
+            "is a copy, so changes never reach your files: add read_only = true, or a name to retain the changes \
+             in a volume, or scratch = true to discard them",
+        )?;
+        require(self.upload.is_none() || is_local, &within("upload"), "needs 'local'")
+    }
+}
+
+impl JobSpec {
+    /// Returns the full name of a named volume: `shop/data@ml` for the volume `data` of the job `shop/db@ml`.
+    pub fn volume_name(&self, volume: &VolumeSpec) -> Option<JobId> {
+        let name = volume.name.as_deref()?;
+        let group = self.name.base().trim_end_matches(|letter| letter != '/');
+        let full = name.strip_prefix('/').map_or_else(|| format!("{group}{name}"), str::to_owned);
+        Some(JobId::from(full).in_team(&self.name.team()))
+    }
+
+    /// Returns the full names of the job's named volumes.
+    pub fn named_volumes(&self) -> BTreeSet<JobId> {
+        self.volumes.iter().filter_map(|volume| self.volume_name(volume)).collect()
+    }
+
+    /// Returns the mounts of the volume with a full name.
+    pub fn mounts_of<'a>(&'a self, name: &'a JobId) -> impl Iterator<Item = &'a VolumeSpec> {
+        self.volumes.iter().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
+    }
+
+    /// Reports whether the job mounts a named volume.
+    pub fn has_named_volumes(&self) -> bool {
+        self.volumes.iter().any(|volume| volume.name.is_some())
+    }
+
+    /// Reports whether the job is a service that writes to a named volume, as a database does.
+    pub fn serves_named_volume(&self) -> bool {
+        self.kind() == JobKind::Service
+            && self.volumes.iter().any(|volume| volume.name.is_some() && !volume.read_only)
+    }
+
+    pub(super) fn validate_mounts(&self) -> Validity {
+        let is_prepared = |volume: &VolumeSpec| volume.name.is_some() || *volume.scratch;
+        let mut all = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        require(
+            !all.any(is_prepared) || (self.sidecars.is_empty() && self.docker.is_none()),
+            "volumes",
+            "with 'name' or 'scratch' do not work with sidecars or 'docker': use 'size' or 'shared'",
+        )?;
+        if !self.has_named_volumes() {
+            return Ok(());
+        }
+        require(
+            self.nodes.is_none() && !*self.every_agent,
+            "volumes.name",
+            "is on one agent, so it excludes 'nodes' and 'every_agent': use 'host_path' or 'scratch'",
+        )?;
+        require(
+            self.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
+            "volumes.name",
+            "cannot be combined with the volumes of single instances: give each persistent volume a name",
+        )?;
+        require(
+            self.image.is_some()
+                || self.volumes.iter().all(|volume| volume.name.is_none() || volume.local.is_none()),
+            "volumes.local",
+            "can fill a named volume only in a job with an image",
+        )?;
+        require(
+            self.named_volumes().iter().all(|name| name.base().len() <= MAX_NAME_BYTES),
+            "volumes.name",
+            &format!("can have at most {MAX_NAME_BYTES} bytes together with the group of the job"),
+        )
+    }
+}
