@@ -262,6 +262,22 @@ pub(crate) const MAX_PARSERS: usize = 2;
 pub(crate) const MAX_IDLE_NOTICE: Duration = Duration::from_secs(600);
 /// Time after which an agent's report about an idle task no longer counts.
 pub(crate) const IDLE_REPORT_LIFETIME: Duration = protocol::idle::MAX_SAMPLE_INTERVAL.saturating_mul(3);
+/// Interval in which the load of a service is compared with its targets.
+pub(crate) const SCALING_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum time between two additions of instances, in which the new ones take over load. Source: Kubernetes.
+pub(crate) const SCALE_UP_PAUSE: Duration = Duration::from_secs(15);
+/// Number of instances that one step may always add. A larger service may double. Source: Kubernetes.
+pub(crate) const MIN_SCALING_STEP: u32 = 4;
+/// Time for which an instance must have been ready, so that a sample does not cover its start.
+pub(crate) const WARM_UP: Duration = protocol::idle::MAX_SAMPLE_INTERVAL;
+/// Age from which the traffic that a copy of the ingress has reported is stale.
+pub(crate) const TRAFFIC_LIFETIME: Duration = Duration::from_secs(5);
+/// Time for which a silent copy of the ingress keeps services from scaling down. It counts as removed afterwards.
+pub(crate) const TRAFFIC_SOURCE_MEMORY: Duration = Duration::from_secs(120);
+/// Maximum number of copies of the ingress whose traffic counts for a service.
+pub(crate) const MAX_TRAFFIC_SOURCES: usize = 10_000;
+/// Maximum number of groups of tasks in the demand for agents.
+pub(crate) const MAX_AGENT_NEEDS: usize = 1000;
 
 /// Maximum number of uploads of one job. Its submission checks each of them at all masters.
 pub(crate) const MAX_JOB_UPLOADS: usize = 64;

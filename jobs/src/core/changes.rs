@@ -61,6 +61,13 @@ impl Jobs {
         self.check_readable(name)?;
         self.require_recovered(name)?;
         let mut submission = Submission::from(&**self.current(name));
+        if let Some(rules) = submission.spec.autoscale.as_deref() {
+            return Err(Refusal::Conflict(format!(
+                "'{name}' scales by its load, from {} to {} instances; change autoscale.min and autoscale.max in its \
+                 file and submit it again, or replace the table 'autoscale' by 'instances'",
+                rules.min, rules.max
+            )));
+        }
         match &mut submission.spec.array {
             Some(array) if self.is_active(name) => *array = array.with_limit(Some(instances))?,
             Some(_) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::events::EventKind;
 use libactor::Time;
-use protocol::idle::IdleReport;
+use protocol::idle::{IdleReport, LoadSample};
 use protocol::messages::{Call, ReconcileTask};
 use protocol::planning::PLANNING_LABEL;
 use protocol::{Capability, FrameworkId, FrameworkInfo, Label, Role, TaskState};
@@ -139,10 +139,15 @@ impl Jobs {
             Callback::Disconnected => self.disconnected(),
             Callback::Offers(offers) => self.receive_offers(offers),
             Callback::Update(status) => self.status_update(status, out),
-            Callback::Message { executor_id, agent_id, data } => match IdleReport::from_message(&data) {
-                Some(report) => self.idleness_reported(&agent_id, &executor_id, report),
-                None => self.confirm_limit(&executor_id, &data),
-            },
+            Callback::Message { executor_id, agent_id, data } => {
+                if let Some(report) = IdleReport::from_message(&data) {
+                    self.idleness_reported(&agent_id, &executor_id, report);
+                } else if let Some(sample) = LoadSample::from_message(&data) {
+                    self.load_reported(&agent_id, &executor_id, sample);
+                } else {
+                    self.confirm_limit(&executor_id, &data);
+                }
+            }
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
             Callback::Error(message) if message == REMOVED => self.handle_teardown(),
             Callback::Error(message) => {

@@ -35,6 +35,7 @@
 //! | `environments` | the variables that tasks inherit from their submitters |
 //! | `credentials` | the keys and tokens of jobs with steps |
 //! | `idleness` | the end of idle sessions, and of jobs with idle GPUs |
+//! | `autoscaler` | the number of instances that the load of a service needs |
 //! | `digests` | the builds of images that versions record |
 //! | `explain` | reasons for waiting |
 //! | `events` | the log of events, and notifications |
@@ -43,6 +44,7 @@
 
 mod adjustments;
 mod allowances;
+mod autoscaler;
 mod backoff;
 mod batch;
 mod borrowing;
@@ -209,6 +211,7 @@ pub enum JobEvent {
 enum Alarm {
     Review(JobId),
     Shortage(JobId),
+    Autoscale(JobId),
     Delivery(ReceiverKey),
     Mailbox(events::TeamMailbox),
     Disk(VolumeKey),
@@ -255,6 +258,7 @@ pub struct Jobs {
     timers: Timers<Alarm>,
     subscription: Subscription,
     faults: faults::FaultMemory,
+    autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
     queue: JobQueue,
     /// The changes of volumes that users wait for.
     volume_orders: BTreeMap<api::volumes::VolumeAddress, volume_orders::VolumeOrder>,
@@ -290,6 +294,7 @@ impl Jobs {
         let mut jobs = Self {
             subscription: Subscription::default(),
             faults: faults::FaultMemory::default(),
+            autoscalers: BTreeMap::new(),
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
             volume_orders: BTreeMap::new(),
             disks: disks::DiskMemory::default(),
@@ -338,6 +343,7 @@ impl Jobs {
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
             jobs.grant_lease(&name);
+            jobs.start_autoscaler(&name);
         }
         for name in jobs.stale.clone() {
             jobs.update_catalog(&name);
@@ -482,6 +488,7 @@ impl Machine for Jobs {
                     self.stale.insert(name);
                 }
                 Alarm::Shortage(name) => self.track_shortage(&name),
+                Alarm::Autoscale(name) => self.autoscale(&name),
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
@@ -521,6 +528,7 @@ impl Machine for Jobs {
             );
         }
         self.check_catalog();
+        self.check_autoscalers();
         self.check_numbers();
         self.check_elements();
         self.check_events();

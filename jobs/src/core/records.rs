@@ -333,6 +333,9 @@ pub struct JobRecord {
     /// Services: the last version whose instances all became ready.
     #[serde(skip_serializing_if = "is_default")]
     pub stable: Option<u64>,
+    /// Services: the number of instances that the autoscaler has chosen.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub scaled_to: HintSince<191, Option<u32>>,
     /// Services: present until all instances of the current version are ready.
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,

@@ -360,6 +360,7 @@ impl Jobs {
         let name = &version.spec.name;
         let team = name.team();
         let running = self.is_active(name).then(|| self.current(name).clone());
+        let scaled_to = self.inherited_size(&version);
         self.replace_unreadable(name);
         self.unindex_job(name);
         if !self.tables.jobs.contains_key(name) {
@@ -371,6 +372,8 @@ impl Jobs {
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
+        *self.tables.jobs.edit(name).scaled_to = scaled_to;
+        self.start_autoscaler(name);
         self.update_claims(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);

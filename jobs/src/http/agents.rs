@@ -1,9 +1,10 @@
-//! The scheduler's findings about agents: quarantines, and the services that drains wait for.
+//! The scheduler's findings about agents: quarantines, the demand, and the services that drains wait for.
 
 use std::collections::BTreeSet;
 
 use access::{Action, ActionKind, decide};
 use api::jobs::{AgentNotices, MoveNotice, QuarantineNotice};
+use api::scaling::AgentDemand;
 use protocol::AgentId;
 
 use super::Caller;
@@ -38,6 +39,18 @@ impl Caller<'_> {
             }
         }
         notices
+    }
+
+    pub(super) fn agent_demand(&self) -> Result<AgentDemand, Refusal> {
+        let decision = decide(self.policy, &self.subject, &Action::all(ActionKind::DrainAgent));
+        if !decision.allowed {
+            return Err(Refusal::Forbidden(decision.rejection(&self.subject)));
+        }
+        let mut demand = self.jobs.agent_demand();
+        for need in &mut demand.needs {
+            need.job.take_if(|name| !self.is_visible(name));
+        }
+        Ok(demand)
     }
 
     pub(super) fn lift_quarantine(&mut self, id: &AgentId) -> Result<AgentNotices, Refusal> {

@@ -42,6 +42,7 @@ impl Caller<'_> {
             metrics.add("meseta_team_omitted_jobs", &[("team", team.as_str())], (names.len() - count) as f64);
             for name in names[..count].iter().filter(|name| self.is_visible(name)) {
                 add_job(&mut metrics, self.jobs, name);
+                add_scaling(&mut metrics, self.jobs, name);
             }
         }
         metrics
@@ -145,6 +146,23 @@ fn wait_seconds(jobs: &Jobs, name: &JobId) -> f64 {
         jobs.now().since(since)
     };
     wait.as_secs_f64()
+}
+
+fn add_scaling(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
+    let Some(status) = jobs.scaling_status(name) else { return };
+    let team = name.team();
+    let labels = [("team", team.as_str()), ("job_name", name.base())];
+    metrics.add("meseta_job_min_instances", &labels, status.min.into());
+    metrics.add("meseta_job_max_instances", &labels, status.max.into());
+    metrics.add("meseta_job_load_measured", &labels, status.measured.into());
+    for load in status.loads {
+        let metric = load.metric.to_string();
+        let labels = [labels[0], labels[1], ("metric", metric.as_str())];
+        metrics.add("meseta_job_load_target", &labels, load.target);
+        if let Some(value) = load.value {
+            metrics.add("meseta_job_load", &labels, value);
+        }
+    }
 }
 
 fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {

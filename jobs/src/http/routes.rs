@@ -15,6 +15,7 @@ use api::jobs::{
 };
 use api::notifications::{NotificationList, RuleChange, RuleReceipt};
 use api::recovery::{Confirmation, JOBS_CONFIRM, JOBS_STATUS, RecoveryReport};
+use api::scaling::AgentDemand;
 use api::targets::TargetGroup;
 use api::volumes::{self, VolumeList, VolumeQuery, VolumeRequest};
 use api::{ApiError, Empty, ErrorCode};
@@ -54,6 +55,7 @@ type JsonResult<T> = Result<Json<T>, Failure>;
     change,
     renew,
     agents,
+    agent_demand,
     lift,
     recovery,
     confirm,
@@ -105,6 +107,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::CHANGE, post(change))
         .route(jobs::RENEW, post(renew))
         .route(jobs::AGENTS, get(agents))
+        .route(api::scaling::DEMAND, get(agent_demand))
         .route(jobs::LIFT_QUARANTINE, post(lift))
         .route(volumes::LIST, get(list_volumes))
         .route(volumes::CHANGE, post(change_volume))
@@ -362,6 +365,15 @@ async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> Jso
     responses((status = OK, body = AgentNotices), (status = "default", body = ApiError)))]
 async fn agents(session: ClientSession) -> JsonResult<AgentNotices> {
     session.ask(Timing::default(), |caller| Ok(caller.agent_notices())).await
+}
+
+/// Lists the tasks that need further agents, and the agents that are idle.
+///
+/// Use this to grow and shrink a cluster in a cloud. It requires the permission to drain agents.
+#[utoipa::path(get, path = api::scaling::DEMAND, tag = "jobs", operation_id = "read_agent_demand",
+    responses((status = OK, body = AgentDemand), (status = "default", body = ApiError)))]
+async fn agent_demand(session: ClientSession) -> JsonResult<AgentDemand> {
+    session.ask(with_agents(Duration::ZERO), |caller| caller.agent_demand()).await
 }
 
 /// Releases an agent from quarantine.

@@ -7,6 +7,7 @@ use api::jobs::{
     EventReport, JobDetails, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
 };
+use api::scaling::IngressScaling;
 use protocol::TaskState;
 
 use crate::core::{Instance, Jobs, Wait};
@@ -63,6 +64,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         message: wait
             .map(|wait| wait.message)
             .or_else(|| jobs.idle_warning(name))
+            .or_else(|| jobs.is_asleep(name).then(|| "sleeps until the next request".to_owned()))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
 }
@@ -141,6 +143,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         images: version.digests.pinned_names(),
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),
+        scaling: jobs.scaling_status(name),
         versions: versions(jobs, name),
         events: events
             .map(|event| EventReport { at: seconds(event.at), message: event.message.clone() })
@@ -177,5 +180,11 @@ pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
         });
     }
     let tasks = jobs.tasks(name).map(|task| (task.id.clone(), task.is_serving())).collect();
-    ServiceEndpoints { name: name.clone(), labels: spec.labels.clone(), ports, tasks }
+    let scaling =
+        spec.autoscale.as_deref().filter(|rules| rules.needs_traffic() && jobs.is_active(name)).map(
+            |rules| IngressScaling {
+                start_timeout_ms: (rules.min == 0).then_some(rules.start_timeout.0.as_millis() as u64),
+            },
+        );
+    ServiceEndpoints { name: name.clone(), scaling, labels: spec.labels.clone(), ports, tasks }
 }

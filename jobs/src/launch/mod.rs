@@ -310,6 +310,9 @@ impl TaskContext<'_> {
         if self.version.spec.kind() == api::job_file::JobKind::Service && !self.version.spec.is_exclusive() {
             labels.insert(protocol::planning::MOVABLE_LABEL.to_owned(), "true".to_owned());
         }
+        if self.version.spec.autoscale.as_deref().is_some_and(api::job_file::AutoscaleSpec::needs_samples) {
+            labels.insert(protocol::idle::LOAD_LABEL.to_owned(), "true".to_owned());
+        }
         if self.version.is_session() {
             labels.insert(protocol::idle::SESSION_LABEL.to_owned(), "true".to_owned());
         }

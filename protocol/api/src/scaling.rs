@@ -147,9 +147,3 @@ pub enum AgentTie {
     /// A waiting job will use the agent, such as a gang that lacks further agents.
     Queue,
 }
-
-impl fmt::Display for AgentTie {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}

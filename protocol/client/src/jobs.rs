@@ -245,6 +245,14 @@ impl Client {
         self.ask_scheduler(&Request::get(jobs::AGENTS))
     }
 
+    /// Returns the tasks that need further agents, and the agents that are idle.
+    ///
+    /// # Errors
+    /// The code is `forbidden` unless this client may drain agents.
+    pub fn agent_demand(&self) -> Result<api::scaling::AgentDemand, ClientError> {
+        self.ask_scheduler(&Request::get(api::scaling::DEMAND))
+    }
+
     /// Returns the differences between the stored jobs and the reports of the agents.
     ///
     /// # Errors

@@ -217,6 +217,7 @@ impl Jobs {
         let cost = self.queue.settings.cost(&booking.size);
         self.change_rate(&booking.standing.account, |rate| rate.saturating_sub(cost));
         self.queue.fleet.unbook(&booking);
+        self.note_agent_use(&booking);
         self.queue.consumption.remove(&booking);
         self.queue.needs_pass = true;
         Some(booking)

@@ -45,7 +45,7 @@ fn spread_over_nodes(submission: &Submission, spread: TaskSpread, nodes: u32) ->
 
 impl Jobs {
     /// Reports whether agents may be missing only because this scheduler has just taken over.
-    pub(super) fn awaits_agents(&self) -> bool {
+    pub(in crate::core) fn awaits_agents(&self) -> bool {
         self.queue.is_successor && self.now < self.queue.recovers_until
     }
 

@@ -7,6 +7,7 @@
 //!                └──────────────────────── the master reports a conflict ◄─────────────┘
 //! ```
 
+mod agent_demand;
 mod bookings;
 mod causes;
 mod fair_size;
@@ -71,6 +72,8 @@ pub(super) struct JobQueue {
     /// The resources of other frameworks in the roles with a quota.
     used_by_others: BTreeMap<Role, Resources>,
     fleet: fleet::Fleet,
+    /// The last time at which work ended on each registered agent, or else the time at which the agent appeared.
+    last_uses: BTreeMap<AgentId, Time>,
     bookings: BTreeMap<BookingKey, Arc<Booking>>,
     consumption: quotas::Consumption,
     /// The standings of all bookings and demands, which share them.
@@ -140,6 +143,7 @@ impl JobQueue {
             .chain(self.demands.values_mut().map(|demand| &mut demand.since))
             .chain(self.promotions.values_mut().map(|promotion| &mut promotion.until))
             .chain(self.plan.reservations.iter_mut().map(|reservation| &mut reservation.made_at))
+            .chain(self.last_uses.values_mut())
             .chain([&mut self.next_pass_at, &mut self.recovers_until]);
         for time in times {
             *time = convert(*time);
@@ -235,6 +239,11 @@ impl Jobs {
             self.stale
                 .extend(self.queue.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
             self.stale.append(&mut self.queue.unkept);
+        }
+        if capacity.is_none() {
+            self.queue.last_uses.remove(id);
+        } else if self.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
+            self.queue.last_uses.insert(id.clone(), self.now);
         }
         self.queue.fleet.set(id, capacity);
         self.queue.needs_pass = true;

@@ -14,6 +14,7 @@ use super::bookings::{Booking, BookingKey};
 use super::standing::Standing;
 use super::waiting::GroupKey;
 use crate::core::Jobs;
+use crate::core::review::{Wanted, free_positions};
 
 /// The jobs that count against one limit. The widest scope is first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -237,6 +238,16 @@ impl Jobs {
             .extend(group.shape.size.iter().filter_map(|resource| self.headroom(group, &resource.name)));
         allowances.retain(|allowance| allowance.needed > 0);
         allowances
+    }
+
+    /// Returns the number of further instances that the limits of a service's role, team and user allow.
+    pub(in crate::core) fn starts_within_limits(&self, name: &JobId) -> u32 {
+        let version = self.current(name);
+        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+        let limits = self.allowances(&self.new_demand(wanted, &version.spec).group);
+        let starts =
+            limits.iter().filter(|limit| !limit.is_headroom()).map(|limit| limit.available() / limit.needed);
+        starts.min().and_then(|starts| starts.try_into().ok()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn guarantees_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = GuaranteeUse<'a>> {

@@ -2,6 +2,7 @@
 //! assigns their attributes.
 
 mod change;
+mod demand;
 mod inventory;
 mod table;
 
@@ -35,6 +36,8 @@ pub enum AgentsVerb {
         #[command(flatten)]
         view: ViewArgs,
     },
+    /// Show the tasks that need more agents, and the agents that are idle
+    Demand(ViewArgs),
     /// Stop all tasks on agents and place no new ones
     Drain(DrainArgs),
     /// Stop placing new tasks on agents
@@ -100,6 +103,7 @@ impl AgentsVerb {
                 let inventory = Inventory::read(client, InventoryScope::Visible)?;
                 Ok(table::listing(&inventory).only(inventory.find(&agent)?.id.as_str()))
             }),
+            Self::Demand(view) => view.show(demand::listing),
             Self::Logs { agent, log } => log.of_agent(&agent),
             Self::Drain(arguments) => arguments.run(),
             Self::Deactivate(targets) => targets.change(AgentChange::Deactivate, None),
