@@ -185,3 +185,30 @@ fn map_reduce_counts_the_words_of_all_files() {
             .exits_with(0);
     assert!(output.contains("a 3\nbe 6\nnot 3\nor 3\nto 6\n"), "{output}");
 }
+
+#[test]
+fn cloud_scaler_adds_agents_for_a_gang_and_removes_only_its_own() {
+    let mut cluster = RealCluster::start();
+    let master = format!("--master={}", cluster.address);
+    // The test plays the cloud, so that it owns all processes.
+    let commands = ["--add=echo create $AGENT_ATTRIBUTES", "--remove=echo delete $AGENT_HOST"];
+    let size = "--resources=cpus:2;mem:512";
+    let flags = [master.as_str(), size, "--max_agents=2", "--idle=1s", "--interval=200ms"];
+    let mut scaler =
+        RunningProgram::start(env!("CARGO_BIN_EXE_cloud_scaler"), &[&flags[..], &commands[..]].concat());
+    let job = RunningProgram::start(
+        meseta(),
+        &["submit", &master, "--wait", "--name=gang", "--nodes=2", "--cpus=2", "--mem=64", "--", "true"],
+    );
+    for host in ["--hostname=cloud1", "--hostname=cloud2"] {
+        let attributes = format!("--attributes={}", scaler.wait_for("create "));
+        cluster.add(&["agent", &master, host, size, &attributes], "registered agent_id=");
+    }
+    job.exits_with(0);
+    for _ in 0..2 {
+        let host = scaler.wait_for("delete ");
+        assert!(host.starts_with("cloud"), "{host}");
+        assert_eq!(scaler.wait_for("removed "), host);
+    }
+    assert_eq!(scaler.output.matches("create ").count(), 2);
+}

@@ -121,7 +121,7 @@ impl Jobs {
     }
 
     fn serves_every_agent(&self, name: &JobId) -> bool {
-        self.find_current(name).is_some_and(|version| version.spec.is_on_every_agent())
+        self.find_current(name).is_some_and(|version| *version.spec.every_agent)
     }
 
     /// Records that the agent of a booking has had work until now.
@@ -144,7 +144,7 @@ impl Jobs {
         for host in self.queue.fleet.all().filter(is_idle) {
             let resources = &host.info().resources;
             let needed_for =
-                if claimed.contains(&host.id) || resources.iter().any(|one| one.is_persistent_volume()) {
+                if claimed.contains(&host.id) || resources.iter().any(|one| one.volume().is_some()) {
                     Some(AgentTie::Volumes)
                 } else if resources.iter().any(|one| !one.reservations.is_empty()) {
                     Some(AgentTie::Reservations)

@@ -1,7 +1,9 @@
 //! Tests of the machine on a [`ModelCluster`].
 
 mod adjustments;
+mod agent_demand;
 mod attached;
+mod autoscaler;
 mod backoff;
 mod batch;
 mod clocks;

@@ -2,6 +2,7 @@
 
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobPlan, JobState, JobSummary, TaskReport};
+use api::scaling::ScalingStatus;
 use client::Client;
 use protocol::TaskState;
 
@@ -147,6 +148,19 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
     listing
 }
 
+fn scaling_lines(status: &ScalingStatus) -> Vec<String> {
+    let mut lines = vec![single_line(&format!(
+        "autoscale: {} to {} instances; {}",
+        status.min, status.max, status.message
+    ))];
+    for load in &status.loads {
+        let value =
+            load.value.map_or_else(|| "not measured".to_owned(), |value| format!("{value:.1} per instance"));
+        lines.push(format!("  {}: {value} (target {})", load.metric, load.target));
+    }
+    lines
+}
+
 /// Returns the tasks of a job, with its runs, events and state as notes.
 pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::Result<Listing> {
     let is_brief = list.format() == Format::Table && list.filter.is_empty() && list.sort_by.is_none();
@@ -178,6 +192,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend(job.spec.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))));
     notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
+    notes.extend(job.scaling.iter().flat_map(scaling_lines));
     notes.extend(job.spec.class.map(|class| format!("class: {class}")));
     notes.extend(job.spec.time_limit.as_ref().map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));
