@@ -7,19 +7,16 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::job_file::{JobId, JobSpec};
 use api::mesos::NumberOrText;
+use dns_server::{DnsQuery, DnsReply, DnsTransport, authority};
 use libactor::Random;
 use protocol::container::BRIDGE_NETWORK;
 use protocol::{Ranges, Resources, TaskId, TaskState, TeamName};
-use simple_dns::rdata::{OPT, RData, SOA, SRV};
-use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
+use simple_dns::rdata::{RData, SRV};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
 use super::state::{ClusterState, DiscoveryPort, StateFramework, StateNetwork, StateTask};
 use crate::launch::{API_LABEL, JOB_LABEL, sidecar_discovery_name};
 
-/// Size of a UDP response without EDNS, in bytes.
-const CLASSIC_BYTES: u16 = 512;
-/// Maximum size of a UDP response, in bytes: larger ones are fragmented.
-const EDNS_BYTES: u16 = 1232;
 /// Maximum number of ports of a task without discovery data that get records.
 const MAX_PORTS: usize = 64;
 /// Maximum number of records in a section. More do not fit into a message.
@@ -44,15 +41,6 @@ pub struct DnsZone {
 pub(super) struct ServiceTarget {
     pub(super) host: String,
     pub(super) port: u16,
-}
-
-/// The response to a query.
-#[derive(Debug)]
-pub struct DnsReply {
-    /// The encoded DNS message.
-    pub message: Vec<u8>,
-    /// Whether the query is for another domain, so that the message refuses it.
-    pub is_foreign: bool,
 }
 
 /// Converts a name into one label, which leaves room for a suffix of `spare` characters.
@@ -311,57 +299,19 @@ impl DnsZone {
         ResourceRecord::new(name, CLASS::IN, self.ttl, data)
     }
 
-    fn authority(&self) -> ResourceRecord<'_> {
-        let name = Name::new_unchecked(&self.domain);
-        let soa = SOA {
-            mname: name.clone(),
-            rname: name.clone(),
-            serial: 1,
-            refresh: 60,
-            retry: 600,
-            expire: 86_400,
-            minimum: self.ttl,
-        };
-        self.record(name, RData::SOA(soa))
-    }
-
     /// Answers a DNS message, unless it is malformed or a response. Records are shuffled, so that clients
     /// spread their load.
     pub fn answer(&self, query: &[u8], is_udp: bool, random: &mut Random) -> Option<DnsReply> {
-        let query = Packet::parse(query).ok().filter(|query| !query.has_flags(PacketFlag::RESPONSE))?;
-        let [question] = &query.questions[..] else { return None };
-        let mut reply = Packet::new_reply(query.id());
-        reply.questions.push(question.clone());
-        *reply.opcode_mut() = query.opcode();
-        *reply.opt_mut() =
-            query.opt().map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: EDNS_BYTES, version: 0 });
-        if query.has_flags(PacketFlag::RECURSION_DESIRED) {
-            reply.set_flags(PacketFlag::RECURSION_DESIRED);
-        }
-        let labels =
-            question.qname.as_bytes().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase());
-        let name = labels.collect::<Vec<_>>().join(".");
+        let query = DnsQuery::parse(query, if is_udp { DnsTransport::Udp } else { DnsTransport::Tcp })?;
+        let mut reply = query.empty_reply();
+        let name = query.name();
         let is_foreign = name != self.domain && !name.ends_with(&format!(".{}", self.domain));
-        if is_foreign || query.opcode() != OPCODE::StandardQuery {
+        if is_foreign || !query.is_lookup() {
             *reply.rcode_mut() = RCODE::Refused;
         } else {
             self.fill(&mut reply, &name, random);
         }
-        let limit = if is_udp {
-            query.opt().map_or(0, |opt| opt.udp_packet_size).clamp(CLASSIC_BYTES, EDNS_BYTES)
-        } else {
-            u16::MAX
-        };
-        loop {
-            let message = reply.build_bytes_vec_compressed().ok()?;
-            if message.len() <= limit.into() || reply.answers.is_empty() {
-                return Some(DnsReply { message, is_foreign });
-            }
-            if std::mem::take(&mut reply.additional_records).is_empty() {
-                reply.answers.truncate(reply.answers.len() * usize::from(limit) / message.len());
-                reply.set_flags(PacketFlag::TRUNCATION);
-            }
-        }
+        Some(DnsReply { message: query.encode(reply)?, is_foreign })
     }
 
     fn fill<'a>(&'a self, reply: &mut Packet<'a>, name: &str, random: &mut Random) {
@@ -387,9 +337,9 @@ impl DnsZone {
         reply.answers = answers.into_iter().map(|data| self.record(question.qname.clone(), data)).collect();
         reply.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
         if name == self.domain && wants(TYPE::SOA) {
-            reply.answers.push(self.authority());
+            reply.answers.push(authority(&self.domain, self.ttl));
         } else if reply.answers.is_empty() {
-            reply.name_servers.push(self.authority());
+            reply.name_servers.push(authority(&self.domain, self.ttl));
             *reply.rcode_mut() = if self.names.contains(name) { RCODE::NoError } else { RCODE::NameError };
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,13 +14,12 @@ use api::masters::{self, MasterStatus};
 use api::permissions::PermissionQuestion;
 use api::{ApiError, ErrorCode};
 use client::{Client, ClientError};
+use dns_server::{DnsReply, DnsServer, DnsTransport, Responder};
 use libactor::http::HttpResponse;
 use libactor::{Context, Install, Node, NodeConfig, Random, SpawnError, Time};
 use protocol::TaskId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket, lookup_host};
+use tokio::net::{TcpListener, UdpSocket, lookup_host};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::timeout;
 
 use super::dns::DnsZone;
 use super::{AskError, ClusterState, ask};
@@ -30,14 +29,8 @@ use crate::time::seconds;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum length of a domain, in bytes. The names of tasks need the rest of DNS's 253.
 const MAX_DOMAIN_BYTES: usize = 100;
-/// Time that a TCP client or a resolver has for one message.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of TCP connections, and of forwarded UDP queries.
-const MAX_CLIENTS: usize = 256;
-/// Maximum number of TCP connections from one address, so that no host excludes the others.
-const MAX_CONNECTIONS_OF_HOST: usize = MAX_CLIENTS / 8;
-/// Maximum size of a UDP message that is read, in bytes.
-const MAX_DATAGRAM_BYTES: usize = 4096;
+/// Maximum number of UDP queries that wait for a resolver.
+const MAX_FORWARDS: usize = 256;
 
 /// Settings of the DNS server.
 #[derive(Clone, Debug)]
@@ -108,13 +101,6 @@ pub enum NameServerError {
     Receive(io::Error),
 }
 
-/// The protocol over which a query has arrived.
-#[derive(Clone, Copy, PartialEq)]
-enum Transport {
-    Udp,
-    Tcp,
-}
-
 #[derive(Clone)]
 struct NameServer {
     zone: watch::Receiver<DnsZone>,
@@ -145,10 +131,10 @@ pub async fn serve(settings: DnsSettings, client: Client) -> Result<Infallible, 
         .map_err(|error| NameServerError::Http(error.into()))?;
     server.install_lookups(&node, source.has_failed.clone())?;
     tracing::info!(dns = %bound, http = %node.address(), "DNS server started");
+    let server = DnsServer { responder: server, forwards: Arc::new(Semaphore::new(MAX_FORWARDS)) };
     tokio::select! {
         never = source.follow() => match never {},
-        never = server.serve_tcp(tcp) => match never {},
-        failed = server.serve_udp(Arc::new(udp)) => failed.map_err(NameServerError::Receive),
+        error = server.serve(udp, tcp) => Err(NameServerError::Receive(error)),
     }
 }
 
@@ -254,30 +240,6 @@ impl ZoneSource {
     }
 }
 
-async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut message = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut message).await.map(|_| message)
-}
-
-async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
-    stream.write_all(&[&(message.len() as u16).to_be_bytes(), message].concat()).await
-}
-
-async fn ask_resolver(resolver: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
-    if transport == Transport::Tcp {
-        let mut stream = TcpStream::connect(resolver).await?;
-        write_message(&mut stream, query).await?;
-        return read_message(&mut stream).await;
-    }
-    let any: IpAddr =
-        if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    let mut response = Vec::with_capacity(MAX_DATAGRAM_BYTES);
-    socket.connect(resolver).await?;
-    socket.send(query).await?;
-    socket.recv_buf(&mut response).await.map(|_| response)
-}
-
 impl NameServer {
     fn install_lookups(&self, node: &Node, has_failed: Arc<AtomicBool>) -> Result<(), SpawnError> {
         // Nobody logs in here, so the node's own endpoints for debugging must stay closed.
@@ -301,80 +263,14 @@ impl NameServer {
         node.spawn_with("v1", |_| self.clone(), install)?;
         Ok(())
     }
+}
 
-    /// Returns the response of the first resolver that answers.
-    async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        for resolver in self.resolvers.iter() {
-            if let Ok(Ok(response)) =
-                timeout(MESSAGE_TIMEOUT, ask_resolver(*resolver, query, transport)).await
-            {
-                return Some(response);
-            }
-        }
-        None
+impl Responder for NameServer {
+    fn answer(&self, query: &[u8], transport: DnsTransport) -> Option<DnsReply> {
+        self.zone.borrow().answer(query, transport == DnsTransport::Udp, &mut Random::new(driver::seed()))
     }
 
-    async fn serve_udp(&self, socket: Arc<UdpSocket>) -> io::Result<Infallible> {
-        let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
-        let mut random = Random::new(driver::seed());
-        let mut buffer = [0; MAX_DATAGRAM_BYTES];
-        loop {
-            let (length, client) = socket.recv_from(&mut buffer).await?;
-            let Some(reply) = self.zone.borrow().answer(&buffer[..length], true, &mut random) else {
-                continue;
-            };
-            // A client repeats its query if the response is lost, so errors of sending need no handling.
-            if !reply.is_foreign {
-                let _ = socket.send_to(&reply.message, client).await;
-            } else if let Ok(permit) = permits.clone().try_acquire_owned() {
-                let server = self.clone();
-                let socket = socket.clone();
-                let query = buffer[..length].to_vec();
-                tokio::task::spawn_local(async move {
-                    let message = server.forward(&query, Transport::Udp).await.unwrap_or(reply.message);
-                    let _ = socket.send_to(&message, client).await;
-                    drop(permit);
-                });
-            }
-        }
-    }
-
-    async fn serve_tcp(&self, listener: TcpListener) -> Infallible {
-        let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
-        // Each connection holds a reference to the entry of its host, so the references count the
-        // connections.
-        let mut hosts = BTreeMap::<IpAddr, Arc<()>>::new();
-        loop {
-            let permit = permits.clone().acquire_owned().await.expect("the semaphore must stay open");
-            let accepted = listener
-                .accept()
-                .await
-                .inspect_err(|error| tracing::debug!(%error, "cannot accept a DNS connection"));
-            let Ok((stream, client)) = accepted else { continue };
-            hosts.retain(|_, host| Arc::strong_count(host) > 1);
-            let host = hosts.entry(client.ip()).or_default();
-            if Arc::strong_count(host) > MAX_CONNECTIONS_OF_HOST {
-                continue;
-            }
-            let server = self.clone();
-            let host = host.clone();
-            tokio::task::spawn_local(async move {
-                let ended = server.converse(stream).await;
-                tracing::debug!(?ended, "DNS connection closed");
-                drop(permit);
-                drop(host);
-            });
-        }
-    }
-
-    async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
-        let mut random = Random::new(driver::seed());
-        loop {
-            let query = timeout(MESSAGE_TIMEOUT, read_message(&mut stream)).await??;
-            let Some(reply) = self.zone.borrow().answer(&query, false, &mut random) else { return Ok(()) };
-            let forwarded = if reply.is_foreign { self.forward(&query, Transport::Tcp).await } else { None };
-            timeout(MESSAGE_TIMEOUT, write_message(&mut stream, &forwarded.unwrap_or(reply.message)))
-                .await??;
-        }
+    fn resolvers(&self) -> Arc<[SocketAddr]> {
+        self.resolvers.clone()
     }
 }
