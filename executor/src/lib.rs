@@ -46,6 +46,7 @@ pub mod limits;
 mod piped;
 pub mod pod;
 mod process;
+mod serving;
 
 pub use protocol;
 

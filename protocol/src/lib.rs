@@ -67,6 +67,7 @@ pub mod recovery;
 mod resource_limits;
 pub mod resources;
 pub mod secret;
+pub mod serving;
 pub mod setup;
 pub mod status;
 pub mod steps;

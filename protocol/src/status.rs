@@ -77,6 +77,19 @@ impl TaskStatus {
         self
     }
 
+    /// Returns whether the task's check has passed, if this status reports on one. `statuses` are the HTTP statuses
+    /// that pass; without any, 200 to 399 do.
+    pub fn passes_check(&self, statuses: &[u32]) -> Option<bool> {
+        let result = self.details.as_ref()?.read().check_status?;
+        let is_good =
+            |code| if statuses.is_empty() { (200..400).contains(&code) } else { statuses.contains(&code) };
+        Some(
+            result.http.and_then(|http| http.status_code).is_some_and(is_good)
+                || result.command.is_some_and(|command| command.exit_code == Some(0))
+                || result.tcp.is_some_and(|tcp| tcp.succeeded == Some(true)),
+        )
+    }
+
     /// Sets the last result of the task's check.
     #[must_use]
     pub fn with_check(mut self, status: CheckStatus) -> Self {

@@ -49,6 +49,7 @@ use crate::edge::{self, Callbacks, Watchdog};
 use crate::error::ExecutorFailure;
 use crate::piped::{self, PipeEnd};
 use crate::process::{self, AwaitedChildren, TaskScope};
+use crate::serving::ServingReporter;
 use crate::{ExecutorDriver, Status};
 use launch::LaunchContext;
 use runner::{DeferredUpdate, Runner};
@@ -235,6 +236,7 @@ fn prepare(
         shutdown_grace: session.shutdown_grace,
         reports_killing: false,
         deferred: DeferredUpdate::default(),
+        serving: ServingReporter::default(),
     };
     let watchdog = match transport {
         Transport::SharedNode(_) => Watchdog::Disabled,

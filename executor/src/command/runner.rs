@@ -9,6 +9,7 @@ use std::time::Duration;
 use libactor::{Clock, Time};
 use protocol::container::TaskRuntime;
 use protocol::idle::NOTICE_PREFIX;
+use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::steps::ServerOrder;
 use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
@@ -21,6 +22,7 @@ use crate::checks::{CheckReport, Checker, Prober, TaskChecks};
 use crate::core::Callback;
 use crate::countdown::Countdown;
 use crate::process::{self, TaskScope};
+use crate::serving::ServingReporter;
 
 /// Runs one task.
 pub(super) struct Runner {
@@ -37,6 +39,7 @@ pub(super) struct Runner {
     /// Whether the framework has the capability TASK_KILLING_STATE.
     pub(super) reports_killing: bool,
     pub(super) deferred: DeferredUpdate,
+    pub(super) serving: ServingReporter,
 }
 
 /// Holds back check results while the agent restarts. Only the newest one is reported when it is back.
@@ -97,6 +100,7 @@ impl Runner {
         let mut place = CommandPlace::default();
         let prepared = place.prepare(&mut info, &self.context);
         let info = Arc::new(info);
+        self.serving.follow(&info, &self.clock);
         let checks = TaskChecks::from_task(&info);
         let check = checks.as_ref().ok().and_then(TaskChecks::initial_status);
         let status =
@@ -215,6 +219,7 @@ impl Runner {
                 Event::Timer => self.handle_timer(&mut task).await,
             }
         };
+        self.serving.withdraw();
         // Dropping the checker kills the commands of running checks.
         task.checker = None;
         process::kill_remaining(task.process.pid, &self.scope).await;
@@ -267,6 +272,7 @@ impl Runner {
                 }
             }
             Callback::Launch(_) | Callback::LaunchGroup(_) => return self.reject(callback),
+            Callback::Message(message) if message == WITHDRAW_MESSAGE => self.serving.withdraw(),
             Callback::Message(message) => match NewTimeLimit::from_message(&message) {
                 Some(change) => {
                     task.countdown.change(change, self.clock.now());
@@ -302,6 +308,7 @@ impl Runner {
         };
         let status = TaskStatus { reason: Some(reason), message, ..task.status(TaskState::Running) };
         if self.deferred.agent_disconnected {
+            self.serving.observe(&status);
             self.deferred.newest = Some(status);
         } else {
             self.update(status);
@@ -348,6 +355,7 @@ impl Runner {
         if let Some(checker) = &mut task.checker {
             checker.stop();
         }
+        self.serving.withdraw();
         // The terminal update carries the last check results.
         self.deferred.newest = None;
         if reason != TerminationReason::MaxCompletionTime && self.reports_killing {
@@ -390,6 +398,7 @@ impl Runner {
     }
 
     fn update(&self, status: TaskStatus) {
+        self.serving.observe(&status);
         self.driver.send_status_update(status);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use driver::seed;
 use libactor::Machine;
+use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, ContainerId, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::sync::{mpsc, watch};
@@ -15,6 +16,7 @@ use super::container::TaskContainer;
 use super::group::{Input, MemberEvent, Output, PodGroup, StopSignal};
 use crate::ExecutorDriver;
 use crate::core::{Callback, SessionConfig};
+use crate::serving::ServingReporter;
 
 /// Capacity of the channel for events of containers, which wait if it is full.
 const EVENT_CAPACITY: usize = 16;
@@ -35,6 +37,7 @@ pub(super) struct PodRunner {
     signals: BTreeMap<ContainerId, watch::Sender<Option<StopSignal>>>,
     /// The newest TASK_RUNNING of each task while the agent restarts. Absent while it is connected.
     deferred: Option<BTreeMap<TaskId, TaskStatus>>,
+    serving: ServingReporter,
 }
 
 impl PodRunner {
@@ -55,6 +58,7 @@ impl PodRunner {
             groups: Vec::new(),
             signals: BTreeMap::new(),
             deferred: None,
+            serving: ServingReporter::default(),
         }
     }
 
@@ -109,10 +113,15 @@ impl PodRunner {
                 self.shutting_down = true;
                 return self.feed(&Input::Shutdown { within: self.shutdown_grace * 4 / 5 }, out);
             }
-            Callback::Disconnected => self.deferred = Some(self.deferred.take().unwrap_or_default()),
+            Callback::Disconnected => {
+                self.serving.set_observable(false);
+                self.deferred.get_or_insert_default();
+            }
             Callback::Reregistered { .. } => {
+                self.serving.set_observable(true);
                 out.extend(self.deferred.take().unwrap_or_default().into_values().map(Output::Update));
             }
+            Callback::Message(message) if message == WITHDRAW_MESSAGE => self.serving.withdraw(),
             Callback::Message(message) => {
                 // A change that arrives before the tasks is not confirmed, so the framework repeats it.
                 if let Some(change) = NewTimeLimit::from_message(&message).filter(|_| !self.groups.is_empty())
@@ -126,6 +135,9 @@ impl PodRunner {
     }
 
     fn launch(&mut self, tasks: Vec<TaskInfo>, out: &mut Vec<Output>) {
+        for task in &tasks {
+            self.serving.follow(task, &self.agent.clock);
+        }
         let name = || Uuid::from_random(u128::from(seed()) << 64 | u128::from(seed())).to_string();
         let mut group = PodGroup::new(tasks.into_iter().map(|task| (self.container_id.child(&name()), task)));
         group.handle(self.agent.clock.now(), Input::Start, out);
@@ -162,6 +174,7 @@ impl PodRunner {
     }
 
     fn update(&mut self, status: TaskStatus) {
+        self.serving.observe(&status);
         if let Some(deferred) = &mut self.deferred {
             if status.state == TaskState::Running {
                 return drop(deferred.insert(status.task_id.clone(), status));

@@ -1,6 +1,6 @@
 //! Status updates of tasks.
 
-use api::job_file::{CheckSpec, JobKind, JobSpec};
+use api::job_file::{JobKind, JobSpec};
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
@@ -32,19 +32,6 @@ pub(super) fn message_of(status: &TaskStatus) -> String {
     status.message.as_deref().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Returns the result of a readiness check, if the status has one.
-fn passes(check: &CheckSpec, status: &TaskStatus) -> Option<bool> {
-    let result = status.details.as_ref()?.read().check_status?;
-    let is_good = |code| {
-        if check.statuses.is_empty() { (200..400).contains(&code) } else { check.statuses.contains(&code) }
-    };
-    Some(
-        result.http.and_then(|http| http.status_code).is_some_and(is_good)
-            || result.command.is_some_and(|command| command.exit_code == Some(0))
-            || result.tcp.is_some_and(|tcp| tcp.succeeded == Some(true)),
-    )
-}
-
 impl Instance {
     fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
@@ -52,8 +39,10 @@ impl Instance {
         self.state = status.state;
         self.exit_status = status.exit_status;
         self.healthy = status.healthy.or(self.healthy);
-        self.passes_check =
-            spec.readiness.as_ref().is_none_or(|check| passes(check, status).unwrap_or(self.passes_check));
+        self.passes_check = spec
+            .readiness
+            .as_ref()
+            .is_none_or(|check| status.passes_check(&check.statuses).unwrap_or(self.passes_check));
         if is_running && self.started_at.is_none() {
             self.started_at = Some(if is_reconciled { self.launched_at } else { now });
         }
