@@ -12,6 +12,8 @@ pub const HOST_NETWORK: &str = "host";
 pub const NO_NETWORK: &str = "none";
 /// Name of the network that every agent has, behind a bridge.
 pub const BRIDGE_NETWORK: &str = "bridge";
+/// Name of the network that spans all agents.
+pub const CLUSTER_NETWORK: &str = "cluster";
 /// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
 pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
 /// Environment variable of a command that names its user inside its image. The user of the command is then only its

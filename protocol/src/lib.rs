@@ -41,6 +41,7 @@ pub mod command;
 pub mod constraints;
 pub mod container;
 pub mod container_options;
+pub mod directory;
 pub mod domain;
 pub mod executor;
 pub mod faults;
@@ -73,6 +74,7 @@ pub mod status;
 pub mod steps;
 pub mod store;
 pub mod task;
+pub mod task_files;
 mod task_state;
 pub mod team;
 #[cfg(test)]

@@ -107,6 +107,8 @@ pub struct Capacity {
     pub missing_features: MissingFeatures,
     /// The agent's GPUs by model. An older agent reports none.
     pub gpus: Vec<GpuStock>,
+    /// Present if the agent can join the network `cluster`.
+    pub network: Option<crate::directory::NetworkAbility>,
     /// The resources of the tasks and executors of other frameworks.
     pub used_by_others: Resources,
     /// Whether the agent has a connection to the master.
@@ -128,6 +130,7 @@ impl Capacity {
             protocol: crate::version::PROTOCOL,
             missing_features: MissingFeatures::default(),
             gpus: Vec::new(),
+            network: None,
             used_by_others: Resources::new(),
             connected: true,
             deactivated: false,

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Label;
+use crate::task_files::TaskFiles;
+use crate::version::Since;
 use crate::{
     AgentId, Carried, CarriedSecrets, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, MissingSecret,
     ResourceLimits, Resources, Role, TaskId, TaskStatus, Uuid, wire,
@@ -49,6 +51,9 @@ pub struct TaskInfo {
     /// An error that was found when the task was converted from Mesos's message. Such a task is rejected with this
     /// message.
     pub problem: Option<String>,
+    /// The configuration files that a built-in executor writes before the command starts. Not in Mesos.
+    #[serde(default, skip_serializing_if = "Since::is_omitted")]
+    pub files: Since<167, Option<Box<TaskFiles>>>,
 }
 
 impl TaskInfo {
@@ -75,6 +80,7 @@ impl TaskInfo {
             details: None,
             details_secrets: CarriedSecrets::default(),
             problem: None,
+            files: Since::default(),
         }
     }
 
@@ -100,6 +106,7 @@ impl TaskInfo {
     pub fn check_secret_values(&self) -> Result<(), MissingSecret> {
         self.command.iter().try_for_each(CommandInfo::check_secret_values)?;
         self.executor.iter().try_for_each(ExecutorInfo::check_secret_values)?;
+        self.files.iter().try_for_each(|files| files.check_secret_values())?;
         self.details_secrets.check(self.details.as_ref())
     }
 
@@ -113,6 +120,7 @@ impl TaskInfo {
     ) -> Result<(), Invalid> {
         self.command.iter_mut().try_for_each(|command| command.reveal_secrets(reveal))?;
         self.executor.iter_mut().try_for_each(|executor| executor.reveal_secrets(reveal))?;
+        self.files.iter_mut().try_for_each(|files| files.reveal_secrets(reveal))?;
         self.details_secrets.reveal(self.details.as_ref(), reveal)
     }
 
@@ -120,6 +128,9 @@ impl TaskInfo {
     pub fn remove_secret_values(&mut self) {
         self.command.iter_mut().for_each(CommandInfo::remove_secret_values);
         self.executor.iter_mut().for_each(ExecutorInfo::remove_secret_values);
+        if let Some(files) = self.files.as_mut() {
+            files.remove_secret_values();
+        }
         self.details_secrets.remove();
     }
 

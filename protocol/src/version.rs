@@ -88,6 +88,9 @@ pub struct NodeVersion {
     /// The agent's GPUs by model.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     pub gpus: HintSince<33, Vec<GpuStock>>,
+    /// Present if the agent can join the network `cluster`.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub network: HintSince<160, Option<Box<crate::directory::NetworkAbility>>>,
 }
 
 impl NodeVersion {
@@ -99,6 +102,7 @@ impl NodeVersion {
             protocol: BASELINE_PROTOCOL,
             missing_features: HintSince::default(),
             gpus: HintSince::default(),
+            network: HintSince::default(),
         }
     }
 }
@@ -112,6 +116,7 @@ impl From<&str> for NodeVersion {
             protocol: PROTOCOL,
             missing_features: HintSince::default(),
             gpus: HintSince::default(),
+            network: HintSince::default(),
         }
     }
 }

@@ -28,6 +28,8 @@ pub struct AgentConfig {
     pub version: String,
     /// The features that the agent's host or flags rule out.
     pub missing_features: MissingFeatures,
+    /// Present if the host can join the network `cluster`.
+    pub network: Option<protocol::directory::HostIdentity>,
     /// The agent's GPUs by model.
     pub gpus: Vec<GpuStock>,
     /// `--registration_backoff_factor`: upper limit of the random wait after the first registration attempt.
@@ -100,6 +102,7 @@ impl AgentConfig {
             info,
             version: version.into(),
             missing_features: MissingFeatures::default(),
+            network: None,
             gpus: Vec::new(),
             registration_backoff_factor: limits::REGISTRATION_BACKOFF_FACTOR,
             executor_registration_timeout: limits::EXECUTOR_REGISTRATION_TIMEOUT,

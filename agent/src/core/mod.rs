@@ -56,6 +56,7 @@
 
 pub mod checkpoint;
 mod config;
+mod directory;
 mod executors;
 mod health;
 mod history;
@@ -125,6 +126,7 @@ impl Agent {
             total_changed: false,
             revocable: None,
             health_problem: None,
+            directory: directory::ReceivedDirectory::default(),
             witness: witness::Witness::default(),
         }
     }
@@ -217,6 +219,13 @@ impl Agent {
             }
             AgentEvent::Shutdown { message } => self.master_shutdown(now, message, out),
             AgentEvent::Rejected { message } => self.registration_rejected(message, out),
+            AgentEvent::Directory { framework_id, update } => {
+                self.update_directory(framework_id, &update, out)
+            }
+            AgentEvent::Files { framework_id, order, .. } => {
+                let data = serde_json::to_vec(&order).expect("an order must have only textual keys");
+                self.message_to_executor(&framework_id, &order.task_id.as_str().into(), data.into(), out);
+            }
             AgentEvent::Stamp(stamp) => self.stamp_received(stamp),
             AgentEvent::ReportLedger { epoch } => self.report_ledger(epoch, out),
             AgentEvent::Drain { max_grace_period } => self.drain(now, max_grace_period, out),

@@ -68,6 +68,7 @@ pub struct Agent {
     pub(super) revocable: Option<Resources>,
     /// The complaint of the health program, while that fails.
     pub(super) health_problem: Option<String>,
+    pub(super) directory: super::directory::ReceivedDirectory,
     pub(super) witness: super::witness::Witness,
 }
 

@@ -7,7 +7,7 @@
 use access::Subject;
 use libactor::Pid;
 use protocol::FrameworkId;
-use protocol::messages::{AgentEvent, Call, SchedulerCall};
+use protocol::messages::{Call, SchedulerCall};
 
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response};
@@ -150,7 +150,12 @@ impl Master {
             }
             Call::Reconcile { tasks } => self.reconcile(turn, &id, tasks),
             Call::Message { agent_id, executor_id, data } => {
-                let event = AgentEvent::Message { framework_id: id, executor_id, data };
+                let Some(event) = self.event_for_message(&turn.subject, id, &agent_id, executor_id, data)
+                else {
+                    let reason =
+                        "This executor ID is reserved for valid orders of the scheduler of jobs".to_owned();
+                    return Some(Response::Rejected(RejectionKind::Forbidden, reason));
+                };
                 self.framework_message(turn, &agent_id, event);
             }
             Call::ReconcileOperations { operations } => self.reconcile_operations(turn, &id, operations),

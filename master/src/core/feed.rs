@@ -195,6 +195,7 @@ impl Master {
             protocol: agent.version.protocol,
             missing_features: *agent.version.missing_features,
             gpus: agent.gpu_stocks(),
+            network: agent.version.network.as_deref().copied(),
             // The number of copies of a shared volume is private to the master.
             used_by_others: used.filtered(|one| !one.is_shared()) + used.shared(),
             connected: agent.connected,

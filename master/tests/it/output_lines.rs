@@ -158,6 +158,8 @@ pub(crate) fn agent_event_line(to: &Pid, event: AgentEvent) -> String {
         AgentEvent::Shutdown { message } => format!("shutdown '{message}'"),
         AgentEvent::Stamp(_) => "stamp".to_owned(),
         AgentEvent::ReportLedger { .. } => "report ledger".to_owned(),
+        AgentEvent::Directory { .. } => "directory".to_owned(),
+        AgentEvent::Files { .. } => "files".to_owned(),
         AgentEvent::Rejected { message } => format!("rejected '{message}'"),
     };
     format!("{} <- {text}", to.name())

@@ -94,6 +94,10 @@ pub struct AgentCapacity {
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     #[schema(ignore, value_type = Vec<Object>)]
     pub gpus: HintSince<35, Vec<GpuStock>>,
+    /// Present if the agent can join the network `cluster`.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[schema(ignore, value_type = Option<Object>)]
+    pub network: HintSince<161, Option<protocol::directory::NetworkAbility>>,
 }
 
 impl From<Capacity> for AgentCapacity {
@@ -109,6 +113,7 @@ impl From<Capacity> for AgentCapacity {
             unavailability,
             missing_features,
             gpus,
+            network,
         } = capacity;
         let info = Arc::unwrap_or_clone(info);
         let missing_features = missing_features.into();
@@ -123,6 +128,7 @@ impl From<Capacity> for AgentCapacity {
             unavailability,
             missing_features,
             gpus: gpus.into(),
+            network: network.into(),
         }
     }
 }
@@ -140,6 +146,7 @@ impl From<AgentCapacity> for Capacity {
             unavailability,
             missing_features,
             gpus,
+            network,
         } = agent;
         let info = Arc::new(info);
         let missing_features = *missing_features;
@@ -154,6 +161,7 @@ impl From<AgentCapacity> for Capacity {
             unavailability,
             missing_features,
             gpus: gpus.0,
+            network: network.0,
         }
     }
 }

@@ -275,4 +275,20 @@ pub enum AgentEvent {
         /// The present epoch, whose tasks are not needed.
         epoch: Epoch,
     },
+    /// Changes the directory of the network `cluster`. Only agents that can join the network get it.
+    Directory {
+        /// The framework that gets the receipt.
+        framework_id: FrameworkId,
+        /// A [`DirectoryUpdate`](crate::directory::DirectoryUpdate) in JSON.
+        update: Bytes,
+    },
+    /// Replaces the configuration files of a running task.
+    Files {
+        /// The framework of the task.
+        framework_id: FrameworkId,
+        /// The owner of the task, whose secrets the master adds.
+        owner: crate::Owner,
+        /// The message for the task's executor.
+        order: Box<crate::task_files::FilesOrder>,
+    },
 }

@@ -76,6 +76,7 @@ fn task_size(task: &TaskInfo) -> usize {
         + labels(&task.labels)
         + task.details.as_ref().map_or(0, Carried::len)
         + task.details_secrets.len()
+        + task.files.as_deref().map_or(0, crate::task_files::TaskFiles::size)
 }
 
 /// Estimates the size of a task's record with its statuses, in bytes.

@@ -154,6 +154,11 @@ impl Agent {
         let mut version = NodeVersion::from(self.config.version.as_str());
         *version.missing_features = self.config.missing_features;
         *version.gpus = self.config.gpus.clone();
+        let incarnation = self.started.as_nanos();
+        *version.network = self
+            .config
+            .network
+            .map(|identity| Box::new(protocol::directory::NetworkAbility { identity, incarnation }));
         let call = match self.id {
             None => AgentCall::Register { agent, version },
             Some(_) if to.is_libprocess() => self.reregister_call(agent, version),

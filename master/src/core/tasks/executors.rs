@@ -1,12 +1,44 @@
 //! Messages between frameworks and executors, and the exit of executors. Messages are delivered at most once.
 
+use access::Subject;
+use bytes::Bytes;
+use protocol::directory::DIRECTORY_EXECUTOR;
 use protocol::messages::{AgentEvent, Event};
-use protocol::{AgentId, ExecutorId, FrameworkId, TaskId};
+use protocol::task_files::{FILES_EXECUTOR, FILES_PROTOCOL, FilesOrder};
+use protocol::{AgentId, ExecutorId, FrameworkId, Owner, TaskId};
 
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
 impl Master {
+    /// Returns the event that carries a framework's message to an agent. Two reserved executor IDs stand for orders that
+    /// only administrators may give, and only to agents that understand them.
+    pub(in crate::core) fn event_for_message(
+        &self,
+        subject: &Subject,
+        framework_id: FrameworkId,
+        agent_id: &AgentId,
+        executor_id: ExecutorId,
+        data: Bytes,
+    ) -> Option<AgentEvent> {
+        let version = || self.agents.get(agent_id).map(|agent| &agent.version).filter(|_| subject.is_admin());
+        match executor_id.as_str() {
+            DIRECTORY_EXECUTOR => {
+                version()?.network.is_some().then_some(AgentEvent::Directory { framework_id, update: data })
+            }
+            FILES_EXECUTOR => {
+                version().filter(|version| version.protocol >= FILES_PROTOCOL)?;
+                let order: Box<FilesOrder> = serde_json::from_slice(&data).ok()?;
+                let framework = self.frameworks.get(&framework_id)?;
+                let record =
+                    framework.tasks.get(&order.task_id).filter(|record| record.task.agent_id == *agent_id)?;
+                let owner = Owner::of(&record.task.labels, &framework.info);
+                Some(AgentEvent::Files { framework_id, owner, order })
+            }
+            _ => Some(AgentEvent::Message { framework_id, executor_id, data }),
+        }
+    }
+
     /// Forwards a message to an executor. `event` is what its agent receives.
     pub(in crate::core) fn framework_message(
         &mut self,

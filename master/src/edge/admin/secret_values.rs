@@ -122,6 +122,13 @@ impl SecretValues {
             AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
                 (framework, Some(executor), tasks.as_mut_slice())
             }
+            AgentEvent::Files { owner, order, .. } => {
+                // The executor retains the values of external and of removed secrets, and reports any other missing one.
+                for (name, value) in &mut order.files.secrets {
+                    *value = self.reveal(name, owner).ok().map(protocol::task_files::SecretBytes);
+                }
+                return Ok(());
+            }
             _ => return Ok(()),
         };
         // The machine has checked that the tasks of a group and their executor have one owner.

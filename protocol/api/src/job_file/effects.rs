@@ -17,6 +17,7 @@ impl JobSpec {
     pub fn validate_new(&self) -> Result<(), SpecError> {
         self.validate()?;
         check_notifications(self)?;
+        self.validate_vips()?;
         self.validate_balancer_labels()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
         check_probe("health", self.health.as_deref())?;

@@ -83,6 +83,10 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
         .note("Meseta builds no images, so push yours to a registry first"),
     habit("driver config container", r#"image = "nginx:1.27""#)
         .note("a job without an image runs on the files of its agent"),
+    habit(
+        "template templates configs",
+        r#"files = [{ path = "app.conf", content = "port={{ env.PORT }}", template = true }]"#,
+    ),
     habit("artifact uris", r#"fetch = [{ uri = "https://example.com/app.tar.gz" }]"#),
     habit("meta annotations tags", r#"labels = { tier = "web" }"#),
     habit("mail_user mail_type", r#"notify = [{ to = "ann@example.com" }]"#),

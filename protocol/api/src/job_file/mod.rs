@@ -19,6 +19,7 @@ mod diagnose;
 mod effects;
 mod error;
 mod file_pattern;
+mod files;
 mod gpus;
 mod habits;
 mod id;
@@ -30,6 +31,7 @@ mod parse;
 mod policies;
 mod project;
 mod queue;
+mod reach;
 mod route;
 mod runtime;
 mod session;
@@ -65,11 +67,13 @@ pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
 pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
 pub use file_pattern::{FilePattern, PatternField, PatternValues};
+pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
 pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
+pub use reach::{ALL_TEAMS, DiscoverySpec, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
 pub use runtime::{RUNTIME_PROTOCOL, RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
@@ -163,8 +167,13 @@ pub struct JobSpec {
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
     pub runtime: Since<130, Sparse<RuntimeSpec>>,
-    /// Network to join, such as "bridge". Default: the host network.
+    /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
+    /// network. Default: the host network.
     pub network: Option<String>,
+    /// Services in the network "cluster": further names, and other teams that may connect.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
+    pub discovery: Since<162, Sparse<DiscoverySpec>>,
     /// Additional CNI networks to join. Port mappings apply only to the first network.
     #[serde(skip_serializing_if = "is_default")]
     pub extra_networks: Vec<String>,
@@ -213,6 +222,14 @@ pub struct JobSpec {
     pub env: BTreeMap<String, String>,
     /// Secrets to expose as environment variables. Maps each variable name to a secret name.
     pub secrets: BTreeMap<String, String>,
+    /// Configuration files for each task. Their templates can use secrets, variables and addresses.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Vec<JobFileEntry>"))]
+    pub files: Since<165, Sparse<Vec<JobFileEntry>>>,
+    /// Services: what to do when a file, a secret or an address in a template changes. Default: "update".
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "ChangeReaction"))]
+    pub on_change: Since<166, ChangeReaction>,
     /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
     pub labels: BTreeMap<String, String>,
     /// Files to download into the sandbox.
@@ -273,7 +290,7 @@ pub struct JobSpec {
     #[cfg_attr(test, schemars(with = "bool"))]
     pub every_agent: Since<111, bool>,
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
-    /// SIGTERM. Default: 2s if the service has ports.
+    /// SIGTERM. Default: 2s if the service has ports, or is in the network "cluster".
     pub shutdown_delay: Option<Written<Span>>,
     /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
     #[serde(skip_serializing_if = "Since::is_omitted")]
@@ -446,8 +463,17 @@ pub struct PortSpec {
     pub host_port: Option<u16>,
     /// The port inside the container, if the job sets `network`. Default: the same as the host port.
     pub container_port: Option<u16>,
-    /// The port that load balancers expose the service on. Default: a free port from 10000 to 20000.
+    /// The port that load balancers expose the service on. In the network "cluster", every agent serves a
+    /// port that you set here. Default: a free port from 10000 to 20000.
     pub service_port: Option<u16>,
+    /// In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub loopback: Since<163, bool>,
+    /// In the network "cluster": also take any free port of the agent, as all ports in other networks do.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub on_host: Since<164, bool>,
     /// Services: the host names and paths under which the ingress serves this port over HTTPS.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<RouteSpec>"))]
@@ -723,10 +749,11 @@ impl JobSpec {
         *spec.ingress = self.ingress.is_some().then(Box::default);
         for (index, port) in spec.ports.iter_mut().enumerate() {
             // In the network of the cluster, only a routed port takes a port of its host.
-            let is_mapped = self.network.as_deref() == Some("cluster") && self.is_routed(index);
+            let is_mapped = self.joins_cluster_network() && self.is_routed(index);
             *port.route = is_mapped.then(Box::default);
             port.service_port = None;
         }
+        spec.clear_live_configuration();
         spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
         spec
     }

@@ -109,6 +109,8 @@ impl JobSpec {
         self.validate_session()?;
         self.validate_pod()?;
         self.validate_network()?;
+        self.validate_reach()?;
+        self.validate_files()?;
         self.validate_ports()
     }
 

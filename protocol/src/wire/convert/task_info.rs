@@ -89,6 +89,7 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
         allocated_to: role,
         details,
         details_secrets,
+        files: Default::default(),
         problem: problem.0,
     }
 }

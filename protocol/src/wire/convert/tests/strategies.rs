@@ -267,6 +267,7 @@ prop_compose! {
             allocated_to: role.filter(|_| any).map(Into::into),
             details: details.0,
             details_secrets: details.1,
+            files: Default::default(),
             problem: None,
         }
     }

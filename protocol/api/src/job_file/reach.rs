@@ -1,0 +1,178 @@
+//! The names and ports of a job in the network `cluster`, and Marathon's `VIP_n` labels.
+
+use std::net::Ipv4Addr;
+
+use protocol::TeamName;
+use protocol::container::CLUSTER_NETWORK;
+use protocol::directory::VIP_DOMAIN;
+use serde::{Deserialize, Serialize};
+
+use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
+use super::validate::{Validity, require};
+use super::{JobKind, JobSpec, PortSpec};
+
+/// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
+pub const ALL_TEAMS: &str = "*";
+/// Maximum length of one part of a name in DNS, in bytes.
+const MAX_LABEL_BYTES: usize = 63;
+
+/// The names of a service in the network "cluster", and the teams that may reach it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct DiscoverySpec {
+    /// Further names under which the jobs of the same application reach the service.
+    pub aliases: Vec<String>,
+    /// Other teams whose containers may connect to the service, or "*" for all teams.
+    pub open_to: Vec<String>,
+}
+
+crate::share_defaults!(DiscoverySpec);
+
+/// The value of a `VIP_n` label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VipLabel {
+    /// The virtual address, or its name.
+    pub host: VipHost,
+    /// The port of the virtual address.
+    pub port: u16,
+}
+
+/// The address in a [`VipLabel`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VipHost {
+    /// A full name in DNS, whose address the scheduler chooses.
+    Name(String),
+    /// An address of the user's choice.
+    Address(Ipv4Addr),
+}
+
+impl VipLabel {
+    fn parse(text: &str) -> Option<Self> {
+        let (host, port) = text.rsplit_once(':')?;
+        let port = port.parse().ok().filter(|port| *port != 0)?;
+        if let Ok(address) = host.parse::<Ipv4Addr>() {
+            let is_unicast =
+                (1..224).contains(&address.octets()[0]) && !address.is_loopback() && !address.is_link_local();
+            return is_unicast.then_some(Self { host: VipHost::Address(address), port });
+        }
+        // Source: DC/OS, which drops the slashes between groups.
+        let name = host.replace('/', "").to_ascii_lowercase();
+        is_host_name(&name).then(|| Self { host: VipHost::Name(format!("{name}.{VIP_DOMAIN}")), port })
+    }
+}
+
+fn is_host_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label =
+        |label: &str| (1..=MAX_LABEL_BYTES).contains(&label.len()) && label.bytes().all(is_allowed);
+    name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label)
+}
+
+impl PortSpec {
+    fn vip_texts(&self) -> impl Iterator<Item = &str> {
+        let is_vip = |name: &str| name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("vip"));
+        self.labels.iter().filter(move |(name, _)| is_vip(name)).map(|(_, text)| text.as_str())
+    }
+
+    /// Returns the port's valid `VIP_n` labels.
+    pub fn vips(&self) -> impl Iterator<Item = VipLabel> {
+        self.vip_texts().filter_map(VipLabel::parse).take(MAX_LIST_ITEMS)
+    }
+
+    /// Returns the path that Prometheus scrapes on this port.
+    pub fn metrics_path(&self) -> Option<&str> {
+        let by_name = (self.name.as_deref() == Some("metrics")).then_some("/metrics");
+        self.labels.get("metrics_path").map(String::as_str).or(by_name)
+    }
+
+    /// Returns the number inside the container, if it is the same for all instances.
+    pub fn inner_number(&self) -> Option<u16> {
+        self.container_port.or(self.host_port)
+    }
+}
+
+impl JobSpec {
+    /// Reports whether the job's containers are in the network `cluster`.
+    pub fn joins_cluster_network(&self) -> bool {
+        self.network.as_deref() == Some(CLUSTER_NETWORK)
+    }
+
+    /// Reports whether the port at an index takes a port of its agent. The task's host port is 0 otherwise.
+    pub fn needs_host_port(&self, index: usize) -> bool {
+        let port = &self.ports[index];
+        !self.joins_cluster_network()
+            || port.host_port.is_some()
+            || *port.on_host
+            || port.metrics_path().is_some()
+            || self.is_routed(index)
+    }
+
+    pub(super) fn validate_reach(&self) -> Validity {
+        let is_member = self.joins_cluster_network();
+        let DiscoverySpec { aliases, open_to } = &**self.discovery;
+        require(
+            (aliases.is_empty() && open_to.is_empty()) || (is_member && self.kind() == JobKind::Service),
+            "discovery",
+            "is only for services with network = \"cluster\"",
+        )?;
+        require(
+            aliases.len() <= MAX_LIST_ITEMS && aliases.iter().all(|name| is_host_name(name)),
+            "discovery.aliases",
+            &format!("must be at most {MAX_LIST_ITEMS} host names"),
+        )?;
+        let is_team = |name: &String| name == ALL_TEAMS || name.parse::<TeamName>().is_ok();
+        require(
+            open_to.len() <= MAX_LIST_ITEMS && open_to.iter().all(is_team),
+            "discovery.open_to",
+            &format!("must be \"*\", or at most {MAX_LIST_ITEMS} names of teams"),
+        )?;
+        require(
+            !is_member || self.docker.is_none(),
+            "docker",
+            "cannot join the network \"cluster\": remove it to run the image without Docker",
+        )?;
+        require(
+            !self.extra_networks.iter().any(|name| name == CLUSTER_NETWORK),
+            "extra_networks",
+            "cannot contain \"cluster\": make that the job's 'network'",
+        )?;
+        for port in &self.ports {
+            require(
+                !is_member || port.inner_number().is_some(),
+                "ports.container_port",
+                "is needed in the network \"cluster\": name the port that the program listens on, such as 8080",
+            )?;
+            require(
+                !*port.on_host || is_member,
+                "ports.on_host",
+                "has no effect outside of the network \"cluster\": remove it",
+            )?;
+            require(
+                !*port.loopback || (is_member && port.service_port.is_some()),
+                "ports.loopback",
+                "needs a service_port, and network = \"cluster\"",
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Checks the `VIP_n` labels of a new job.
+    ///
+    /// # Errors
+    /// A label is malformed, or the job is no service.
+    pub fn validate_vips(&self) -> Result<(), super::SpecError> {
+        for (count, text) in self.ports.iter().flat_map(PortSpec::vip_texts).enumerate() {
+            let problem =
+                format!("has the VIP '{text:.100}': write /NAME:PORT, or an IPv4 address and a port");
+            require(VipLabel::parse(text).is_some(), "ports.labels", &problem)?;
+            require(self.kind() == JobKind::Service, "ports.labels", "can have a VIP only in a service")?;
+            require(
+                count < MAX_LIST_ITEMS,
+                "ports.labels",
+                &format!("can have at most {MAX_LIST_ITEMS} VIPs"),
+            )?;
+        }
+        Ok(())
+    }
+}

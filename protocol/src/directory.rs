@@ -1,0 +1,228 @@
+//! The directory of the network `cluster`: the facts that the scheduler of jobs decides for all agents. Not in Mesos.
+//!
+//! The scheduler sends a [`DirectoryUpdate`] as a framework message for [`DIRECTORY_EXECUTOR`]. The master forwards it
+//! only for administrators, and the agent answers with a [`DirectoryReceipt`]. Both are JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use crate::wire::v1::{Label, Labels, NetworkInfo};
+use crate::{AgentId, TeamName};
+
+/// The receiver of updates, and the sender of receipts. No real executor has a slash in its ID.
+pub const DIRECTORY_EXECUTOR: &str = "meseta/directory";
+/// The domain of the full names of services.
+pub const SERVICE_DOMAIN: &str = "meseta.internal";
+/// The domain of the names in Marathon's `VIP_n` labels. Source: DC/OS.
+pub const VIP_DOMAIN: &str = "marathon.l4lb.thisdcos.directory";
+/// The label of a network whose value is a [`ServiceMembership`] in JSON.
+const MEMBERSHIP_LABEL: &str = "meseta.member";
+
+/// The facts with which an agent applies for the network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostIdentity {
+    /// The host's public X25519 key.
+    pub public_key: [u8; 32],
+    /// Whether the host can encrypt its traffic with WireGuard.
+    pub wireguard: bool,
+}
+
+/// The report of an agent that can join the network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkAbility {
+    /// The facts that the other hosts need.
+    pub identity: HostIdentity,
+    /// Differs for each process of the agent, which needs the whole directory again.
+    pub incarnation: u64,
+}
+
+/// The hosts and the services of the network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkDirectory {
+    /// Contains all subnets and all virtual addresses.
+    pub range: Ipv4Net,
+    /// The members of the network.
+    pub hosts: BTreeMap<AgentId, ListedHost>,
+    /// The services by the names of their jobs, such as `shop/db@alice`.
+    pub services: BTreeMap<String, ListedService>,
+}
+
+/// An agent in the network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedHost {
+    /// The address on which the agent listens.
+    pub address: SocketAddr,
+    /// The addresses for the agent's containers.
+    pub subnet: Ipv4Net,
+    /// The agent's key and abilities.
+    pub identity: HostIdentity,
+}
+
+/// A service with a virtual address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedService {
+    /// Only the containers of this team can be instances.
+    pub team: TeamName,
+    /// The job's name up to its last slash, such as `shop`. Empty for a job outside of all groups.
+    pub group: String,
+    /// The names for the containers of the same team and group, in lowercase: the last part of the job's name, and then
+    /// its aliases. Empty for a service outside of the network, which has only virtual ports.
+    pub names: Vec<String>,
+    /// The name for all permitted teams, such as `db.shop.alice.meseta.internal`.
+    pub full_name: String,
+    /// The virtual address, which leads to all ports of the ready instances.
+    pub address: Ipv4Addr,
+    /// The further teams that may reach the service.
+    pub open_to: BTreeSet<TeamName>,
+    /// Whether all teams may reach the service.
+    pub is_public: bool,
+    /// The ports that every agent serves on its own addresses.
+    pub published_ports: Vec<AgentServicePort>,
+    /// The ports of `VIP_n` labels.
+    pub virtual_ports: Vec<LabeledPort>,
+}
+
+impl ListedService {
+    /// Reports whether the containers of a team may reach the service.
+    pub fn admits(&self, team: &TeamName) -> bool {
+        self.is_public || self.team == *team || self.open_to.contains(team)
+    }
+}
+
+/// Returns the name of one instance, given any name of its service: `db-0.shop` for `db.shop`.
+pub fn instance_name(service: &str, index: u32) -> String {
+    match service.split_once('.') {
+        Some((first, rest)) => format!("{first}-{index}.{rest}"),
+        None => format!("{service}-{index}"),
+    }
+}
+
+/// The transport protocol of a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum PortTransport {
+    /// The Transmission Control Protocol.
+    Tcp,
+    /// The User Datagram Protocol.
+    Udp,
+}
+
+/// A port of all agents that leads to the ready instances of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentServicePort {
+    /// The number on the agents.
+    pub port: u16,
+    /// The protocol of both ports.
+    pub transport: PortTransport,
+    /// The number in the containers.
+    pub container_port: u16,
+    /// Whether the agents serve the port only on their loopback address.
+    pub loopback: bool,
+}
+
+/// One port of a further virtual address. It exists only for the service's own team, whose services may share it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabeledPort {
+    /// A name below [`VIP_DOMAIN`]. Absent if the label has chosen an address, which is outside of the range.
+    pub name: Option<String>,
+    /// The virtual address.
+    pub address: Ipv4Addr,
+    /// The port of the virtual address.
+    pub port: u16,
+    /// The protocol of the port.
+    pub transport: PortTransport,
+    /// The destinations of the connections.
+    pub target: LabeledTarget,
+}
+
+/// The destinations of a [`LabeledPort`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LabeledTarget {
+    /// This port of the service's ready containers.
+    ContainerPort(u16),
+    /// The host ports of the ready instances of a service outside of the network.
+    HostPorts(Vec<SocketAddr>),
+}
+
+/// The part that a container claims to have in the network. The claim counts only within the container's team.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceMembership {
+    /// The group whose short names the container can use.
+    pub group: String,
+    /// The key of the container's service in the directory. Absent for a batch job.
+    pub service: Option<String>,
+    /// The number of the instance.
+    pub index: u32,
+    /// The HTTP statuses with which the readiness check passes. Empty for 200 to 399.
+    pub ready_statuses: Vec<u32>,
+}
+
+impl ServiceMembership {
+    /// Returns the labels for the request to join the network.
+    pub fn to_labels(&self) -> Labels {
+        let value = serde_json::to_string(self).expect("a membership must be valid JSON");
+        Labels { labels: vec![Label { key: MEMBERSHIP_LABEL.to_owned(), value: Some(value) }] }
+    }
+
+    /// Returns the membership in a request to join the network, if it has a valid one.
+    pub fn of(network: &NetworkInfo) -> Option<Self> {
+        let label = network.labels.as_ref()?.labels.iter().find(|label| label.key == MEMBERSHIP_LABEL)?;
+        serde_json::from_str(label.value.as_deref()?).ok()
+    }
+}
+
+/// The differences between two directories.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryUpdate {
+    /// The digest of the directory to which the update applies. Absent if it describes a whole directory.
+    pub base: Option<u64>,
+    /// The digest of the resulting directory.
+    pub digest: u64,
+    range: Ipv4Net,
+    hosts: BTreeMap<AgentId, Option<ListedHost>>,
+    services: BTreeMap<String, Option<ListedService>>,
+}
+
+/// An agent's answer to a [`DirectoryUpdate`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryReceipt {
+    /// The digest of the directory that the agent has now. Absent if it could not apply the update.
+    pub digest: Option<u64>,
+}
+
+impl DirectoryUpdate {
+    /// Returns the update that turns one directory into another.
+    pub fn between(old: &NetworkDirectory, base: Option<u64>, new: &NetworkDirectory, digest: u64) -> Self {
+        let hosts = differences(&old.hosts, &new.hosts);
+        Self { base, digest, range: new.range, hosts, services: differences(&old.services, &new.services) }
+    }
+
+    /// Changes the directory that is the base of this update.
+    pub fn apply(self, directory: &mut NetworkDirectory) {
+        if self.base.is_none() {
+            *directory = NetworkDirectory::default();
+        }
+        directory.range = self.range;
+        patch(&mut directory.hosts, self.hosts);
+        patch(&mut directory.services, self.services);
+    }
+}
+
+fn differences<K: Clone + Ord, V: Clone + Eq>(
+    old: &BTreeMap<K, V>,
+    new: &BTreeMap<K, V>,
+) -> BTreeMap<K, Option<V>> {
+    let changed = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
+    changed.map(|key| (key.clone(), new.get(key).cloned())).collect()
+}
+
+fn patch<K: Ord, V>(entries: &mut BTreeMap<K, V>, changes: BTreeMap<K, Option<V>>) {
+    for (key, change) in changes {
+        match change {
+            Some(value) => entries.insert(key, value),
+            None => entries.remove(&key),
+        };
+    }
+}
