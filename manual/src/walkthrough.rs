@@ -14,6 +14,7 @@ const STEP_END: char = '\x1e';
 #[derive(Debug)]
 pub struct Walkthrough {
     steps: Vec<ShellStep>,
+    user: &'static str,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +49,7 @@ impl Walkthrough {
                         "{position}: this code is not in {path}"
                     );
                 }
-                ("sh" | "console", [] | ["fails"] | ["output", "varies"]) => {
+                ("sh" | "console", [] | ["fails"] | ["output", "varies"] | ["as", "root"]) => {
                     steps.extend(commands(block, &position)?)
                 }
                 // The package of the examples runs these blocks as its documentation tests.
@@ -57,7 +58,8 @@ impl Walkthrough {
             }
         }
         ensure!(!steps.is_empty(), "{} has no commands", page.path.display());
-        Ok(Self { steps })
+        let is_root = page.blocks.iter().any(|block| block.directive == "as root");
+        Ok(Self { steps, user: if is_root { "root" } else { "nobody" } })
     }
 
     /// Adds a first command, for the preparations that the page describes only in words.
@@ -68,13 +70,14 @@ impl Walkthrough {
         self
     }
 
-    /// Runs the commands as an ordinary user, with `program` as `meseta`, and returns a transcript. Needs root.
+    /// Runs the commands in a sandbox, with `program` as `meseta`, and returns a transcript. Needs root.
     ///
     /// # Errors
     /// A command fails or hangs, or does not print what the page shows.
     pub fn run(&self, program: &Path) -> anyhow::Result<String> {
         let mut sandbox = Command::new(crate::root().join("manual/sandbox/run.sh"));
-        let output = sandbox.arg(program).arg(self.script()).output().context("cannot start the sandbox")?;
+        sandbox.arg(program).arg(self.script()).arg(self.user);
+        let output = sandbox.output().context("cannot start the sandbox")?;
         self.compare(&String::from_utf8_lossy(&output.stdout)).with_context(|| {
             format!("the shell has ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr))
         })

@@ -14,6 +14,12 @@ programs() {
     local one
     for one in "$@"; do need "${one#*:}" command -v "${one%:*}"; done
 }
+# The programs for examples/shop, and for the stand-ins of its images.
+shop() {
+    programs buildah haproxy
+    need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
+    need python3-psycopg2 /usr/bin/python3 -c 'import psycopg2'
+}
 is_static() { [ -x "$1" ] && ! ldd "$1"; }
 
 programs ip:iproute2 python3
@@ -30,6 +36,7 @@ system)
     need busybox-static is_static /bin/busybox
     need containernetworking-plugins test -x /usr/lib/cni/bridge
     need golang-github-containers-common test -e /usr/share/containers/seccomp.json
+    shop
     # File systems, and kernels that only have cgroup v2.
     programs mkfs.ext4:e2fsprogs linux.uml:user-mode-linux insmod:kmod qemu-system-x86_64:qemu-system-x86 cpio
     need python3-grpcio /usr/bin/python3 -c 'import grpc'
@@ -46,7 +53,7 @@ nightly)
     programs rpmbuild:rpm dpkg-shlibdeps:dpkg-dev shellcheck systemctl:systemd linux.uml:user-mode-linux insmod:kmod
     programs mkfs.xfs:xfsprogs mkfs.ext4:e2fsprogs nft:nftables
     need busybox-static is_static /bin/busybox
-    need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
+    shop
     programs runsc openssl
     programs mpirun.openmpi:openmpi-bin mpirun.mpich:mpich
     need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'

@@ -28,6 +28,20 @@ fn developer_tutorial_works_as_written() {
 }
 
 #[test]
+#[ignore = "system test: needs root, buildah, HAProxy, PostgreSQL and psycopg2"]
+fn application_tutorial_works_as_written() {
+    follow_after("docs/tutorials/application.md", "cd ../examples/shop".to_owned());
+}
+
+#[test]
+#[ignore = "nightly test: needs root, buildah, HAProxy, PostgreSQL and psycopg2"]
+fn shop_on_three_hosts_loses_no_request_to_drains_new_secrets_or_crashes() {
+    let mut sandbox = Command::new(manual::root().join("manual/sandbox/run.sh"));
+    sandbox.args([PROGRAM, "python3 /tmp/sandbox/shop_drill.py", "root"]);
+    assert!(sandbox.status().unwrap().success());
+}
+
+#[test]
 #[ignore = "system test: needs root for its sandbox, and Python"]
 fn researcher_tutorial_works_as_written() {
     follow("docs/tutorials/researcher.md");

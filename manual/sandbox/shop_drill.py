@@ -1,0 +1,184 @@
+"""Serves examples/shop from three hosts, and disturbs the cluster under load. Runs inside run.sh, as root.
+
+Each host is a network namespace with a master and an agent. The first host is the namespace of this process.
+"""
+
+import http.client
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+import time
+from collections import Counter
+from contextlib import contextmanager
+from pathlib import Path
+
+HOSTS = ["10.77.0.1", "10.77.0.2", "10.77.0.3"]
+SITE = "shop.localhost"
+TIMEOUT_SECS = 150
+POLL_SECS = 0.2
+# The pause between the requests of one client, which leaves some CPU time for the cluster.
+REQUEST_INTERVAL_SECS = 0.05
+# Each client must complete this many requests after a disturbance.
+SETTLING_REQUESTS = 40
+
+
+def run(command):
+    result = subprocess.run(["bash", "-ec", command], capture_output=True, text=True, timeout=TIMEOUT_SECS)
+    assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
+    return result.stdout
+
+
+def wait_until(description, condition):
+    deadline = time.monotonic() + TIMEOUT_SECS
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out: {description}"
+        time.sleep(POLL_SECS)
+
+
+def running_tasks(job):
+    tasks = json.loads(run(f"meseta status {job} -o json"))["tasks"]
+    return [task for task in tasks if task["state"] == "running"]
+
+
+class Cluster:
+    def __init__(self):
+        self.masters = {}
+        self.agents = {}
+        run(f"ip link add eth0 address 02:00:00:00:00:01 type bridge; ip netns attach {HOSTS[0]} $$")
+        for host in HOSTS[1:]:
+            run(f"ip netns add {host}; ip link add v{host} up master eth0 type veth peer name eth0 netns {host}")
+        for host in HOSTS:
+            for words in ["link set lo up", f"address add {host}/24 dev eth0", "link set eth0 up"]:
+                run(f"ip -n {host} {words}")
+        os.environ["MESOS_MASTER"] = ",".join(f"{host}:5050" for host in HOSTS)
+
+    def start(self, kind, host, flags):
+        command = f"nsenter --net=/run/netns/{host} meseta {kind} --ip={host} --work_dir=/tmp/{kind}-{host} {flags}"
+        with open(f"/tmp/{kind}-{host}.log", "a") as log:
+            return subprocess.Popen(command.split(), stdout=log, stderr=log)
+
+    def token(self, kind):
+        path = Path(f"/tmp/master-{HOSTS[0]}/security/{kind}_token")
+        wait_until(f"{path} exists", path.exists)
+        return f"--join_token={path}"
+
+    def start_master(self, host):
+        peers = ",".join(f"{number}={peer}:5050" for number, peer in enumerate(HOSTS, 1))
+        token = "" if host == HOSTS[0] else self.token("master")
+        self.masters[host] = self.start("master", host, f"--id={HOSTS.index(host) + 1} --peers={peers} {token}")
+
+    def start_agent(self, host):
+        self.agents[host] = self.start("agent", host, f"--hostname={host} {self.token('agent')}")
+        run(f"curl -skf --retry 100 --retry-delay 1 --retry-all-errors https://{host}:5051/ready")
+
+    def stop(self):
+        # An agent that shuts down removes the cgroups of its tasks.
+        for agent in self.agents.values():
+            agent.send_signal(signal.SIGUSR1)
+        for agent in self.agents.values():
+            agent.wait(TIMEOUT_SECS)
+
+
+def request(host, method, path):
+    """Sends one request without a retry, verifies the certificate, and returns the body."""
+    context = ssl.create_default_context(cafile="ca.pem")
+    with context.wrap_socket(socket.create_connection((host, 443), timeout=20), server_hostname=SITE) as stream:
+        connection = http.client.HTTPConnection(SITE)
+        connection.sock = stream
+        connection.request(method, path)
+        response = connection.getresponse()
+        if response.status != 200:
+            raise http.client.HTTPException(f"status {response.status}")
+        return response.read().decode()
+
+
+class Load:
+    def __init__(self):
+        self.orders = 0
+
+    @contextmanager
+    def during(self, description, uses_database=True):
+        """Sends requests to the ingress of every host, and asserts that none fails."""
+        print(time.strftime("%T"), description, flush=True)
+        sent = Counter()
+        failures = []
+        has_ended = threading.Event()
+
+        def send(host):
+            while not has_ended.wait(REQUEST_INTERVAL_SECS):
+                try:
+                    request(host, "POST" if uses_database else "GET", "/")
+                except (OSError, http.client.HTTPException) as error:
+                    failures.append(f"{time.strftime('%T')} {host}: {error!r}")
+                sent[host] += 1
+
+        clients = [threading.Thread(target=send, args=[host], daemon=True) for host in HOSTS]
+        for client in clients:
+            client.start()
+        yield
+        goals = {host: sent[host] + SETTLING_REQUESTS for host in HOSTS}
+        wait_until("further requests", lambda: failures or all(sent[host] >= goals[host] for host in HOSTS))
+        has_ended.set()
+        for client in clients:
+            client.join()
+        print(f"  {sent.total()} requests, {len(failures)} failed", flush=True)
+        assert not failures, failures[:20]
+        self.orders += sent.total() if uses_database else 0
+
+
+def disturb(cluster):
+    load = Load()
+    [database] = running_tasks("shop/db")
+    for host in HOSTS:
+        with load.during(f"drain {host}", uses_database=host != database["host"]):
+            run(f"meseta drain {host} --wait")
+            assert all(task["host"] != host for task in running_tasks("shop/api"))
+            run(f"meseta agents reactivate {host}; meseta wait shop/db; meseta wait shop/api")
+
+    with load.during("rotate a secret"):
+        run("echo second >receipt_key.txt; meseta up")
+    for task in running_tasks("shop/api"):
+        assert run(f"meseta exec {task['id']} -- cat /run/secrets/receipt_key") == "second\n"
+
+    with load.during("kill the leader"):
+        run("meseta masters transfer 2")
+        cluster.masters[HOSTS[1]].kill()
+        run("meseta wait shop/api")
+    with load.during("lose the majority of the masters"):
+        cluster.masters[HOSTS[2]].kill()
+    with load.during("kill the agent of the database"):
+        cluster.agents[database["host"]].kill()
+    with load.during("restart the masters and the agent"):
+        cluster.start_master(HOSTS[1])
+        cluster.start_master(HOSTS[2])
+        cluster.start_agent(database["host"])
+        run("meseta wait shop/db; meseta wait shop/api")
+
+    run("meseta down; meseta up")
+    assert request(HOSTS[0], "GET", "/orders") == f"orders: {load.orders}\n"
+
+
+def main():
+    os.chdir("/tmp/examples/shop")
+    cluster = Cluster()
+    try:
+        for host in HOSTS:
+            cluster.start_master(host)
+        for host in HOSTS:
+            cluster.start_agent(host)
+        run("echo first | tee db_password.txt receipt_key.txt")
+        print(run("meseta ingress start; meseta up; meseta ingress authority >ca.pem"))
+        disturb(cluster)
+    except BaseException:
+        subprocess.run("tail -n 15 /tmp/agent-*.log; meseta status shop; meseta logs shop --tail=8", shell=True)
+        raise
+    finally:
+        cluster.stop()
+
+
+if __name__ == "__main__":
+    main()
