@@ -41,7 +41,7 @@ def wait_until(description, condition):
 
 def running_tasks(job):
     tasks = json.loads(run(f"meseta status {job} -o json"))["tasks"]
-    return [task for task in tasks if task["state"] == "running"]
+    return [task for task in tasks if task["state"] == "TASK_RUNNING"]
 
 
 class Cluster:
