@@ -192,8 +192,9 @@ impl AgentPool {
             .try_for_each(|agent| self.remove(agent))
     }
 
+    #[allow(clippy::disallowed_methods, reason = "the demand is polled, and the client has no runtime")]
     fn pause(&self) {
-        std::thread::park_timeout(self.settings.interval.0);
+        std::thread::sleep(self.settings.interval.0);
     }
 }
 

@@ -6,8 +6,7 @@ use api::scaling::ServiceTraffic;
 use super::*;
 
 const BY_CPU: &str = "resources.cpus=1;autoscale={max=8,cpu_percent=50,scale_down_after='30s'}";
-const BY_REQUESTS: &str =
-    "ports=[{service_port=8000}];autoscale={min=0,max=8,requests_per_second=10,scale_down_after='30s'}";
+const BY_REQUESTS: &str = "ports=[{route={hosts=['web.test']}}];autoscale={min=0,max=8,requests_per_second=10,scale_down_after='30s'}";
 
 fn start(agents: usize, lines: &str) -> ModelCluster {
     let mut cluster = ModelCluster::new(agents);

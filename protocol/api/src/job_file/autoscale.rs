@@ -120,6 +120,17 @@ impl JobSpec {
         require(!self.single || rules.max == 1, "autoscale.max", "must be 1 for a single job")?;
         rules.validate_targets()?;
         require(
+            !*self.every_agent,
+            "autoscale",
+            "and 'every_agent' both choose the number of instances: remove one",
+        )?;
+        require(
+            !rules.needs_traffic() || self.balanced_ports().next().is_some(),
+            "autoscale",
+            "needs the ingress to count requests and to wake the service: give a port a route, or scale by \
+             cpu_percent with a min of at least 1",
+        )?;
+        require(
             rules.gpu_percent.is_none() || self.resources.gpus.amount() > Scalar::ZERO,
             "autoscale.gpu_percent",
             "needs GPUs: remove it, or set resources.gpus",
