@@ -54,6 +54,7 @@ impl TestRunner {
         let file = |name| File::create(sandbox.path().join(name)).unwrap();
         let output = TaskOutput::Files { stdout: file("stdout"), stderr: file("stderr") };
         let runner = Runner {
+            serving: Default::default(),
             driver,
             callbacks: receiver,
             destroy: destroy.clone(),
