@@ -31,7 +31,7 @@ use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobFile;
 use self::upload::UploadFlags;
-pub(super) use self::upload::UploadMode;
+pub(super) use self::upload::{UploadMode, Uploader};
 use self::values::PortRoute;
 pub(super) use self::values::{Assignments, parse_time_limit};
 pub(super) use self::workplace::Attendance;

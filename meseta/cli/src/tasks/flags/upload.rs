@@ -4,10 +4,12 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api::job_file::{FetchSpec, JobSpec};
+use anyhow::Context as _;
+use api::job_file::{FetchSpec, JobSpec, VolumeSpec};
 use api::uploads::UploadQuery;
 use clap::Args;
 use client::Client;
+use protocol::TeamName;
 use protocol::notation::ByteSize;
 use protocol::upload::ChunkHash;
 
@@ -15,7 +17,7 @@ use super::workplace::WORKPLACE;
 use super::{TaskFlags, files};
 use crate::exit::invalid_flag;
 use crate::output::{print_progress, units};
-use crate::tasks::project::{ChunkSender, FileTree, ResultPatterns, TreeKind, UploadTarget};
+use crate::tasks::project::{ChunkSender, FileTree, ResultPatterns, TreeKind, UploadTarget, scan_mount};
 
 /// Size above which an upload is probably a mistake.
 const DEFAULT_LIMIT: ByteSize = ByteSize::from_megabytes(500);
@@ -60,12 +62,10 @@ impl TaskFlags {
         client: &Client,
         mode: UploadMode,
     ) -> anyhow::Result<()> {
-        let owner = UploadQuery { team: spec.named_team().or_else(|| client.selected_team().cloned()) };
-        let mut uploader = Uploader {
-            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner)),
-            mode,
-            limit: self.transfer.upload_limit.unwrap_or(DEFAULT_LIMIT),
-        };
+        let mut uploader = Uploader::new(client, spec.named_team(), mode);
+        uploader.limit = self.transfer.upload_limit.unwrap_or(DEFAULT_LIMIT);
+        uploader
+            .send_mounts(spec, self.job_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")))?;
         if spec.is_shared() && !spec.results.is_empty() {
             print_progress("", "the job works in your directory, so its results need not be copied");
             spec.results.clear();
@@ -79,7 +79,7 @@ impl TaskFlags {
             *spec.project = Some(Box::new(uploader.send_project(spec)?));
             add_output_files(spec);
         }
-        // Only flags can name local files. A job file from somebody else must not be able to collect them.
+        // Only flags can name any local file. A job file from somebody else must not be able to collect them.
         for path in &self.file {
             let of_sidecars = spec.sidecars.iter_mut().flat_map(|sidecar| &mut sidecar.fetch);
             for fetch in
@@ -92,13 +92,66 @@ impl TaskFlags {
     }
 }
 
-struct Uploader<'a> {
+/// Uploads the files of one request, and keeps the earlier ones from expiring meanwhile.
+pub(in crate::tasks) struct Uploader<'a> {
     target: Option<UploadTarget<'a>>,
     mode: UploadMode,
     limit: ByteSize,
 }
 
-impl Uploader<'_> {
+impl<'a> Uploader<'a> {
+    /// Prepares uploads for a team, or else for the selected one.
+    pub(in crate::tasks) fn new(client: &'a Client, team: Option<TeamName>, mode: UploadMode) -> Self {
+        let owner = UploadQuery { team: team.or_else(|| client.selected_team().cloned()) };
+        Self {
+            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner)),
+            mode,
+            limit: DEFAULT_LIMIT,
+        }
+    }
+
+    /// Uploads the `local` files of a job's volumes, and adds their hashes. `directory` contains the job's file.
+    pub(in crate::tasks) fn send_mounts(
+        &mut self,
+        spec: &mut JobSpec,
+        directory: &Path,
+    ) -> anyhow::Result<()> {
+        self.send_volumes(&mut spec.volumes, directory)?;
+        spec.sidecars.iter_mut().try_for_each(|sidecar| self.send_volumes(&mut sidecar.volumes, directory))
+    }
+
+    fn send_volumes(&mut self, volumes: &mut [VolumeSpec], directory: &Path) -> anyhow::Result<()> {
+        let all = volumes.to_vec();
+        for volume in volumes {
+            let Some(local) = volume.local.as_deref() else { continue };
+            if volume.upload.is_some() {
+                print_progress(
+                    "",
+                    &format!("'{local}' uses an earlier upload; remove 'upload' to send your changes"),
+                );
+                continue;
+            }
+            let tree = scan_mount(directory, volume, &all, self.limit)?;
+            let remark = if volume.name.is_some() { ", which only fills an empty volume," } else { "" };
+            let hash =
+                self.send_tree(&format!("'{local}'{remark}"), &tree, Path::new(&volume.upload_path()))?;
+            *volume.upload = Some(Box::new(hash));
+        }
+        Ok(())
+    }
+
+    /// Uploads an archive of `docker save` or an OCI archive. Returns the name by which a job runs the image.
+    pub(in crate::tasks) fn send_image(&mut self, label: &str, archive: &Path) -> anyhow::Result<String> {
+        let step = || format!("cannot read the image {}", archive.display());
+        let mut file = File::open(archive).with_context(step)?;
+        let bytes = file.metadata().with_context(step)?.len();
+        let sent = ChunkSender::send(self.target.as_mut(), bytes, |output| {
+            io::copy(&mut file, output).map(drop).with_context(step)
+        })?;
+        self.report(&format!("the image of '{label}' has {}", units::size(bytes)), sent.sent_bytes);
+        Ok(sent.hash.to_uri())
+    }
+
     fn send_project(&mut self, spec: &JobSpec) -> anyhow::Result<ChunkHash> {
         let tree = FileTree::scan(Path::new("."), TreeKind::Project, self.limit)?;
         warn_of_omissions(spec, &tree);

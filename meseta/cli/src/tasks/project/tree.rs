@@ -30,6 +30,8 @@ pub(in crate::tasks) enum TreeKind {
     Project,
     /// It becomes a subdirectory. The user has named it, so the ignore files above it do not apply.
     Attachment,
+    /// It is mounted, and may be a single file. Git's ignore files and the times of its files do not count.
+    Mount,
 }
 
 /// The number and the total size of some files.
@@ -46,6 +48,8 @@ pub(in crate::tasks) struct FileTree {
     kind: TreeKind,
     /// By relative path, so that the same files always give the same archive.
     entries: BTreeMap<PathBuf, Metadata>,
+    /// Empty entries that exist only in the archive.
+    placeholders: BTreeMap<PathBuf, EntryType>,
     pub(in crate::tasks) notes: Notes,
 }
 
@@ -71,6 +75,8 @@ fn walk(root: &Path, kind: TreeKind) -> Walk {
         .parents(is_in_repository)
         .require_git(is_in_repository)
         .git_global(is_project)
+        .git_ignore(kind != TreeKind::Mount)
+        .git_exclude(kind != TreeKind::Mount)
         .add_custom_ignore_filename(IGNORE_FILE)
         .filter_entry(move |entry| !is_local_only(entry) && !is_own(entry))
         .build()
@@ -85,6 +91,19 @@ fn header(kind: EntryType, mode: u32, bytes: u64) -> Header {
 }
 
 impl FileTree {
+    pub(super) fn empty(root: PathBuf, kind: TreeKind) -> Self {
+        Self { root, kind, entries: BTreeMap::new(), placeholders: BTreeMap::new(), notes: Notes::default() }
+    }
+
+    /// Adds an empty file or directory, unless the path exists or lies behind a link.
+    pub(super) fn add_placeholder(&mut self, path: &Path, kind: EntryType) {
+        let is_blocked =
+            path.ancestors().any(|above| self.entries.get(above).is_some_and(|one| !one.is_dir()));
+        if !is_blocked && !self.entries.contains_key(path) {
+            self.placeholders.insert(path.to_owned(), kind);
+        }
+    }
+
     /// Lists a directory.
     ///
     /// # Errors
@@ -102,7 +121,7 @@ impl FileTree {
                 root.display()
             )));
         }
-        let mut tree = Self { root, kind, entries: BTreeMap::new(), notes: Notes::default() };
+        let mut tree = Self::empty(root, kind);
         for entry in walk(&tree.root, kind) {
             entry.and_then(|entry| tree.add(&entry)).map_err(|error| {
                 usage(format!("cannot upload {error}; correct that, or list the path in {IGNORE_FILE}"))
@@ -144,7 +163,7 @@ impl FileTree {
             self.notes.add(format!("'{}' is not uploaded, because it is a special file", path.display()));
             return Ok(());
         }
-        if entry.depth() > 0 || self.kind == TreeKind::Attachment {
+        if entry.depth() > 0 || self.kind != TreeKind::Project {
             self.entries.insert(path.to_owned(), metadata);
         }
         Ok(())
@@ -204,17 +223,22 @@ impl FileTree {
         let mut archive = Builder::new(output);
         let mut stamps = String::new();
         for (path, metadata) in &self.entries {
-            let source = self.root.join(path);
-            let name = base.join(path);
+            // Joining an empty path would add a slash to the name of a single file.
+            let source: PathBuf = self.root.iter().chain(path).collect();
+            let name: PathBuf = base.iter().chain(path).collect();
             let added = if metadata.is_dir() {
                 archive.append_data(&mut header(EntryType::Directory, metadata.mode(), 0), name, io::empty())
             } else if metadata.is_symlink() {
                 let mut link = header(EntryType::Symlink, 0o777, 0);
                 fs::read_link(&source).and_then(|target| archive.append_link(&mut link, name, target))
             } else {
-                append_file(&mut archive, &source, &name).map(|stamp| stamps.extend([stamp.as_str(), "\n"]))
+                append_file(&mut archive, &source, &name, self.kind)
+                    .map(|stamp| stamps.extend([stamp.as_str(), "\n"]))
             };
             added.with_context(|| format!("cannot upload {}", source.display()))?;
+        }
+        for (path, kind) in &self.placeholders {
+            archive.append_data(&mut header(*kind, 0o755, 0), base.join(path), io::empty())?;
         }
         if self.kind == TreeKind::Project {
             archive.append_data(
@@ -237,13 +261,18 @@ impl Extent {
 }
 
 /// Adds a regular file, and returns its stamp.
-fn append_file(archive: &mut Builder<impl Write>, source: &Path, name: &Path) -> io::Result<String> {
+fn append_file(
+    archive: &mut Builder<impl Write>,
+    source: &Path,
+    name: &Path,
+    kind: TreeKind,
+) -> io::Result<String> {
     let file = File::open(source)?;
     let metadata = file.metadata()?;
     // A task can start within the second in which the user has saved a file. Its write must still change the stamp.
     let modified = metadata.mtime().saturating_sub(1).clamp(0, u32::MAX.into());
     let mut header = header(EntryType::Regular, metadata.mode(), metadata.len());
-    header.set_mtime(modified.unsigned_abs());
+    header.set_mtime(if kind == TreeKind::Mount { 0 } else { modified.unsigned_abs() });
     let mut content = file.take(metadata.len());
     archive.append_data(&mut header, name, &mut content)?;
     if content.limit() > 0 {

@@ -27,7 +27,7 @@ const WIDE_COLUMNS: [&str; 5] = ["AGENT", "ROLE", "CREATOR", "USED_BY", "PROFILE
 pub enum VolumeVerb {
     /// List all volumes, including unclaimed ones; this is the default
     List {
-        /// Only the volumes of this job
+        /// Only the volumes of this job or application
         job: Option<String>,
         #[command(flatten)]
         list: ListArgs,
@@ -36,7 +36,7 @@ pub enum VolumeVerb {
     },
     /// Describe a volume, including its disk usage
     Describe {
-        /// The ID of a volume, or a job with one volume
+        /// The ID or the name of a volume, or a job with one volume
         volume: String,
         #[command(flatten)]
         list: ListArgs,
@@ -45,7 +45,7 @@ pub enum VolumeVerb {
     },
     /// Reserve more space for a volume; its job keeps running
     Grow {
-        /// The ID of a volume, or a job with one volume
+        /// The ID or the name of a volume, or a job with one volume
         volume: String,
         /// The new size, such as 40GB
         size: Written<ByteSize>,
@@ -130,10 +130,10 @@ fn cells(volume: &VolumeSummary) -> [String; 13] {
     [
         volume.address.volume_id.clone(),
         volume.team.to_string(),
-        units::optional(volume.job.as_ref()),
+        units::optional(volume.job.as_ref().or(volume.used_by.first())),
         units::optional(volume.instance),
-        volume.path.clone(),
-        units::size(volume.size_bytes),
+        volume.name.as_ref().map_or_else(|| volume.path.clone(), |name| format!("name:{}", name.base())),
+        if volume.unlimited { "unlimited".to_owned() } else { units::size(volume.size_bytes) },
         volume.state.to_string(),
         volume.host.clone(),
         units::short_agent_id(volume.address.agent_id.as_str()),
@@ -234,7 +234,8 @@ fn remove(scope: &VolumeScope, ids: &[String]) -> anyhow::Result<()> {
         // A repeated command must not continue with the job of another team.
         if volume.address.volume_id != *id {
             return Err(usage(format!(
-                "'{id}' is a job; give the ID of its volume: {}",
+                "'{id}' is a {}; give the ID of its volume: {}",
+                if volume.name.is_some() { "name" } else { "job" },
                 volume.address.volume_id
             )));
         }
