@@ -293,3 +293,7 @@ pub(crate) const MAX_CHUNK_FETCHES: usize = 64;
 pub(crate) const CHUNK_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longest interval at which a master copies the chunks that it lacks, and removes unused ones.
 pub(crate) const MAX_UPKEEP_INTERVAL: Duration = Duration::from_secs(120);
+/// The disk space that a named volume without a size reserves, in MB.
+pub(crate) const UNLIMITED_VOLUME_MB: u64 = 1;
+/// Maximum number of jobs of one group that are searched for shared volumes before a volume is placed.
+pub(crate) const MAX_VOLUME_NEIGHBORS: usize = 256;

@@ -112,8 +112,12 @@ impl Jobs {
     /// Reports whether a task may still mount released volumes. Only the start of the claim's ID still names its job.
     pub(super) fn may_be_borrowed(&self, claim: &VolumeClaim) -> bool {
         self.tasks_on(&claim.agent_id).any(|key| {
-            let spec = &self.version(&key.job, self.tables.tasks[key].version).spec;
-            spec.lender().is_some_and(|lender| claim.id.starts_with(&lender.with_underscores()))
+            let task = &self.tables.tasks[key];
+            let spec = &self.version(&key.job, task.version).spec;
+            // A later task has a new volume of the same name.
+            let named =
+                spec.named_volumes().into_iter().filter(|_| Some(task.launched_at) <= claim.released_at);
+            named.chain(spec.lender()).any(|name| claim.id.starts_with(&name.with_underscores()))
                 && spec.role() == claim.reserver.role
         })
     }

@@ -42,6 +42,8 @@ impl Jobs {
         for key in claims {
             if let VolumeKey::Instance { job, position } = key {
                 self.add_claimed_volumes(job, *position, &self.tables.volumes[key], &mut volumes);
+            } else if let VolumeKey::Named(name) = key {
+                self.add_named_volume(name, &self.tables.volumes[key], &mut volumes);
             }
         }
         for key in self.tasks_on(agent_id) {
@@ -50,7 +52,8 @@ impl Jobs {
             let own =
                 task.special_resources.iter().flatten().filter_map(|one| Some(one.volume()?.id.clone()));
             let borrowed = self.borrow_on(spec, agent_id).unwrap_or_default().into_iter().map(|one| one.id);
-            for id in own.chain(borrowed) {
+            let named = self.borrow_named_volumes(spec).into_iter().map(|one| one.id);
+            for id in own.chain(borrowed).chain(named) {
                 if let Some(volume) = volumes.get_mut(&address(agent_id, spec.role(), id)) {
                     volume.used_by.push(key.job.clone());
                 }
@@ -89,6 +92,7 @@ impl Jobs {
                 size_bytes: to_bytes(agent.info.resources.volume_size(&role, &volume.id)),
                 path: volume.container_path.clone(),
                 creator: volume.principal.clone(),
+                unlimited: resource.is_unlimited_volume(),
                 ..self.new_summary(address(agent_id, role, volume.id.clone()), &agent.info.hostname, state)
             };
             volumes.insert(summary.address.clone(), summary);
@@ -123,6 +127,25 @@ impl Jobs {
         }
     }
 
+    fn add_named_volume(
+        &self,
+        name: &JobId,
+        claim: &VolumeClaim,
+        volumes: &mut BTreeMap<VolumeAddress, VolumeSummary>,
+    ) {
+        let address = address(&claim.agent_id, claim.reserver.role.clone(), volume_id(&claim.id, 0));
+        let volume = volumes.entry(address.clone()).or_insert_with(|| VolumeSummary {
+            creator: claim.reserver.principal.clone(),
+            ..self.new_summary(address, &claim.host, VolumeState::Missing)
+        });
+        volume.name = Some(name.clone());
+        // Each job chooses its own path.
+        volume.path.clear();
+        if volume.state == VolumeState::Unclaimed {
+            volume.state = VolumeState::Idle;
+        }
+    }
+
     fn new_summary(&self, address: VolumeAddress, host: &str, state: VolumeState) -> VolumeSummary {
         VolumeSummary {
             team: self.policy.directory.team_of_role(&address.role),
@@ -137,6 +160,8 @@ impl Jobs {
             creator: None,
             used_by: Vec::new(),
             profile: None,
+            name: None,
+            unlimited: false,
         }
     }
 

@@ -8,6 +8,8 @@ use protocol::{AgentId, FrameworkId, TaskId, TeamName};
 
 /// Separates the name of a job from a number. The last one counts, because a name with a team contains it too.
 const SEPARATOR: char = '@';
+/// Ends the key of a named volume.
+const NAMED_SUFFIX: &str = "@named";
 
 /// The key of a table.
 pub trait RecordKey: Clone + Ord + fmt::Display {
@@ -123,7 +125,7 @@ impl JobKey for VersionKey {
     }
 }
 
-/// Identifies the persistent volumes of an instance.
+/// Identifies the persistent volumes of an instance, or a named volume.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeKey {
     /// The volumes belong to an instance of a job.
@@ -133,11 +135,18 @@ pub enum VolumeKey {
         /// The number of the instance.
         position: u32,
     },
+    /// The named volume with this full name, which belongs to no job.
+    Named(JobId),
     /// The volumes with this claim belong to no job any more, and wait for their destruction.
     Released(String),
 }
 
 impl VolumeKey {
+    /// Returns the full name of a named volume.
+    pub(super) fn name(&self) -> Option<&JobId> {
+        if let Self::Named(name) = self { Some(name) } else { None }
+    }
+
     /// Returns the key for a task of a job. All runs of a scheduled job have the same volumes.
     pub(super) fn of_instance(job: &JobId, position: u32) -> Self {
         Self::Instance { job: job.parent().unwrap_or_else(|| job.clone()), position }
@@ -148,6 +157,7 @@ impl fmt::Display for VolumeKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Instance { job, position } => write!(f, "{job}{SEPARATOR}{position:012}"),
+            Self::Named(name) => write!(f, "{name}{NAMED_SUFFIX}"),
             Self::Released(claim) => write!(f, "{SEPARATOR}{claim}"),
         }
     }
@@ -157,6 +167,7 @@ impl RecordKey for VolumeKey {
     fn team(&self) -> TeamName {
         match self {
             Self::Instance { job, .. } => job.team(),
+            Self::Named(name) => name.team(),
             Self::Released(_) => TeamName::default(),
         }
     }
@@ -164,6 +175,9 @@ impl RecordKey for VolumeKey {
     fn parse(text: &str) -> Option<Self> {
         if let Some(claim) = text.strip_prefix(SEPARATOR) {
             return Some(Self::Released(claim.to_owned()));
+        }
+        if let Some(name) = text.strip_suffix(NAMED_SUFFIX) {
+            return Some(Self::Named(name.into()));
         }
         let (job, rest) = text.rsplit_once(SEPARATOR)?;
         Some(Self::Instance { job: job.into(), position: rest.parse().ok()? })

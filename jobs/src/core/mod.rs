@@ -69,6 +69,7 @@ mod inventory;
 mod keys;
 mod leases;
 mod loader;
+mod named_volumes;
 mod numbers;
 mod pods;
 mod queue;
@@ -530,6 +531,7 @@ impl Machine for Jobs {
         self.check_catalog();
         self.check_autoscalers();
         self.check_numbers();
+        self.check_volume_hosts();
         self.check_elements();
         self.check_events();
         self.check_environments();

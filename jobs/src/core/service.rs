@@ -125,6 +125,7 @@ impl Jobs {
     pub(crate) fn must_move(&self, name: &JobId, task: &Instance) -> bool {
         self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.current(name).spec.is_exclusive()
+            && !self.current(name).spec.is_bound()
     }
 
     /// Returns the services that have instances on draining agents.

@@ -104,6 +104,7 @@ impl Jobs {
         for spec in specs.values() {
             launch::validate(spec)?;
             self.check_update(spec)?;
+            self.check_named_volumes(spec)?;
             self.check_disks(spec)?;
             self.check_partitions(spec)?;
             self.lent_numbers(spec)?;

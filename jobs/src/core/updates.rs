@@ -7,6 +7,7 @@ use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
 use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
+use super::named_volumes::named_keys;
 use super::records::FaultSign;
 use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
@@ -188,11 +189,19 @@ impl Jobs {
         if has_changed {
             self.touch_task(key);
         }
-        let volume_key = VolumeKey::of_instance(&key.job, old.position);
-        if status.state == TaskState::Running
-            && self.tables.volumes.get(&volume_key).is_some_and(|claim| !claim.created)
-        {
-            self.tables.volumes.edit(&volume_key).created = true;
+        if status.state == TaskState::Running {
+            self.note_used_volumes(key);
+        }
+    }
+
+    /// Records that the volumes of a running task may have data.
+    fn note_used_volumes(&mut self, key: &TaskKey) {
+        let task = &self.tables.tasks[key];
+        let named = named_keys(&self.version(&key.job, task.version).spec);
+        for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
+            if self.tables.volumes.get(&volume).is_some_and(|claim| !claim.created) {
+                self.tables.volumes.edit(&volume).created = true;
+            }
         }
     }
 
@@ -230,6 +239,10 @@ impl Jobs {
         task.end_sidecars();
         self.task_keys.remove(&task.id);
         self.unbook_task(key);
+        if self.version(name, task.version).spec.has_named_volumes() {
+            // Other jobs may have waited for the end of this task.
+            self.reconsider_agents();
+        }
         self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
             let volume = VolumeKey::of_instance(name, task.position);

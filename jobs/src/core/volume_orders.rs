@@ -79,6 +79,16 @@ impl Jobs {
             if volume.state == VolumeState::Removing {
                 return Ok(());
             }
+            if let Some(name) = &volume.name {
+                if let Some(job) = self.volume_users(name).first().or(volume.used_by.first()) {
+                    return Err(conflict(
+                        volume,
+                        &format!("is needed by the job '{job}'; stop that job first"),
+                    ));
+                }
+                self.release_volume(&VolumeKey::Named(name.clone()));
+                return Ok(());
+            }
             if let Some((job, position)) = volume.job.as_ref().zip(volume.instance) {
                 return self.remove_claimed_volume(volume, job, position, together_with);
             }
@@ -168,6 +178,9 @@ impl Jobs {
             return Err(conflict(volume, "is in use; stop its task first"));
         }
         let VolumeAction::Grow { size_bytes } = *action else { return Ok(removal(parts)) };
+        if volume.unlimited {
+            return Err(conflict(volume, "has no size, so it can already use all free space of its agent"));
+        }
         let wanted = to_amount(size_bytes);
         if wanted < parts.disk() {
             return Err(conflict(

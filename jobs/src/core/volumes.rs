@@ -17,7 +17,7 @@ use crate::discovery::dns::team_label;
 use crate::limits::{KILL_INTERVAL, RETRY_INTERVAL};
 
 /// The label of a reservation that names its claim.
-const CLAIM_LABEL: &str = "meseta.volume";
+pub(super) const CLAIM_LABEL: &str = "meseta.volume";
 /// The label of a reservation with the [`VolumeKey`] of its instance, by which a job finds it after a recovery.
 pub(super) const INSTANCE_LABEL: &str = "meseta.instance";
 
@@ -35,7 +35,7 @@ pub(super) fn claim_of(resource: &Resource) -> Option<&str> {
 }
 
 /// Returns an ID that no job of another team gets, although the placements of one turn have the same salt.
-fn new_claim_id(job: &JobId, salt: u64) -> String {
+pub(super) fn new_claim_id(job: &JobId, salt: u64) -> String {
     let job = job.parent().unwrap_or_else(|| job.clone());
     let team = job.team();
     let suffix = if team.is_default() { String::new() } else { format!("@{}", team_label(&team)) };
@@ -143,6 +143,9 @@ impl Jobs {
         self.release_disk(key);
         let Some(claim) = self.tables.volumes.remove(key) else { return };
         self.want_role(&claim.reserver.role);
+        if key.name().is_some() {
+            self.reconsider_agents();
+        }
         self.queue.needs_pass = true;
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });

@@ -347,7 +347,10 @@ impl<'a> Caller<'a> {
         if let Some(lender) = spec.lender() {
             self.may_change(&lender)?;
         }
-        if spec.is_stateful() {
+        for claim in spec.named_volumes().iter().filter_map(|name| self.jobs.named_claim(name)) {
+            self.may_replace_creator(&team, claim.reserver.principal.as_deref())?;
+        }
+        if spec.is_stateful() || spec.has_named_volumes() {
             self.require(ActionKind::ReserveResources, Some(role.as_str()), &team)?;
             self.require(ActionKind::CreateVolume, Some(role.as_str()), &team)?;
         }

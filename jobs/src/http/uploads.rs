@@ -66,6 +66,11 @@ impl ClientSession {
         if spec.works_in_upload() && spec.project.is_none() {
             return Err(ApiError::invalid(NO_PROJECT).into());
         }
+        let mut volumes =
+            spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        if volumes.any(|volume| volume.local.is_some() && volume.upload.is_none()) {
+            return Err(ApiError::invalid("a volume has 'local' but no 'upload'; use 'meseta submit'").into());
+        }
         let uploads: BTreeSet<ChunkHash> = spec.uploads().collect();
         if uploads.is_empty() {
             return Ok(());

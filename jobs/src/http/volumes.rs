@@ -3,6 +3,7 @@
 use access::ActionKind;
 use api::job_file::JobId;
 use api::volumes::{VolumeAction, VolumeList, VolumeQuery, VolumeRequest, VolumeSummary};
+use protocol::TeamName;
 
 use super::Caller;
 use crate::core::Refusal;
@@ -13,10 +14,26 @@ fn selects(query: &VolumeQuery, volume: &VolumeSummary) -> bool {
     let is_in_team = query.team.as_ref().is_none_or(|team| *team == volume.team);
     let Some(name) = &query.name else { return is_in_team };
     let is_named = |job: &JobId| job.exact() == name.as_str() || (is_in_team && job.base() == name);
-    (is_in_team && volume.address.volume_id == *name) || volume.job.as_ref().is_some_and(is_named)
+    let is_in_group = |full: &JobId| is_in_team && full.base().starts_with(&format!("{name}/"));
+    volume.name.as_ref().is_some_and(|full| is_named(full) || is_in_group(full))
+        || (is_in_team && volume.address.volume_id == *name)
+        || volume.job.as_ref().is_some_and(is_named)
 }
 
 impl Caller<'_> {
+    /// Checks that the client may destroy the named volumes of an application.
+    ///
+    /// # Errors
+    /// The client lacks the permission for one of them.
+    pub fn may_wipe_application(&self, team: &TeamName, application: &str) -> Result<(), Refusal> {
+        for name in self.jobs.application_volumes(team, application) {
+            let creator = self.jobs.named_claim(&name).and_then(|claim| claim.reserver.principal.as_deref());
+            self.require(ActionKind::DestroyVolume, creator, team)?;
+            self.may_replace_creator(team, creator)?;
+        }
+        Ok(())
+    }
+
     fn may_view_volume(&self, volume: &VolumeSummary) -> bool {
         self.may_view_team(&volume.team).is_ok()
             && self.require(ActionKind::ViewRole, Some(volume.address.role.as_str()), &volume.team).is_ok()

@@ -35,7 +35,7 @@ fn uri(file: &FetchSpec) -> command_info::Uri {
     }
 }
 
-/// Returns the download that unpacks a project in the sandbox. The tasks on one agent share it through the cache.
+/// Returns the download that unpacks a project or the files of a volume in the sandbox. The tasks on one agent share it through the cache.
 fn project_uri(project: &ChunkHash) -> command_info::Uri {
     let output_file = Some(".meseta-project.tar".to_owned());
     uri(&FetchSpec { uri: project.to_uri(), cache: true, output_file, ..FetchSpec::default() })
@@ -71,11 +71,20 @@ impl TaskContext<'_> {
         if fields.image.is_some() && self.named_user(fields).is_none() {
             variables.entry(IMAGE_USER_VARIABLE.to_owned()).or_default();
         }
+        if let Some(user) = &self.version.spec.runtime.image_user {
+            variables.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
+        }
+        let mounted = fields.volumes.iter().filter_map(|volume| volume.upload.as_deref());
         let project = self.version.spec.project.as_deref().filter(|_| member.is_own);
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
             environment: Some(environment(variables, &fields.secrets)),
-            uris: project.map(project_uri).into_iter().chain(fields.fetch.iter().map(uri)).collect(),
+            uris: project
+                .into_iter()
+                .chain(mounted)
+                .map(project_uri)
+                .chain(fields.fetch.iter().map(uri))
+                .collect(),
             ..self.program(member, &preamble.text)
         }
     }
@@ -136,7 +145,7 @@ impl TaskContext<'_> {
         };
         // Unlike the arguments of other containers, those of Docker do not start with the name of the
         // program.
-        let skipped = usize::from(spec.docker.is_some());
+        let skipped = usize::from(spec.docker.is_some() || spec.runtime.docker_defaults);
         match &member.fields.command {
             Some(CommandLine::Shell(text)) => {
                 CommandInfo { value: Some(format!("{preamble}{text}")), ..CommandInfo::default() }

@@ -1,6 +1,6 @@
 //! The image, the volumes and the networks of a container.
 
-use api::job_file::{DockerSpec, VolumeSpec};
+use api::job_file::{DockerSpec, JobSpec, VolumeSpec};
 use protocol::container::{self, BRIDGE_NETWORK};
 use protocol::wire::v1::container_info::docker_info::{self, Network};
 use protocol::wire::v1::container_info::{DockerInfo, MesosInfo, Type};
@@ -10,6 +10,7 @@ use protocol::wire::v1::volume::source::{self, SandboxPath, sandbox_path};
 use protocol::wire::v1::volume::{Mode, Source};
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, NetworkInfo, Parameter, TtyInfo, Volume};
 
+use super::runtime::{add_to_container, megabytes, prepared_source};
 use super::{Member, TaskContext, secret};
 
 /// The image that a container requests.
@@ -27,7 +28,7 @@ fn in_sandbox(owner: sandbox_path::Type, path: String) -> Source {
     Source { sandbox_path, ..source_of(source::Type::SandboxPath) }
 }
 
-fn volumes(described: &[VolumeSpec], is_pod: bool) -> Vec<Volume> {
+fn volumes(spec: &JobSpec, described: &[VolumeSpec], is_pod: bool) -> Vec<Volume> {
     let mut volumes = Vec::new();
     let mut persistent = 0;
     let mut borrowed = 0;
@@ -37,7 +38,9 @@ fn volumes(described: &[VolumeSpec], is_pod: bool) -> Vec<Volume> {
         } else if let Some(name) = &volume.shared {
             let owner = if is_pod { sandbox_path::Type::Parent } else { sandbox_path::Type::Self_ };
             Some(in_sandbox(owner, format!("shared-{name}")))
-        } else if volume.size.is_some() || volume.from.is_some() {
+        } else if let Some(path) = prepared_source(spec, volume) {
+            Some(in_sandbox(sandbox_path::Type::Self_, path))
+        } else if volume.is_per_instance() || volume.from.is_some() {
             let number = if volume.from.is_some() { &mut borrowed } else { &mut persistent };
             let path = super::sandbox_path(volume, *number);
             *number += 1;
@@ -47,7 +50,8 @@ fn volumes(described: &[VolumeSpec], is_pod: bool) -> Vec<Volume> {
             }
             Some(in_sandbox(sandbox_path::Type::Self_, path))
         } else {
-            volume.tmpfs.then(|| source_of(source::Type::Tmpfs))
+            let tmpfs = volume.size.as_deref().map(|size| source::Tmpfs { size_mb: Some(megabytes(size)) });
+            volume.tmpfs.then(|| Source { tmpfs, ..source_of(source::Type::Tmpfs) })
         };
         let mode = if volume.read_only || volume.secret.is_some() { Mode::Ro } else { Mode::Rw };
         volumes.push(Volume {
@@ -99,13 +103,14 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let fields = member.fields;
         let is_pod = !spec.sidecars.is_empty();
-        let volumes = volumes(&fields.volumes, is_pod);
+        let volumes = volumes(spec, &fields.volumes, is_pod);
         let image = fields.image.as_deref().map(|name| self.requested_image(name));
         if let Some(docker) = &spec.docker {
             return Some(ContainerInfo { volumes, ..self.docker_container(docker, image?) });
         }
         let mut info = if is_pod { plain_container() } else { self.outer_container() };
         info.volumes = volumes;
+        add_to_container(&spec.runtime, &mut info);
         info.mesos = image.map(|image| self.mesos_info(image, member));
         let window_size = spec.session.as_ref().map(|session| WindowSize {
             rows: session.rows.unwrap_or(24).into(),

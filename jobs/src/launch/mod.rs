@@ -4,7 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | `command`, `environment`, `gang` | the program of a container with its variables and files |
-//! | `container`, `disk` | images, volumes and networks |
+//! | `container`, `disk`, `runtime` | images, volumes and networks |
 //! | `workplace` | the directory, the output files and the inherited variables |
 //! | `checks` | health checks and readiness checks |
 
@@ -14,6 +14,7 @@ mod container;
 mod disk;
 mod environment;
 mod gang;
+mod runtime;
 mod workplace;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use crate::core::{Instance, JobOrigin, JobVersion};
 pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
+pub(crate) use runtime::named_path;
 
 /// The label of a task that was submitted through another API, such as `marathon`. DNS names contain its value.
 pub(crate) const API_LABEL: &str = "meseta.api";
@@ -210,8 +212,13 @@ fn secret(name: &str) -> v1::Secret {
     }
 }
 
-fn limits(limits: &TaskLimits) -> BTreeMap<String, v1::value::Scalar> {
+fn limits(limits: &TaskLimits, has_docker_defaults: bool) -> BTreeMap<String, v1::value::Scalar> {
     let mut amounts = BTreeMap::new();
+    if has_docker_defaults {
+        amounts.extend(
+            ["cpus", "mem"].map(|name| (name.to_owned(), v1::value::Scalar { value: f64::INFINITY })),
+        );
+    }
     if let Some(cpus) = &limits.cpus {
         amounts.insert("cpus".to_owned(), v1::value::Scalar { value: cpus.as_f64() });
     }
@@ -277,7 +284,7 @@ impl TaskContext<'_> {
             health_check: fields.health.as_ref().map(|check| self.health_check(check)),
             check: readiness.map(|check| self.readiness_check(check)),
             discovery: is_announced.then(|| self.discovery(&discovery_name, member)),
-            limits: limits(&fields.limits),
+            limits: limits(&fields.limits, spec.runtime.docker_defaults),
             name,
             ..v1::TaskInfo::default()
         });
@@ -285,6 +292,7 @@ impl TaskContext<'_> {
         task.labels.extend(readiness.iter().flat_map(|check| check.readiness_policy().to_labels()));
         task.labels.extend(self.task.gpus.as_deref().filter(|_| member.is_own).map(GpuPlan::to_label));
         task.labels.extend(BorrowedVolume::label(self.borrowed));
+        task.labels.extend(runtime::options(spec).to_label());
         task.labels.extend(self.origin.iter().filter(|_| member.is_own).map(|origin| origin.to_label()));
         self.add_workplace(&mut task);
         TaskInfo {
@@ -307,7 +315,10 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
-        if self.version.spec.kind() == api::job_file::JobKind::Service && !self.version.spec.is_exclusive() {
+        if self.version.spec.kind() == api::job_file::JobKind::Service
+            && !self.version.spec.is_exclusive()
+            && !self.version.spec.is_bound()
+        {
             labels.insert(protocol::planning::MOVABLE_LABEL.to_owned(), "true".to_owned());
         }
         if self.version.spec.autoscale.as_deref().is_some_and(api::job_file::AutoscaleSpec::needs_samples) {

@@ -6,6 +6,8 @@
 use std::fmt;
 
 use protocol::container::is_privileged_parameter;
+use protocol::container_options::{ContainerOptions, DEFAULT_CAPABILITIES, is_harmless_sysctl};
+use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::container_info::DockerInfo;
 use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::r_limit_info::r_limit::Type as LimitType;
@@ -68,6 +70,21 @@ pub(crate) fn requests<'a>(policy: &AccessPolicy, container: &'a ContainerInfo) 
         all.extend(between_teams(container));
     }
     all
+}
+
+/// Returns the rights that the options of a container request.
+pub(crate) fn of_options(options: &ContainerOptions) -> Vec<ContainerRight<'_>> {
+    if options.privileged {
+        return vec![ContainerRight::Privileged("the field 'privileged'")];
+    }
+    let mut capabilities = options.added_capabilities();
+    // Agents add MKNOD, which is one of Docker's defaults, only in a user namespace.
+    capabilities.retain(|one| !DEFAULT_CAPABILITIES.contains(one) && *one != Capability::Mknod);
+    if !options.sysctls.keys().all(|name| is_harmless_sysctl(name)) {
+        capabilities.insert(Capability::NetAdmin);
+    }
+    let named = capabilities.into_iter().map(|one| ContainerRight::Capability(one.as_str_name().to_owned()));
+    named.chain(options.devices.values().flat_map(|path| of_path(path))).collect()
 }
 
 /// Returns the rights that everybody has in Mesos's model of permissions.
@@ -238,6 +255,23 @@ mod tests {
                 needs_grant.then_some(true),
                 "{json}"
             );
+        }
+    }
+
+    #[test]
+    fn options_need_rights_only_beyond_the_defaults() {
+        use ActionKind::*;
+        for (json, expected) in [
+            (json!({"cap_drop": ["ALL"], "cap_add": ["CHOWN", "MKNOD"]}), vec![]),
+            (json!({"sysctls": {"net.core.somaxconn": "9"}}), vec![]),
+            (json!({"sysctls": {"net.ipv4.ip_forward": "1"}}), vec![RequestCapability]),
+            (json!({"cap_add": ["net_raw"]}), vec![RequestCapability]),
+            (json!({"devices": {"/dev/a": "/dev/sda"}}), vec![MountHostPath, UseDevice]),
+            (json!({"privileged": true}), vec![RunPrivileged]),
+        ] {
+            let options = serde_json::from_value(json).unwrap();
+            let kinds = Vec::from_iter(of_options(&options).iter().map(|one| one.action("bob").kind));
+            assert_eq!(kinds, expected, "{options:?}");
         }
     }
 

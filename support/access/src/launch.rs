@@ -1,7 +1,8 @@
 //! Actions that a task requests by its description: an owner, a user, and the rights of its containers.
 
-use super::container_rights::{ContainerRight, requests};
+use super::container_rights::{ContainerRight, of_options, requests};
 use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
+use protocol::container_options::ContainerOptions;
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
 use protocol::validate::Invalid;
@@ -52,7 +53,8 @@ pub fn authorize_task(
     // A task of a pod inherits the user of its executor.
     let inherited = executor_user.unwrap_or(&framework.user);
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), inherited));
-    for user in [executor_user, own_user].into_iter().flatten() {
+    let options = ContainerOptions::from_labels(&task.labels)?;
+    for user in [executor_user, own_user, options.privileged.then_some(AGENT_USER)].into_iter().flatten() {
         let decision = decide(policy, &subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to launch as user '{user}'"))));
@@ -70,6 +72,7 @@ pub fn authorize_task(
     }
     let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
     let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
+    authorize_rights(policy, &subject, &owner.team, user, of_options(&options))?;
     for container in [of_task, of_executor].iter().flatten() {
         authorize_container(policy, &subject, &owner.team, user, container)?;
     }
@@ -118,7 +121,17 @@ pub fn authorize_container(
     user: &str,
     container: &ContainerInfo,
 ) -> Result<(), Invalid> {
-    for request in requests(policy, container) {
+    authorize_rights(policy, subject, team, user, requests(policy, container))
+}
+
+fn authorize_rights(
+    policy: &AccessPolicy,
+    subject: &Subject,
+    team: &TeamName,
+    user: &str,
+    rights: Vec<ContainerRight<'_>>,
+) -> Result<(), Invalid> {
+    for request in rights {
         let decision = decide(policy, subject, &request.action(user).in_team(team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to {request}"))));

@@ -32,6 +32,8 @@ impl Jobs {
             creator: disk.reserver.principal.clone(),
             used_by: Vec::from_iter(holder.map(|task| task.job.clone())),
             profile: Some(disk.profile.clone()),
+            name: None,
+            unlimited: false,
         };
         if let VolumeKey::Instance { job, position } = key {
             let spec = self.find_current(job).and_then(|version| version.spec.disk());

@@ -7,6 +7,7 @@ use api::job_file::JobId;
 use protocol::messages::ReconcileTask;
 use protocol::{AgentId, Source, TaskState, TaskStatus};
 
+use crate::core::named_volumes::named_keys;
 use crate::core::{Jobs, Refusal, VolumeKey};
 
 /// The ID of that task. Those of real tasks contain a dot.
@@ -42,6 +43,13 @@ impl Jobs {
     }
 
     pub(in crate::core) fn report_lost_volume(&mut self, key: &VolumeKey) {
+        if let VolumeKey::Named(name) = key {
+            for job in self.volume_users(name) {
+                self.record_event(&job, format!("has lost the volume '{name}' with its agent"));
+                self.stale.insert(job);
+            }
+            self.reconsider_agents();
+        }
         if let VolumeKey::Instance { job, position } = key
             && let Some(claim) = self.tables.volumes.get(key)
             && self.tables.jobs.contains_key(job)
@@ -60,7 +68,13 @@ impl Jobs {
     /// The service has no such volume, or an instance may still run on one.
     pub fn replace_lost_volumes(&mut self, name: &JobId) -> Result<(), Refusal> {
         let is_absent = |id: &AgentId| self.faults.absent.contains(id) && self.agent(id).is_none();
-        let runs = self.active_runs(name);
+        let mut runs = self.active_runs(name);
+        for volume in self.current(name).spec.named_volumes() {
+            for job in self.volume_users(&volume) {
+                runs.extend(self.active_runs(&job));
+                runs.push(job);
+            }
+        }
         if let Some(task) =
             runs.iter().chain([name]).flat_map(|job| self.tasks(job)).find(|task| is_absent(&task.agent_id))
         {
@@ -69,7 +83,9 @@ impl Jobs {
                 task.id, task.host, task.agent_id
             )));
         }
-        let lost = self.tables.volumes.keys_of_where(name, |claim| is_absent(&claim.agent_id));
+        let mut lost = named_keys(&self.current(name).spec);
+        lost.retain(|key| self.tables.volumes.get(key).is_some_and(|claim| is_absent(&claim.agent_id)));
+        lost.extend(self.tables.volumes.keys_of_where(name, |claim| is_absent(&claim.agent_id)));
         if lost.is_empty() {
             return Err(Refusal::Conflict(format!(
                 "'{name}' has no volume on a removed or unreachable agent"

@@ -59,10 +59,13 @@ impl<'a> HostSearch<'a> {
             Obstacle::DiskProfile(name) => format!("the profile '{name}' is not in --disk_profiles"),
             Obstacle::DiskPlugin(name) => format!("the plugin '{name}' is not in the agent's --disk_plugins"),
             Obstacle::DiskZone => "its disk is in another zone".to_owned(),
+            Obstacle::VolumeNeighbor(job) => format!("'{job}' shares its volumes, and cannot run there"),
             Obstacle::Lender(job) => format!("the volume of '{job}' is not there"),
             Obstacle::Resource(name) => {
                 let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
-                let needed = self.demand.shape().size.clone() + volumes.collect();
+                let needed = self.demand.shape().size.clone()
+                    + volumes.collect::<protocol::Resources>()
+                    + self.jobs.space_for_named_volumes(spec);
                 let amounts = available.iter().map(|free| free.allocatable_to(&spec.role()).scalar(name));
                 format!(
                     "{name}: {} needed, {} available",
@@ -101,6 +104,9 @@ impl<'a> HostSearch<'a> {
     pub(super) fn explain_impossible(self) -> Option<Wait> {
         let is_usable = |id: &_| self.fleet().get(id).is_some_and(|host| host.is_usable);
         if let Some(message) = self.jobs.explain_lender(&self.demand.version().spec, is_usable) {
+            return Some(Wait::new(WaitReason::VolumeAgent, message));
+        }
+        if let Some(message) = self.jobs.explain_named_volumes(&self.demand.version().spec) {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
         if let Some(host) = self.quarantined_host()

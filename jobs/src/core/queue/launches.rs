@@ -14,6 +14,7 @@ use protocol::{Filters, Operation, Resources, TaskState};
 use super::bookings::BookingKey;
 use super::placement::{Fit, Placement};
 use crate::core::batch::retry_key;
+use crate::core::named_volumes::named_keys;
 use crate::core::records::{Reserver, VolumeClaim};
 use crate::core::review::{Wanted, free_positions};
 use crate::core::{Instance, JobVersion, Jobs, Output, TaskKey, VersionKey, VolumeKey};
@@ -84,6 +85,7 @@ impl Jobs {
         for placement in placements {
             offer_ids
                 .push(DirectOffer { agent_id: placement.agent_id.clone(), role: version.spec.role() }.id());
+            operations.extend(self.claim_named_volumes(version, &placement.agent_id));
             operations.extend(self.add_task(version, placement, peers.as_deref()));
         }
         self.issue_credentials(version, &mut operations);
@@ -179,8 +181,8 @@ impl Jobs {
         let origin = Some(self.origin(version, key, task));
         let inherited = self.environment_of(version);
         let bound_peers = self.bound_peers(name);
-        let borrowed =
-            &self.borrow_on(&version.spec, &task.agent_id).expect("the agent must have been admitted");
+        let lent = self.borrow_on(&version.spec, &task.agent_id).expect("the agent must have been admitted");
+        let borrowed = &[lent, self.borrow_named_volumes(&version.spec)].concat();
         TaskContext { version, task, attempt, restarts, peers, inherited, bound_peers, borrowed, origin }
             .operation(parts)
     }
@@ -232,6 +234,9 @@ impl Jobs {
         self.unbook(&BookingKey::Task(key.clone()));
         self.retire_member(key, &task);
         self.release_missing_volume(&VolumeKey::of_instance(name, task.position));
+        for volume in named_keys(&version.spec) {
+            self.release_missing_volume(&volume);
+        }
         self.stale.insert(name.clone());
         let pause = match conflict {
             LaunchConflict::Agent => self.queue.paused_agents.entry(task.agent_id.clone()).or_default(),

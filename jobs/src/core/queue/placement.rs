@@ -9,6 +9,7 @@ use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::fleet::Host;
 use super::gpus::{GpuNeed, GpuShortage};
+use crate::core::named_volumes::VolumeGroup;
 use crate::core::records::VolumeClaim;
 use crate::core::volumes::{self, VolumePlan};
 use crate::core::{Instance, JobVersion, Jobs, VolumeKey};
@@ -51,6 +52,8 @@ pub enum Obstacle {
     Volume(String),
     /// The agent lacks the volumes that the task borrows from this job.
     Lender(JobId),
+    /// The agent does not suit this job, with which the task shares a new volume.
+    VolumeNeighbor(JobId),
     /// The scheduler lacks the disk profile with this name.
     DiskProfile(String),
     /// The agent lacks the CSI plugin with this name.
@@ -79,6 +82,7 @@ pub(super) struct Placer {
     by_agent: BTreeMap<AgentId, usize>,
     /// Agents on which the job's launches keep failing.
     pub(super) barred: Vec<AgentId>,
+    volume_group: VolumeGroup,
 }
 
 impl Placer {
@@ -95,6 +99,7 @@ impl Placer {
             counts,
             by_agent: BTreeMap::new(),
             barred: jobs.barred_agents(&spec.name).to_vec(),
+            volume_group: jobs.volume_group(spec),
         };
         let is_admitted =
             |id| spec.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()));
@@ -166,7 +171,9 @@ impl Placer {
 
     /// Returns the volumes that bind an instance to an agent.
     pub(super) fn claim<'a>(&self, jobs: &'a Jobs, position: u32) -> Option<&'a VolumeClaim> {
-        jobs.lent_claim(&self.version.spec).or_else(|| self.own_claim(jobs, position))
+        jobs.lent_claim(&self.version.spec)
+            .or_else(|| self.own_claim(jobs, position))
+            .or_else(|| self.volume_group.anchor(jobs))
     }
 
     fn own_claim<'a>(&self, jobs: &'a Jobs, position: u32) -> Option<&'a VolumeClaim> {
@@ -181,6 +188,17 @@ impl Placer {
     pub(super) fn admits(&self, jobs: &Jobs, host: &Host, position: u32) -> Result<(), Obstacle> {
         if !protocol::version::understands(host.capacity.protocol, &self.version.spec) {
             return Err(Obstacle::OlderRelease);
+        }
+        if host.capacity.protocol < api::job_file::RUNTIME_PROTOCOL && self.version.spec.has_uploaded_image()
+        {
+            return Err(Obstacle::OlderRelease);
+        }
+        self.volume_group.admits(jobs, &host.id, host.info())?;
+        if let Some(claim) = self.volume_group.anchor(jobs) {
+            if jobs.explain_named_volumes(&self.version.spec).is_some() {
+                return Err(Obstacle::Volume(claim.host.clone()));
+            }
+            return self.check_constraints(host);
         }
         jobs.borrow_on(&self.version.spec, &host.id)?;
         jobs.check_disk_on(&self.version.spec, position, &host.id)?;
@@ -199,7 +217,10 @@ impl Placer {
     /// Reports whether the amounts of the standard resources alone decide if an instance fits on an agent.
     pub(super) fn is_simple_on(&self, host: &Host) -> bool {
         let spec = &self.version.spec;
-        let has_extras = spec.has_data() || !spec.ports.is_empty() || !spec.sidecars.is_empty();
+        let has_extras = spec.has_data()
+            || spec.has_named_volumes()
+            || !spec.ports.is_empty()
+            || !spec.sidecars.is_empty();
         let size = &spec.resources;
         let has_simple_gpus = size.gpus.is_zero() || (host.has_plain_gpus && !size.has_gpu_details());
         host.is_plain && !has_extras && has_simple_gpus && spec.resources.custom.is_empty()
@@ -234,6 +255,11 @@ impl Placer {
         let mut rest = free.clone();
         let plan = || volumes::plan(&self.version, self.own_claim(jobs, position), position, salt, &mut rest);
         let volumes = spec.has_data().then(plan).transpose()?;
+        let new_space = jobs.space_for_named_volumes(spec);
+        if !rest.contains(&new_space) {
+            return Err(Obstacle::Resource("disk".to_owned()));
+        }
+        rest -= &new_space;
         let mut ordinary =
             rest.filtered(|resource| resource.allocatable_to(&role) && volumes::is_ordinary(resource));
         let ports = choose_ports(spec, ordinary.ranges("ports"), salt)?;

@@ -8,6 +8,7 @@ use protocol::{AgentId, Resource};
 use super::evidence::Stray;
 use super::findings::is_storable;
 use crate::core::keys::RecordKey;
+use crate::core::named_volumes::named_keys;
 use crate::core::records::{Reserver, VolumeClaim};
 use crate::core::volumes::{INSTANCE_LABEL, claim_of};
 use crate::core::{Jobs, VolumeKey};
@@ -75,13 +76,16 @@ impl Jobs {
     ) -> VolumeFindings {
         let mut findings = VolumeFindings::default();
         let spec = &self.current(name).spec;
-        if !spec.has_data() || name.is_run() || self.tables.jobs[name].purge {
+        let named = named_keys(spec);
+        if (!spec.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
             return findings;
         }
+        let is_own = |volume: &FoundVolume| {
+            (spec.has_data() && volume.job() == Some(name))
+                || volume.key.as_ref().is_some_and(|key| named.contains(key))
+        };
         let mut ambiguous = Vec::new();
-        for FoundVolume { key, claim } in
-            self.found_volumes().into_iter().filter(|volume| volume.job() == Some(name))
-        {
+        for FoundVolume { key, claim } in self.found_volumes().into_iter().filter(is_own) {
             let Some(key) = key else { continue };
             let role = &claim.reserver.role;
             // Any framework can choose the labels of a reservation, but only in the roles of its team.

@@ -1,0 +1,85 @@
+//! Volumes that the jobs of an application share by name.
+
+use std::collections::BTreeSet;
+
+use api::volumes::{VolumeAction, VolumeState, VolumeSummary};
+use protocol::TeamName;
+use protocol::volumes::BorrowedVolume;
+
+use super::*;
+
+fn mounting(names: &[&str]) -> String {
+    let volumes: Vec<_> = names.iter().map(|name| format!("{{path='{name}',name='{name}'}}")).collect();
+    format!("command='serve';volumes=[{}]", volumes.join(","))
+}
+
+fn volumes(cluster: &ModelCluster) -> Vec<VolumeSummary> {
+    cluster.jobs.volumes_by_agent(None).flatten().collect()
+}
+
+fn used_agents(cluster: &ModelCluster) -> usize {
+    cluster.launched.iter().map(|task| &task.agent_id).collect::<BTreeSet<_>>().len()
+}
+
+#[test]
+fn jobs_with_overlapping_volumes_get_one_agent_that_suits_all() {
+    let cluster = &mut ModelCluster::new(3);
+    let host = cluster.agents.values().last().unwrap().hostname.clone();
+    cluster.try_submit("shop/a", "service", &(mounting(&["x"]) + ";instances=2")).unwrap();
+    cluster.try_submit("shop/b", "service", &mounting(&["y"])).unwrap();
+    let file =
+        format!("{};after=['shop/a','shop/b'];constraints=['hostname == {host}']", mounting(&["x", "y"]));
+    cluster.submit("shop/c", "batch", &file, 30);
+    assert_eq!(cluster.launched.len(), 4);
+    assert_eq!(used_agents(cluster), 1);
+    assert_eq!(volumes(cluster).len(), 2);
+}
+
+#[test]
+fn job_with_volumes_on_two_agents_is_refused() {
+    let cluster = &mut ModelCluster::new(2);
+    for (name, agent) in ["x", "y"].into_iter().zip(cluster.agents.clone().into_values()) {
+        let file = format!("{};constraints=['hostname == {}']", mounting(&[name]), agent.hostname);
+        cluster.submit(name, "service", &file, 3);
+    }
+    let refusal = cluster.try_submit("both", "batch", &mounting(&["x", "y"])).unwrap_err().to_string();
+    assert!(refusal.contains("a task runs on one agent"), "{refusal}");
+}
+
+#[test]
+fn volume_outlives_updates_its_job_and_the_leader_until_it_is_released() {
+    let cluster = &mut ModelCluster::new(3);
+    let empty = cluster.agents.clone();
+    cluster.submit("shop/db", "service", &mounting(&["data"]), 3);
+    cluster.submit("shop/db", "service", &(mounting(&["data"]) + ";env.A='b'"), 10);
+    let volume = volumes(cluster).remove(0);
+    assert_eq!(volume.name, Some(id("shop/data")));
+    assert!(cluster.jobs.change_volume(&volume, VolumeAction::Remove { together_with: Vec::new() }).is_err());
+    cluster.jobs.release_application_volumes(&TeamName::default(), "shop");
+    cluster.jobs.remove(&id("shop/db"));
+    cluster.run(5);
+    cluster.fail_over();
+    cluster.run(3);
+    assert_eq!(volumes(cluster)[0].state, VolumeState::Idle);
+    cluster.submit("shop/postgres", "service", &mounting(&["data"]), 5);
+    assert_eq!(cluster.launched.len(), 3);
+    for task in &cluster.launched {
+        assert_eq!(BorrowedVolume::from_labels(&task.labels).unwrap()[0].id, volume.address.volume_id);
+    }
+    cluster.jobs.remove(&id("shop/postgres"));
+    cluster.jobs.release_application_volumes(&TeamName::default(), "shop");
+    cluster.run(10);
+    assert_eq!(cluster.agents, empty);
+}
+
+#[test]
+fn renamed_service_waits_for_the_end_of_its_former_task() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("shop/db", "service", &mounting(&["data"]), 3);
+    cluster.jobs.remove(&id("shop/db"));
+    cluster.try_submit("shop/postgres", "service", &mounting(&["data"])).unwrap();
+    let wait = cluster.jobs.explain_named_volumes(&cluster.jobs.current(&id("shop/postgres")).spec).unwrap();
+    assert!(wait.contains("'shop/db' has stopped using"), "{wait}");
+    cluster.run(10);
+    assert_eq!(cluster.launched.len(), 2);
+}

@@ -1,0 +1,70 @@
+//! The table `runtime` of a job, and the first content of its volumes.
+
+use api::job_file::{JobId, JobSpec, RuntimeSpec, VolumeSpec, ulimit_type};
+use protocol::container_options::{ContainerOptions, SeedSource, VolumeSeed};
+use protocol::notation::ByteSize;
+use protocol::wire::v1::linux_info::IpcMode;
+use protocol::wire::v1::r_limit_info::RLimit;
+use protocol::wire::v1::{ContainerInfo, LinuxInfo, SeccompInfo};
+
+/// Returns the place of a named volume in the sandbox. Each of its paths is a further mount of that place.
+pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
+    format!(".meseta-volume-{}", spec.named_volumes().iter().take_while(|other| *other != name).count())
+}
+
+/// Returns the source in the sandbox of a volume with `name`, `local` or `scratch`.
+pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec) -> Option<String> {
+    if let Some(name) = spec.volume_name(volume) {
+        let below = volume.subpath.as_deref().map(|path| format!("/{path}")).unwrap_or_default();
+        return Some(named_path(spec, &name) + &below);
+    }
+    (volume.local.is_some() || *volume.scratch).then(|| volume.upload_path())
+}
+
+fn seed(spec: &JobSpec, volume: &VolumeSpec) -> Option<VolumeSeed> {
+    let directory = prepared_source(spec, volume)?;
+    let source = if volume.local.is_some() {
+        volume.name.is_some().then(|| SeedSource::Sandbox(volume.upload_path()))?
+    } else if *volume.no_copy || !volume.path.starts_with('/') {
+        SeedSource::Nothing
+    } else {
+        SeedSource::Image(volume.path.clone())
+    };
+    Some(VolumeSeed { directory, source })
+}
+
+/// Returns the options of a job's container.
+pub(super) fn options(spec: &JobSpec) -> ContainerOptions {
+    let mut options = spec.runtime.options();
+    if spec.image.is_some() {
+        options.seeds = spec.volumes.iter().filter_map(|volume| seed(spec, volume)).collect();
+        // A directory is no longer empty once it has a subdirectory.
+        options.seeds.sort_by(|one, other| one.directory.cmp(&other.directory));
+    }
+    options
+}
+
+/// Rounds a size up to whole megabytes. For a tmpfs, zero would mean no limit.
+pub(super) fn megabytes(size: &ByteSize) -> u32 {
+    u32::try_from(size.bytes().div_ceil(1 << 20)).unwrap_or(u32::MAX).max(1)
+}
+
+/// Applies the settings for which Mesos has fields.
+pub(super) fn add_to_container(runtime: &RuntimeSpec, info: &mut ContainerInfo) {
+    for (name, bounds) in &runtime.ulimits {
+        let r#type = ulimit_type(name).map(Into::into);
+        let limit = RLimit { r#type, soft: Some(bounds.soft), hard: Some(bounds.hard) };
+        info.rlimit_info.get_or_insert_default().rlimits.push(limit);
+    }
+    let is_unconfined = runtime.unconfined || runtime.privileged;
+    let linux = LinuxInfo {
+        shm_size: runtime.shm_size.as_deref().map(megabytes),
+        share_pid_namespace: runtime.host_pid.then_some(true),
+        ipc_mode: runtime.host_ipc.then_some(IpcMode::ShareParent.into()),
+        seccomp: is_unconfined.then_some(SeccompInfo { unconfined: Some(true), profile_name: None }),
+        ..LinuxInfo::default()
+    };
+    if linux != LinuxInfo::default() {
+        info.linux_info = Some(linux);
+    }
+}
