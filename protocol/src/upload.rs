@@ -17,6 +17,8 @@ use crate::invalid::Invalid;
 pub const ACTOR: &str = "uploads";
 /// The start of the URI by which a task fetches an upload of its team.
 pub const URI_PREFIX: &str = "upload://";
+/// The start of the names in a sandbox that are the sources of a job's mounts.
+pub const MOUNT_PREFIX: &str = ".meseta-mount-";
 /// Maximum size of a chunk, in bytes. Chunks share their connections with the heartbeats of Raft and of agents.
 pub const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of chunks in an upload, because the index is one chunk.

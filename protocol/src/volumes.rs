@@ -86,6 +86,7 @@ impl BorrowedVolume {
                 volume.container_path = container_path;
                 volume.read_only = read_only;
             }
+            resource.value = crate::resources::Value::Scalar(total.volume_size(&role, &id));
             resource.check()?;
             mounted += Resources::from(resource);
         }

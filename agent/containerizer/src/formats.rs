@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use libactor::codec::FormatList;
 use protocol::TeamName;
+use protocol::container_options::ContainerOptions;
 
 use crate::containers::records::Line;
 use crate::fetcher::job::Job;
 use crate::host::sandbox_mounts::MountTable;
 use crate::isolation::cgroups::controller::LimitState;
 use crate::isolation::cgroups::cpuset::CpusetState;
+use crate::isolation::cgroups::devices::RequestedDevices;
+use crate::isolation::cgroups::pids::OwnPidsLimit;
 use crate::isolation::gpu::isolator::Assignment;
 use crate::isolation::gpu::recovery::SavedDevices;
 use crate::launch::logger::process::LoggerSpec;
@@ -29,6 +32,9 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<MountTable>("container: mounts in the sandbox");
     list.json::<LimitState>("container: limits of cgroups");
     list.json::<CpusetState>("container: cpuset");
+    list.json::<OwnPidsLimit>("container: limit of processes");
+    list.json::<RequestedDevices>("container: devices");
+    list.json::<ContainerOptions>("options of a container");
     list.json::<Assignment>("container: GPUs");
     list.json::<DockerDaemon>("container: Docker daemon");
     list.json::<Vec<Attachment>>("container: networks");

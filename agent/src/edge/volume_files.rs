@@ -92,6 +92,7 @@ impl PermittedVolume {
         })?;
         let first_id =
             api.containers.as_ref().ok_or_else(ErrorResponse::not_implemented)?.first_image_id()?;
+        let is_unlimited = resource.is_unlimited_volume();
         let work_dir = api.work_dir.clone();
         let transfer = on_thread(move || VolumeTransfer::open(&work_dir, &resource, first_id)).await?;
         if access == VolumeAccess::Files && transfer.belongs_to_root() {
@@ -100,7 +101,8 @@ impl PermittedVolume {
                 .require(ActionKind::RunTask, Some(AGENT_USER))
                 .map_err(|_| ErrorResponse::forbidden(reason))?;
         }
-        let size_bytes = volumes::to_bytes(total.volume_size(role, volume_id));
+        let size_bytes =
+            if is_unlimited { u64::MAX } else { volumes::to_bytes(total.volume_size(role, volume_id)) };
         Ok(Self { address, transfer, size_bytes, permit, _slot: slot })
     }
 

@@ -7,6 +7,7 @@ mod auth;
 mod cluster;
 mod command_line;
 mod configuration;
+mod container_options;
 mod doctor;
 mod drivers;
 mod errors;

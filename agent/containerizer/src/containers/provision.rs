@@ -47,7 +47,7 @@ pub(super) async fn provision(
     tokio::select! {
         biased;
         () = control.must_kill() => return Err(StartError::Killed),
-        pulled = inner.provisioner.pull(&mut provision, &spec, progress) => pulled?,
+        pulled = inner.provisioner.pull(&mut provision, &spec, &inner.config.fetcher.uploads, progress) => pulled?,
         never = report_progress(inner, &spec.container_id, &reports) => match never {},
     }
     report_image(inner, &spec.container_id, &reports).await;
@@ -55,6 +55,9 @@ pub(super) async fn provision(
         return Ok((spec, Some(provision)));
     }
     inner.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
+    if provision.has_seeds() {
+        create_sandbox(inner, &spec).await?;
+    }
     let provided = inner.provisioner.clone().provide_on_thread(provision, spec).await;
     let (provision, spec) = provided?;
     report_networks(inner, &spec.container_id).await;
@@ -109,6 +112,12 @@ pub(super) async fn recover(inner: &Inner, running: RunningContainers) {
     }
 }
 
+async fn create_sandbox(inner: &Arc<Inner>, spec: &ContainerSpec) -> Result<std::path::PathBuf, StartError> {
+    let inner = inner.clone();
+    let spec = spec.clone();
+    Ok(run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?)
+}
+
 /// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
 /// start and delays no other launch.
 pub(super) async fn fetch(
@@ -121,11 +130,7 @@ pub(super) async fn fetch(
         return Ok(());
     }
     inner.steps.enter(&spec.container_id, ContainerStep::FetchFiles);
-    let sandbox = {
-        let inner = inner.clone();
-        let spec = spec.clone();
-        run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
-    };
+    let sandbox = create_sandbox(inner, spec).await?;
     let enforced = inner.config.settings.disk.enforce;
     let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
     let request = FetchRequest {

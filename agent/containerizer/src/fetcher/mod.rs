@@ -35,5 +35,6 @@ mod variables;
 pub use actor::{Fetcher, FetcherActor};
 pub use message::{FetchError, FetchRequest};
 pub use settings::FetcherSettings;
+pub(crate) use upload::UploadReader;
 pub use upload::UploadSource;
 pub use variables::TaskVariables;

@@ -38,9 +38,9 @@ impl UploadSource {
 
 /// The uploads that one container may read.
 #[derive(Clone, Copy)]
-pub(super) struct UploadReader<'a> {
-    pub(super) source: &'a UploadSource,
-    pub(super) team: &'a TeamName,
+pub(crate) struct UploadReader<'a> {
+    pub(crate) source: &'a UploadSource,
+    pub(crate) team: &'a TeamName,
 }
 
 impl UploadReader<'_> {
@@ -56,7 +56,8 @@ impl UploadReader<'_> {
         Ok(())
     }
 
-    async fn read(self, hash: ChunkHash) -> ChunkReply {
+    /// Returns one chunk. Waits for masters that are absent.
+    pub(crate) async fn read(self, hash: ChunkHash) -> ChunkReply {
         let link = self.source.0.get().ok_or(UploadError::Unavailable)?;
         let request = FetchChunk { team: self.team.clone(), hash };
         let clock = link.node.clock();

@@ -26,6 +26,7 @@ pub(crate) mod child;
 pub(crate) mod context;
 pub mod crash_points;
 pub(crate) mod descriptors;
+pub(crate) mod devices;
 pub mod disk_space;
 pub(crate) mod download_program;
 pub mod extension;

@@ -60,11 +60,31 @@ pub(crate) fn create_user_namespace(users: &str, groups: &str) -> io::Result<Fil
     })
 }
 
-/// Creates a user namespace. `map_ids` gets the directory in `/proc` of a process in it.
+/// Creates a network namespace that belongs to the new user namespace of an image. `retain` gets the directory in
+/// `/proc` of a process in both.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+pub(crate) fn create_owned_network(
+    first_id: u32,
+    retain: impl FnOnce(&str) -> io::Result<()>,
+) -> io::Result<()> {
+    let prepare = |process: &str| {
+        for map in ["uid_map", "gid_map"] {
+            fs::write(format!("{process}/{map}"), format!("0 {first_id} {ID_COUNT}"))?;
+        }
+        retain(process)
+    };
+    create_namespaces(syscalls::CLONE_NEWUSER | nix::libc::CLONE_NEWNET as u64, prepare).map(drop)
+}
+
+/// Creates a user namespace. `map_ids` gets the directory in `/proc` of a process in it.
 pub(super) fn create_user_namespace_with(map_ids: impl FnOnce(&str) -> io::Result<()>) -> io::Result<File> {
+    create_namespaces(syscalls::CLONE_NEWUSER, map_ids)
+}
+
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+fn create_namespaces(flags: u64, map_ids: impl FnOnce(&str) -> io::Result<()>) -> io::Result<File> {
     let (mut reader, writer) = io::pipe()?;
-    let Some(pid) = syscalls::clone_process(syscalls::CLONE_NEWUSER, None)? else {
+    let Some(pid) = syscalls::clone_process(flags, None)? else {
         // Only system calls are allowed here, because another thread may have held a lock during the fork.
         drop(writer);
         syscalls::exit(reader.read(&mut [0]).is_err().into());

@@ -47,7 +47,7 @@ impl CapabilitySet {
     }
 
     /// Returns the kernel's numbers.
-    pub(super) fn numbers(&self) -> Vec<u8> {
+    pub(crate) fn numbers(&self) -> Vec<u8> {
         self.0.iter().filter_map(|one| u8::try_from(*one as i32 - ENUM_OFFSET).ok()).collect()
     }
 

@@ -61,10 +61,10 @@ pub(super) struct SizedVolume {
 }
 
 impl SizedVolume {
-    /// Returns the volumes among these resources, except whole disks, which limit themselves.
+    /// Returns the volumes with a size among these resources, except whole disks, which limit themselves.
     pub(super) fn all(work_dir: &Path, resources: &Resources) -> Vec<Self> {
         let sized = |resource: &Resource| {
-            let volume = resource.volume()?;
+            let volume = resource.volume().filter(|_| !resource.is_unlimited_volume())?;
             let directory = VolumeDirectory::of(work_dir, resource, volume);
             let limit_bytes = disk_bytes(&Resources::from_iter([resource.clone()]));
             let space = VolumeSpace { id: volume.id.clone(), limit_bytes, used_bytes: None };

@@ -32,6 +32,9 @@ pub use super::settings::FilesystemSettings;
 
 /// Directories that all users can write to, and their private replacements in the sandbox.
 const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+/// Directories in which root creates the host paths of a team with Docker's defaults. Elsewhere, as in /etc, a
+/// directory of a user could control programs of root.
+const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];
 /// Maximum depth of a created host path below the directory of the operator. Nothing removes such paths.
 const MAX_CREATED_LEVELS: usize = 16;
 
@@ -56,7 +59,7 @@ impl FilesystemIsolator {
         }
     }
 
-    /// Creates the missing host path of a volume for the container's user, if the operator allows that there.
+    /// Creates the missing host path of a volume for the container's user, if the operator or its options ask for that.
     fn create_host_path(
         &self,
         volume: &v1::Volume,
@@ -64,14 +67,22 @@ impl FilesystemIsolator {
     ) -> Result<(), VolumeSetupError> {
         let requested = host_source(volume).map(|source| &source.path).or(volume.host_path.as_ref());
         let Some(path) = requested.map(Path::new) else { return Ok(()) };
-        let Some(base) = self.settings.creatable_paths.iter().find(|base| path.starts_with(base)) else {
-            return Ok(());
-        };
         if path.components().any(|part| part == Component::ParentDir) || path.exists() {
             return Ok(());
         }
-        create_on_host(container.user()?.as_ref(), base, path)
-            .during(format_args!("cannot create the host path '{}'", path.display()))?;
+        let is_requested = path.is_absolute() && container.spec.options().docker_defaults;
+        let for_data = DATA_DIRECTORIES
+            .map(Path::new)
+            .into_iter()
+            .filter(|_| is_requested && !container.spec.team.is_default());
+        let mut bases = self.settings.creatable_paths.iter().map(PathBuf::as_path).chain(for_data);
+        let step = format!("cannot create the host path '{}'", path.display());
+        if let Some(base) = bases.find(|base| path.starts_with(base)) {
+            create_on_host(container.user()?.as_ref(), base, path).during(step)?;
+        } else if is_requested {
+            create_with_rights_of(container.user()?.as_ref(), path)
+                .during(format_args!("{step} as the task's user, so an administrator must create it"))?;
+        }
         Ok(())
     }
 
@@ -296,6 +307,19 @@ fn create_on_host(user: Option<&Account>, base: &Path, path: &Path) -> io::Resul
                 user.take_over(&current)?;
             }
         }
+    }
+    Ok(())
+}
+
+/// Creates a path as a user, or else as the agent, without following links.
+fn create_with_rights_of(user: Option<&Account>, path: &Path) -> io::Result<()> {
+    let mut current = TaskDir::open_trusted(Path::new("/"))?;
+    for name in path.iter().skip(1).take(MAX_CREATED_LEVELS) {
+        match create_as(user, &current, name) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
+        current = current.directory(name)?;
     }
     Ok(())
 }

@@ -73,6 +73,20 @@ impl NewContainer<'_> {
         // The agent has validated the label. A borrowed volume keeps its owners, because its own task may be running.
         let borrowed = BorrowedVolume::from_labels(&self.spec.executor.labels).unwrap_or_default();
         if borrowed.iter().any(|one| one.id == volume.id) {
+            let mut named = self
+                .spec
+                .resources
+                .iter()
+                .filter(|one| one.reservation_label(protocol::volumes::NAME_LABEL).is_some());
+            // A named volume has no such task. With an image, the provisioner has chosen its owner.
+            if let Some(user) = user
+                && !self.has_image()
+                && !volume.read_only
+                && named.any(|one| one.volume() == Some(volume))
+            {
+                directory.pass_on_to(user)?;
+                return directory.prepare_for(true, false, Some(user));
+            }
             return directory.change(|_| Ok(()));
         }
         if let Some(user) = user
@@ -212,6 +226,11 @@ pub struct ChangedResources {
 /// Encodes the state that [`Isolator::prepare`] returns.
 pub(super) fn encode_state(state: &impl Serialize) -> Result<Value, IsolationError> {
     Ok(serde_json::to_value(state).during("cannot encode the state of an isolator")?)
+}
+
+/// Decodes the state of [`encode_state`].
+pub(super) fn decode_state<T: serde::de::DeserializeOwned>(state: &Value) -> Result<T, IsolationError> {
+    Ok(T::deserialize(state).during("cannot decode the state of an isolator")?)
 }
 
 /// The state of an isolator that only records that it has prepared a container.

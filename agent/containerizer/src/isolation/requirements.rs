@@ -1,6 +1,7 @@
 //! Rejects containers that request a feature which no enabled isolator provides. They would otherwise run
 //! without something that they rely on.
 
+use protocol::resource_limits::Limit;
 use protocol::wire::v1::linux_info::IpcMode;
 
 use super::error::IsolationError;
@@ -52,10 +53,13 @@ pub(crate) fn check_limits(
     container: &NewContainer<'_>,
     isolators: &Isolators,
 ) -> Result<(), IsolationError> {
-    if container.spec.limits.cpus.is_some() {
+    if matches!(container.spec.limits.cpus, Some(Limit::Amount(_))) {
         require("a limit of CPUs", "cgroups/cpu", isolators)?;
     }
-    if container.spec.limits.mem.is_some() {
+    if container.spec.options().pids_limit.is_some() {
+        require("a limit of processes", "cgroups/pids", isolators)?;
+    }
+    if matches!(container.spec.limits.mem, Some(Limit::Amount(_))) {
         require("a limit of memory", "cgroups/mem", isolators)?;
     }
     Ok(())

@@ -19,6 +19,7 @@ use nix::unistd::{AccessFlags, faccessat};
 use super::monitor::Surroundings;
 use super::secret_file;
 use crate::host::account::Account;
+use crate::host::namespace::ID_COUNT;
 use crate::host::{files, syscalls};
 use crate::plan::{LaunchPlan, Mount};
 
@@ -66,7 +67,7 @@ impl SharedSources {
             if plan.mounts[index + 1..].iter().any(|later| later.target.starts_with(&request.target)) {
                 return Err(MountError::InsideShared(path.clone()));
             }
-            if let Some(copy) = clone_source(request, &NoFollowBases(Vec::new()), user)? {
+            if let Some(copy) = clone_source(plan, request, &NoFollowBases(Vec::new()), user)? {
                 copies.insert(index, copy);
             }
             if !is_on_shared_mount(path)
@@ -162,14 +163,15 @@ pub(super) fn open_sources(
         copies.push(match &request.content {
             Some(content) => {
                 let failed = |source| MountError::Secret { path: request.target.clone(), source };
-                Some(secret_file::create(&content.0, reader, sandbox).map_err(failed)?)
+                let mode = if plan.tuning.public_secrets { 0o444 } else { 0o400 };
+                Some(secret_file::create(&content.0, mode, reader, sandbox).map_err(failed)?)
             }
             None if request.parent_sandbox.is_some() => clone_from_parent(request, user, surroundings)?,
             None if request.is_shared() => {
                 let failed = |source| MountError::Target { path: request.target.clone(), source };
                 shared.0.get(&index).map(OwnedFd::try_clone).transpose().map_err(failed)?
             }
-            None => clone_source(request, &bases, user)?,
+            None => clone_source(plan, request, &bases, user)?,
         });
     }
     Ok(copies)
@@ -210,6 +212,7 @@ fn clone_from_parent(
 
 /// Clones the source of a bind mount. Returns `None` for other file systems.
 fn clone_source(
+    plan: &LaunchPlan,
     request: &Mount,
     bases: &NoFollowBases,
     user: Option<&Account>,
@@ -220,7 +223,10 @@ fn clone_source(
         let open =
             || if request.rejects_links { TaskFile::locate(path) } else { bases.open(path, Create::Nothing) };
         let path_fd = open_subpath(request, as_user(checked, open)?, user)?;
-        if let Some(user) = checked {
+        // An earlier run of an image may have given the directory to one of its users, as PostgreSQL does.
+        let first_id = plan.root.as_ref().map_or(0, |root| root.overlay.first_id);
+        let is_of_image = first_id != 0 && (first_id..first_id + ID_COUNT).contains(&path_fd.status()?.uid);
+        if let Some(user) = checked.filter(|_| !is_of_image) {
             user.with_access(|| check_access(&path_fd, request.read_only))?;
         }
         let copy = syscalls::clone_mount(path_fd.as_fd())?;

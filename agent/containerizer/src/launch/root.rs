@@ -156,7 +156,8 @@ pub(super) fn enter(
         .and_then(|()| open_working_directory(&root.working_dir, container));
     let working_dir = entered
         .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
-    mount_proc(&masks, borrowed.as_ref()).during("cannot mount /proc")?;
+    mount_proc((!plan.tuning.privileged).then_some(&masks), borrowed.as_ref())
+        .during("cannot mount /proc")?;
     fchdir(working_dir).during("cannot enter the working directory")?;
     if root.read_only {
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
@@ -360,7 +361,8 @@ fn mount_sys(
         return attach_at(&borrowed.sys, "/sys");
     }
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
-    mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
+    let flags = if plan.tuning.privileged { ONLY_DATA } else { ONLY_DATA | MsFlags::MS_RDONLY };
+    mount_new("sysfs", "/sys", flags, "")?;
     if let Some(hierarchies) = hierarchies {
         return syscalls::attach_mount(hierarchies.as_fd(), files::locate(Path::new(CGROUPS))?.as_fd());
     }
@@ -387,8 +389,8 @@ fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
     }
 }
 
-/// Mounts `/proc`, and protects parts of it and of `/sys`. Changes the working directory.
-fn mount_proc(masks: &Masks, borrowed: Option<&BorrowedMounts>) -> io::Result<()> {
+/// Mounts `/proc`, and with `masks` protects parts of it and of `/sys`. Changes the working directory.
+fn mount_proc(masks: Option<&Masks>, borrowed: Option<&BorrowedMounts>) -> io::Result<()> {
     let ignore_missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
@@ -397,6 +399,7 @@ fn mount_proc(masks: &Masks, borrowed: Option<&BorrowedMounts>) -> io::Result<()
         Some(borrowed) => attach_at(&borrowed.proc, "/proc")?,
         None => mount_new("proc", "/proc", ONLY_DATA, "")?,
     }
+    let Some(masks) = masks else { return Ok(()) };
     std::env::set_current_dir("/proc")?;
     // Bind mounts inherit the flags of their source.
     make_read_only(".", ONLY_DATA)?;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use protocol::container_options::ContainerOptions;
 use protocol::wire::v1::{ContainerInfo, NetworkInfo};
 use protocol::{
     Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
@@ -33,6 +34,16 @@ pub struct ContainerSpec {
     /// Container settings from the framework: those of the command task, or of the custom executor. Volumes, rlimits,
     /// capabilities and namespaces are taken from here. Volumes have their secrets.
     pub container: Option<Carried<ContainerInfo>>,
+}
+
+impl ContainerSpec {
+    /// Returns the options of a command task, which the agent has validated. Nothing has authorized those of others.
+    pub(crate) fn options(&self) -> ContainerOptions {
+        if !self.command_executor || self.container_id.parent().is_some() {
+            return ContainerOptions::default();
+        }
+        ContainerOptions::from_labels(&self.executor.labels).unwrap_or_default()
+    }
 }
 
 impl fmt::Debug for ContainerSpec {

@@ -1,6 +1,7 @@
 //! The specification from which the launcher starts a container, with the steps that the isolators and the
 //! provisioner add to it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -56,6 +57,9 @@ pub struct LaunchPlan {
     /// Further groups of a user of the host, which the device files of its GPUs require.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     pub device_groups: HintSince<37, Vec<u32>>,
+    /// The options of a container with an image.
+    #[serde(default, skip_serializing_if = "Since::is_omitted")]
+    pub tuning: Since<137, KernelTuning>,
 }
 
 impl LaunchPlan {
@@ -115,6 +119,19 @@ impl LaunchPlan {
 #[derive(Debug, thiserror::Error)]
 #[error("'{0}' is in memory, and cannot be the source of another volume")]
 pub(crate) struct SourceInMemory(PathBuf);
+
+/// The options of a container that the launcher applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KernelTuning {
+    /// Parameters of the container's own namespaces, by their names with dots.
+    pub sysctls: BTreeMap<String, String>,
+    /// Whether the container joins the user namespace that owns its network, instead of a new one.
+    pub owns_network: bool,
+    /// Whether `/proc` and `/sys` are complete and writable.
+    pub privileged: bool,
+    /// Whether all users of the container can read its secret files.
+    pub public_secrets: bool,
+}
 
 /// New namespaces of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

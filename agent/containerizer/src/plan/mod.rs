@@ -17,7 +17,7 @@ pub(crate) use launch::{
     CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, SourceInMemory, hierarchy, outlives_agent,
 };
 pub use launch::{
-    Capabilities, Confinement, DeviceFile, DeviceRule, LaunchPlan, Mount, Namespaces, Overlay,
+    Capabilities, Confinement, DeviceFile, DeviceRule, KernelTuning, LaunchPlan, Mount, Namespaces, Overlay,
     RootFilesystem, SeccompProfile, SecretContent, UserIds, UserNamespace,
 };
 pub use usage::{

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use libactor::sync::lock;
 use protocol::container::{UNPRIVILEGED_ACCOUNT, image_name, image_user};
+use protocol::container_options::ContainerOptions;
 use protocol::wire::v1::container_info::Type;
 use protocol::wire::v1::volume::source;
 use protocol::wire::v1::{ContainerInfo, Volume};
@@ -26,6 +27,9 @@ use crate::plan::{ContainerSpec, LaunchPlan, SeccompProfile, UserNamespace};
 pub(crate) struct Provision {
     pub(super) container_id: ContainerId,
     pub(super) info: ContainerInfo,
+    pub(super) options: ContainerOptions,
+    /// Directories of the named volumes whose files have the IDs of the image's users already.
+    pub(super) unmapped_volumes: Vec<PathBuf>,
     /// Whether the framework has requested the type DOCKER.
     pub(super) docker_type: bool,
     pub(super) docker: Option<DockerContainer>,
@@ -113,28 +117,20 @@ impl Provisioner {
             )
         });
         let docker = docker.transpose()?;
-        let is_own = |volume: &mut Volume| {
-            let kind = volume.source.as_ref().map(|source| source.r#type());
-            volume.image.is_some()
-                || matches!(
-                    kind,
-                    Some(source::Type::DockerVolume | source::Type::CsiVolume | source::Type::Tmpfs)
-                )
-        };
-        let volumes: Vec<_> = info.volumes.extract_if(.., is_own).collect();
+        let volumes: Vec<_> = info.volumes.extract_if(.., |volume| is_provided(volume)).collect();
         let is_local = docker.is_none() && volumes.is_empty() && !is_requested(&info);
         spec.container = Carried::new(&info);
-        let container_id = spec.container_id.clone();
-        let defaults = RuntimeDefaults::default();
         let mut provision = Provision {
-            container_id,
+            container_id: spec.container_id.clone(),
             info,
+            options: spec.options(),
+            unmapped_volumes: Vec::new(),
             docker_type,
             docker,
             volumes,
             first_id: 0,
             stored_first_id: 0,
-            defaults,
+            defaults: RuntimeDefaults::default(),
             plan,
             images: Vec::new(),
             is_local,
@@ -142,6 +138,7 @@ impl Provisioner {
         if provision.needs_directory() && !os::is_root() {
             return Err(ProvisionError::NeedsRoot);
         }
+        provision.admit_options(spec)?;
         if image_name(&provision.info).is_some() {
             self.admit_image(&mut provision, spec)?;
         }
@@ -155,10 +152,12 @@ impl Provisioner {
             return Err(ProvisionError::SharedPidNamespace);
         }
         provision.plan.namespaces.pid = !shares_processes;
-        let mapping = if provision.docker.is_none() { self.id_mapping()? } else { IdMapping::Off };
+        let is_privileged = provision.options.privileged;
+        let mapping =
+            if provision.docker.is_none() && !is_privileged { self.id_mapping()? } else { IdMapping::Off };
         let command = &mut spec.executor.command;
         if let Some(user) = image_user(command).filter(|user| !user.is_empty()) {
-            if mapping == IdMapping::Off {
+            if mapping == IdMapping::Off && !is_privileged {
                 return Err(ProvisionError::ImageUserWithoutNamespace);
             }
             command.user = Some(user.to_owned());
@@ -260,4 +259,11 @@ fn check_ports(info: &ContainerInfo, spec: &ContainerSpec) -> Result<(), Provisi
         .map(u64::from)
         .find(is_foreign)
         .map_or(Ok(()), |port| Err(ProvisionError::ForeignPort { port }))
+}
+
+/// Reports whether the provisioner mounts a volume, and not `filesystem/linux`.
+fn is_provided(volume: &Volume) -> bool {
+    let kind = volume.source.as_ref().map(|source| source.r#type());
+    volume.image.is_some()
+        || matches!(kind, Some(source::Type::DockerVolume | source::Type::CsiVolume | source::Type::Tmpfs))
 }

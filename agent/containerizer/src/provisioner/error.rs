@@ -46,6 +46,18 @@ pub(crate) enum ProvisionError {
         "a user of the image needs a user namespace, which this container does not get: run it as an account of your team"
     )]
     ImageUserWithoutNamespace,
+    #[error("the options of a container need an image, and do not work with a Docker daemon")]
+    OptionsWithoutImage,
+    #[error("'privileged' and 'devices' need an agent that runs as root")]
+    PrivilegesNeedRoot,
+    #[error("the image has no group '{name}'; give a number below 65536 in 'group_add'")]
+    UnknownGroup { name: String },
+    #[error("the sysctl '{name}' would change the host, whose namespace the container shares; remove it")]
+    HostSysctl { name: String },
+    #[error(
+        "the container cannot have the capability {name}: --bounding_capabilities of this agent lacks it"
+    )]
+    UnboundedCapability { name: &'static str },
     /// Neither the command nor the image names a program.
     #[error("{0}")]
     NoProgram(String),

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use protocol::Command;
 use protocol::container::{ImageCommand, ProxyRequest, TaskRuntime};
+use protocol::container_options::DEFAULT_CAPABILITIES;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
 use serde::Serialize;
@@ -18,25 +19,6 @@ use crate::plan::layout::NAME_FILES;
 use crate::plan::{
     Capabilities, DeviceFile, DeviceRule, ENUM_OFFSET, LaunchPlan, LaunchSpec, Mount, SeccompProfile,
     hierarchy, outlives_agent,
-};
-
-/// Capabilities of root in an image. Source: Docker, without MKNOD and NET_RAW.
-const DEFAULT_CAPABILITIES: [Capability; 12] = {
-    use Capability::*;
-    [
-        AuditWrite,
-        Chown,
-        DacOverride,
-        Fowner,
-        Fsetid,
-        Kill,
-        NetBindService,
-        Setfcap,
-        Setgid,
-        Setpcap,
-        Setuid,
-        SysChroot,
-    ]
 };
 
 impl Provisioner {
@@ -72,7 +54,10 @@ impl Provisioner {
         }
         match provision.docker.take() {
             Some(container) => self.run_in_docker(container, &provision, launch)?,
-            None if has_image => run_in_image(&provision, launch)?,
+            None if has_image => {
+                run_in_image(&provision, launch)?;
+                self.apply_options(&provision, &mut launch.plan)?;
+            }
             None => {}
         }
         if let Some(runtime) = &self.settings().oci_runtime {
@@ -186,7 +171,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
-    let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
+    let image = ImageCommand { entrypoint, cmd, docker: provision.follows_docker(), stop_signal };
     match &mut launch.command {
         Some(command) => {
             *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?
@@ -203,6 +188,8 @@ fn use_runtime(plan: &mut LaunchPlan, runtime: &Path) -> Result<(), ProvisionErr
         "containers without a user namespace"
     } else if !plan.namespaces.pid {
         "a shared PID namespace"
+    } else if plan.tuning.owns_network || !plan.tuning.sysctls.is_empty() {
+        "sysctls, NET_ADMIN or NET_RAW"
     } else if !plan.devices.is_empty() {
         "GPUs or other devices"
     } else if matches!(plan.confinement.seccomp, Some(SeccompProfile::File(_))) {

@@ -19,10 +19,13 @@ mod finish;
 mod id_ranges;
 pub mod image;
 pub mod network;
+mod options;
 pub(crate) mod plugins;
 pub(crate) mod provide;
 pub(crate) mod release;
 mod retention;
+mod seed_copy;
+mod seeds;
 pub(crate) mod settings;
 pub(crate) mod state;
 

@@ -20,10 +20,13 @@ use super::image::progress::PullProgress;
 use super::image::settings::ImageBackend;
 use super::image::store::catalog::ImageLease;
 use super::image::store::directory::EMPTY_LAYER;
+use super::image::upload::UploadedImage;
 use super::image::users;
 use super::network::container::ContainerNetwork;
 use super::network::request::is_requested;
+use super::options::edit_name_files;
 use super::state::{DISK_FILE, DOCKER_FILE, HOST_ID_FILE, Holdings, Provisioner};
+use crate::fetcher::UploadSource;
 use crate::host::context::During;
 use crate::host::namespace::NOBODY;
 use crate::host::threads::on_thread;
@@ -48,6 +51,7 @@ impl Provisioner {
         &self,
         provision: &mut Provision,
         spec: &ContainerSpec,
+        uploads: &UploadSource,
         progress: watch::Sender<PullReport>,
     ) -> Result<(), ProvisionError> {
         let reporter = |name: &str| {
@@ -107,7 +111,15 @@ impl Provisioner {
                 report(pull.describe());
                 resolve(name, pull.digest());
             };
-            let lease = self.store.get(&image, provision.stored_first_id, follow).await;
+            let lease = self
+                .store
+                .get(
+                    &image,
+                    provision.stored_first_id,
+                    UploadedImage::named(name, &spec.team, uploads),
+                    follow,
+                )
+                .await;
             let lease = lease.during(format_args!("cannot pull the image '{name}'"))?;
             resolve(name, lease.image.digest.clone());
             // A copy takes too long for the threads that fork containers.
@@ -176,6 +188,7 @@ impl Provisioner {
             }
         }
         let home = images.next().map(|image| self.add_root(provision, spec, image)).transpose()?;
+        self.seed_volumes(provision, spec)?;
         if image_name(&provision.info).is_some() {
             self.set_environment(spec, &provision.defaults, home);
         }
@@ -301,25 +314,28 @@ impl Provisioner {
         let [directory, changes] = directories(&self.config.work_dir, &spec.container_id);
         let overlay = Overlay { changes: Some(changes), ..self.overlay(provision, image, directory, top) };
         let mut defaults = image.image.defaults.clone();
-        if self.settings().ignores_runtime && !provision.docker_type {
+        if self.settings().ignores_runtime && !provision.follows_docker() {
             defaults.entrypoint = None;
             defaults.cmd = None;
             defaults.env = None;
             defaults.working_dir = None;
         }
         let mesos = provision.info.mesos.clone().unwrap_or_default();
-        let (user, home) = find_user(spec, &overlay, &defaults)?;
+        defaults.stop_signal = provision.options.stop_signal.clone().or(defaults.stop_signal);
+        let (mut user, home) = find_user(spec, &overlay, &defaults)?;
+        provision.add_groups(spec, &overlay, &mut user)?;
         let overlay = self.apply_backend(overlay, image)?;
         let sandbox = &self.settings().sandbox_directory;
         let absolute = |path: &str| Path::new("/").join(path);
         let named =
             mesos.working_dir.as_deref().or(defaults.working_dir.as_deref()).filter(|path| !path.is_empty());
-        let working_dir = match named
-            .and_then(|path| Path::new(path).strip_prefix(protocol::setup::IN_SANDBOX).ok())
-        {
-            Some(below) => sandbox.iter().chain(below).collect(),
-            None => named.or(provision.docker_type.then_some("/")).map_or_else(|| sandbox.clone(), absolute),
-        };
+        let working_dir =
+            match named.and_then(|path| Path::new(path).strip_prefix(protocol::setup::IN_SANDBOX).ok()) {
+                Some(below) => sandbox.iter().chain(below).collect(),
+                None => named
+                    .or(provision.follows_docker().then_some("/"))
+                    .map_or_else(|| sandbox.clone(), absolute),
+            };
         let volumes = defaults.volumes.iter().flatten().map(|(path, _)| path.as_str());
         let writable = volumes.chain(mesos.read_only().then_some("/tmp")).map(absolute).collect();
         let empty_mounts = overlay.can_be_detached().then(|| self.empty_mounts()).flatten();
@@ -362,8 +378,12 @@ impl Provisioner {
         host_id: &ContainerId,
         directory: &Path,
     ) -> Result<(), ProvisionError> {
-        let Provision { container_id, info, plan, .. } = provision;
+        let network_owner = provision.owns_network().then_some(provision.first_id);
+        let Provision { container_id, info, plan, options, .. } = provision;
         let own = ContainerNetwork { container_id: host_id, directory };
+        if let Some(first_id) = network_owner {
+            own.create_for_users(first_id).during("cannot create a network namespace")?;
+        }
         plan.hostname.clone_from(&info.hostname);
         if is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
@@ -389,6 +409,9 @@ impl Provisioner {
         // Other containers have the files of the host, or copies in the top layer of their image.
         if plan.hostname.is_none() {
             return Ok(());
+        }
+        if options.changes_name_files() {
+            edit_name_files(options, spec, directory).during("cannot add host names and name servers")?;
         }
         for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
             if source.exists() && (plan.root.is_some() || target.exists()) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use access::launch::authorize_task;
 use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
+use protocol::container_options::ContainerOptions;
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::volumes::BorrowedVolume;
@@ -137,7 +138,7 @@ impl Agent {
     ) -> Result<(), TaskRejection> {
         validate_tasks(framework_id, work, new_tasks)?;
         self.authorize_tasks(framework, work)?;
-        self.check_borrowed_volumes(work)?;
+        self.check_extensions(work)?;
         if self.drain.is_some() {
             let message = "the agent is draining and accepts no new tasks".to_owned();
             let state = dropped_state_for(framework);
@@ -177,15 +178,19 @@ impl Agent {
         }
     }
 
-    /// Checks that the volumes which tasks borrow exist. The master has checked that their role is that of the tasks.
-    fn check_borrowed_volumes(&self, work: &TaskOrGroup) -> Result<(), TaskRejection> {
+    /// Checks that the volumes which tasks borrow exist, and that their options are valid. The master has authorized both.
+    fn check_extensions(&self, work: &TaskOrGroup) -> Result<(), TaskRejection> {
         let invalid =
             |message| TaskRejection { state: TaskState::Error, reason: Reason::TaskInvalid, message };
         for task in work.tasks() {
             let borrowed =
                 BorrowedVolume::resolve(task, self.latest_total()).map_err(|error| invalid(error.0))?;
-            if !borrowed.is_empty() && self.master().is_none_or(|master| master.is_libprocess()) {
-                return Err(invalid("a master of Apache Mesos cannot authorize borrowed volumes".to_owned()));
+            let options = ContainerOptions::from_labels(&task.labels).map_err(|error| invalid(error.0))?;
+            let is_extended = !borrowed.is_empty() || options != ContainerOptions::default();
+            if is_extended && self.master().is_none_or(|master| master.is_libprocess()) {
+                return Err(invalid(
+                    "a master of Apache Mesos cannot authorize borrowed volumes or options".to_owned(),
+                ));
             }
         }
         Ok(())

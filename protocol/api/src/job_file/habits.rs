@@ -80,7 +80,7 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
     habit("pull_policy image_pull_policy", "force_pull = true"),
     habit("image_pull_secrets", r#"pull_secret = "registry""#),
     habit("build", r#"image = "nginx:1.27""#)
-        .note("Meseta builds no images, so push yours to a registry first"),
+        .note("push your image to a registry, or let 'meseta up' build it from a Compose file"),
     habit("driver config container", r#"image = "nginx:1.27""#)
         .note("a job without an image runs on the files of its agent"),
     habit(

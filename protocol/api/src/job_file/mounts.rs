@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::Scalar;
-use protocol::upload::ChunkHash;
+use protocol::upload::{ChunkHash, MOUNT_PREFIX};
 
 use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
 use super::validate::{Validity, is_word, require};
@@ -17,7 +17,7 @@ impl VolumeSpec {
 
     /// Returns the path that the uploaded file or directory has in its archive, and so in the sandbox.
     pub fn upload_path(&self) -> String {
-        format!(".meseta-files/{:.16}", ChunkHash::of(self.path.as_bytes()).to_string())
+        format!("{MOUNT_PREFIX}{:.16}", ChunkHash::of(self.path.as_bytes()).to_string())
     }
 
     pub(super) fn validate(&self, field: &str) -> Validity {

@@ -1,11 +1,14 @@
 //! `cgroups/devices`: limits the device files that containers can use.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use nix::sys::stat::{major, minor};
 use protocol::ContainerId;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::bpf;
@@ -13,10 +16,11 @@ use super::controller::ControllerCgroups;
 use super::device_program::program;
 use super::hierarchy::Controller;
 use crate::host::context::{During, StepError};
+use crate::host::devices;
 use crate::isolation::devices::DeviceControl;
 use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{
-    Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
+    Isolator, IsolatorContext, NewContainer, RecoveredContainer, decode_state, encode_state,
 };
 use crate::plan::{DeviceRule, LaunchPlan};
 
@@ -39,6 +43,15 @@ const ALWAYS_ALLOWED: [(u32, Option<u32>); 9] = [
 pub struct DevicesIsolator {
     cgroups: ControllerCgroups,
     allowed: Vec<DeviceRule>,
+    /// The devices in the options of containers, which a change of their GPUs must not revoke.
+    requested: Mutex<BTreeMap<ContainerId, Vec<DeviceRule>>>,
+}
+
+/// The record of a container.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RequestedDevices {
+    #[serde(default)]
+    rules: Vec<DeviceRule>,
 }
 
 /// An error in `--allowed_devices`.
@@ -67,7 +80,7 @@ impl DevicesIsolator {
         let allowed: Vec<DeviceRule> =
             always_allowed.chain(context.settings.cgroups.allowed_devices.iter().copied()).collect();
         check_bpf(&cgroups, &allowed)?;
-        let isolator = Arc::new(Self { cgroups, allowed });
+        let isolator = Arc::new(Self { cgroups, allowed, requested: Mutex::default() });
         context.devices.set_control(isolator.clone());
         Ok(isolator)
     }
@@ -85,6 +98,7 @@ fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), 
 impl DeviceControl for DevicesIsolator {
     fn grant(&self, container_id: &ContainerId, rules: &[DeviceRule]) -> Result<(), IsolationError> {
         let mut all: Vec<DeviceRule> = self.allowed.iter().chain(rules).copied().collect();
+        all.extend(lock(&self.requested).get(container_id).into_iter().flatten());
         all.sort();
         all.dedup();
         self.cgroups.driver.set_devices(&self.cgroups.path(container_id), &all).map_err(Into::into)
@@ -99,19 +113,29 @@ impl Isolator for DevicesIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         self.cgroups.create(container_id, plan)?;
+        let files = devices::requested(&container.spec.options())?;
+        let rules = Vec::from_iter(files.iter().map(|one| DeviceRule {
+            block: one.block,
+            major: one.major,
+            minor: Some(one.minor),
+        }));
+        lock(&self.requested).insert(container_id.clone(), rules.clone());
         self.grant(container_id, &[])?;
-        encode_state(&Prepared {})
+        encode_state(&RequestedDevices { rules })
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
         if container.state.is_null() {
             return Ok(());
         }
+        let RequestedDevices { rules } = decode_state(container.state)?;
+        lock(&self.requested).insert(container.container_id.clone(), rules);
         // Devices that other isolators have granted need not be restored: the cgroup still permits them.
         self.cgroups.recover(container.container_id).map(drop)
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        lock(&self.requested).remove(container_id);
         self.cgroups.remove(container_id)
     }
 }

@@ -107,7 +107,7 @@ pub(crate) struct RuntimeDefaults {
     pub(crate) working_dir: Option<String>,
     pub(crate) user: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, Value>>,
-    stop_signal: Option<String>,
+    pub(crate) stop_signal: Option<String>,
 }
 
 impl RuntimeDefaults {

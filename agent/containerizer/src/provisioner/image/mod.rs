@@ -25,10 +25,11 @@ pub(super) mod pull;
 mod puller;
 pub(super) mod reference;
 mod registry;
-mod room;
+pub(super) mod room;
 pub(super) mod settings;
 pub(crate) mod store;
 pub(super) mod top_layer;
+pub(super) mod upload;
 pub(crate) mod users;
 
 pub use digest::Digest;

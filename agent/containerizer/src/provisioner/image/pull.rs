@@ -21,6 +21,7 @@ use super::registry::{Repository, Resolution, is_loopback};
 use super::settings::ImageBackend;
 use super::store::catalog::{ImageLease, MERGED_PREFIX, StoredImage};
 use super::store::directory::EMPTY_LAYER;
+use super::upload::UploadedImage;
 use super::{layer, login};
 use crate::host::files;
 use crate::host::http::WebClient;
@@ -41,7 +42,10 @@ enum LayerSource {
 
 impl Puller<'_> {
     /// Tries the sources of the image in order. May block for a long time.
-    pub(super) fn pull(&self) -> Result<ImageLease, PullError> {
+    pub(super) fn pull(&self, upload: Option<&UploadedImage>) -> Result<ImageLease, PullError> {
+        if let Some(upload) = upload {
+            return Ok(self.load(ImageArchive::receive(upload.open()?, self)?)?);
+        }
         if is_url(self.name) {
             return Ok(self.pull_url()?);
         }

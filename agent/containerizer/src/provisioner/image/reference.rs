@@ -92,7 +92,11 @@ pub(super) fn is_url(name: &str) -> bool {
 
 /// Returns the same text for all spellings of a name.
 pub(super) fn normalize(name: &str) -> Result<String, ImageNameError> {
-    if is_url(name) { Ok(name.to_owned()) } else { Ok(ImageName::parse(name)?.to_string()) }
+    if is_url(name) || protocol::upload::ChunkHash::in_uri(name).is_some() {
+        Ok(name.to_owned())
+    } else {
+        Ok(ImageName::parse(name)?.to_string())
+    }
 }
 
 #[cfg(test)]

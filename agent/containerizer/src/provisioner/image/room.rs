@@ -10,7 +10,7 @@ const RESERVED_INODES: u64 = 4096;
 const SMALL_DISK_DIVISOR: u64 = 10;
 
 /// Returns the resource of which a pull must use no more, as a message names it.
-pub(super) fn shortage(disk: DiskSpace) -> Option<&'static str> {
+pub(crate) fn shortage(disk: DiskSpace) -> Option<&'static str> {
     if disk.bytes.is_below(RESERVED_BYTES.min(disk.bytes.total / SMALL_DISK_DIVISOR)) {
         Some("space")
     } else if disk.inodes.is_below(RESERVED_INODES.min(disk.inodes.total / SMALL_DISK_DIVISOR)) {

@@ -52,23 +52,34 @@ impl ContainerNetwork<'_> {
         self.directory.join("network")
     }
 
+    /// Lets the namespace belong to a new user namespace with these IDs. Must precede [`Self::create`].
+    pub(crate) fn create_for_users(&self, first_id: u32) -> io::Result<()> {
+        namespace::create_owned_network(first_id, |process| self.retain_namespace(process))
+    }
+
+    /// Mounts the namespace of the process with this directory in `/proc`.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    fn retain_namespace(&self, process: &str) -> io::Result<()> {
+        File::create(self.namespace())?;
+        let source = format!("{process}/ns/net");
+        Ok(mount(Some(source.as_str()), &self.namespace(), None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+    }
+
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn create_namespace(&self) -> io::Result<File> {
-        File::create(self.namespace())?;
-        namespace::on_own_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET)?;
+        if !self.namespace().exists() {
+            namespace::on_own_thread(|| {
+                unshare(CloneFlags::CLONE_NEWNET)?;
+                self.retain_namespace("/proc/thread-self")
+            })?;
+        }
+        namespace::in_namespace(&File::open(self.namespace())?, || {
             route::set_up("lo")?;
-            // Capabilities in a user namespace do not apply to this network.
+            // Capabilities in a user namespace usually do not apply to this network.
             fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
             let last_group = if rootless::is_active() { 0 } else { i32::MAX };
             fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {last_group}"))?;
-            Ok(mount(
-                Some("/proc/thread-self/ns/net"),
-                &self.namespace(),
-                None::<&str>,
-                MsFlags::MS_BIND,
-                None::<&str>,
-            )?)
+            Ok(())
         })?;
         File::open(self.namespace())
     }

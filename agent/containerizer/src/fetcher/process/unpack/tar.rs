@@ -44,6 +44,10 @@ pub(super) fn unpack(from: impl Read, extractor: &mut Extractor<'_, '_>) -> Resu
                         "the archive is truncated",
                     )));
                 }
+                // Mounted files have no time in their archive. Caches must still see that an update has changed them.
+                if next.path_bytes().starts_with(protocol::upload::MOUNT_PREFIX.as_bytes()) {
+                    continue;
+                }
                 let time = TimeSpec::from_duration(Duration::from_secs(modified.min(u64::from(u32::MAX))));
                 futimens(&file, &time, &time).map_err(|error| entry.not_created(error.into()))?;
             }

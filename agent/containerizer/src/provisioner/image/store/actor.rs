@@ -22,6 +22,7 @@ use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::progress::PullProgress;
 use crate::provisioner::image::puller::Puller;
 use crate::provisioner::image::settings::ImageSettings;
+use crate::provisioner::image::upload::UploadedImage;
 use crate::sandbox_gc::reclaim::Reclaimer;
 
 /// Maximum number of images that are pulled at once. Not in Mesos.
@@ -193,7 +194,8 @@ impl StoreActor {
             let store = self.store.clone();
             let name = request.name.clone();
             let first_id = request.first_id;
-            let work = move || run_pull(&store, &name, first_id, &logins, &progress);
+            let upload = request.upload.clone();
+            let work = move || run_pull(&store, &name, first_id, upload.as_ref(), &logins, &progress);
             let address = self.store.address.clone();
             let pull_time = self.pull_time.clone();
             tokio::spawn(async move {
@@ -294,11 +296,13 @@ fn run_pull(
     store: &ImageStore,
     name: &str,
     first_id: u32,
+    upload: Option<&UploadedImage>,
     logins: &Logins,
     progress: &PullProgress,
 ) -> Result<ImageLease, PullError> {
     store.directory.create().during("cannot create the store")?;
-    let outcome = Puller { store: &store.directory, keeper: store, name, logins, first_id, progress }.pull();
+    let outcome =
+        Puller { store: &store.directory, keeper: store, name, logins, first_id, progress }.pull(upload);
     // The layers of a cancelled pull stay until the next collection, because its task is often launched again.
     if outcome.is_err()
         && progress.check().is_ok()

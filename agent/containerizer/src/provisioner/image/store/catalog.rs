@@ -10,6 +10,7 @@ use crate::provisioner::image::digest::Digest;
 use crate::provisioner::image::manifest::RuntimeDefaults;
 use crate::provisioner::image::reference::ImageName;
 use crate::provisioner::image::settings::ImageBackend;
+use crate::provisioner::image::upload::UploadedImage;
 
 /// Start of the names of layers for [`ImageBackend::Copy`]. The highest one has all files, and the others are empty.
 pub(crate) const MERGED_PREFIX: &str = "merged-";
@@ -67,12 +68,16 @@ pub(crate) struct ImageRequest {
     pub(super) login: Option<Bytes>,
     /// Whether the task accepts a stored image, without asking the registry.
     pub(super) accepts_stored: bool,
+    /// Present if the image comes from the upload store.
+    pub(super) upload: Option<UploadedImage>,
 }
 
 impl ImageRequest {
-    /// Returns the name of the record for a name. A task without the login must not get a private image from the store.
+    /// Returns the name of the record for a name. A task without the login, or of another team than an upload, must not
+    /// get a private image from the store.
     pub(super) fn key(&self, name: &str) -> String {
-        let login = self.login.as_deref().unwrap_or_default();
+        let team = self.upload.as_ref().map(|upload| upload.team.as_str().as_bytes());
+        let login = team.or(self.login.as_deref()).unwrap_or_default();
         Digest::of([format!("{} {name} ", self.first_id).as_bytes(), login].concat()).hex().to_owned()
     }
 }

@@ -19,6 +19,7 @@ use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::progress::PullProgress;
 use crate::provisioner::image::puller::LayerKeeper;
 use crate::provisioner::image::reference::normalize;
+use crate::provisioner::image::upload::UploadedImage;
 
 /// Time between two updates of the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,6 +52,7 @@ impl ImageStore {
         &self,
         image: &v1::Image,
         first_id: u32,
+        upload: Option<UploadedImage>,
         report: impl Fn(&PullProgress),
     ) -> Result<ImageLease, PullError> {
         let docker = image.docker.as_ref().ok_or(PullError::Unnamed)?;
@@ -60,6 +62,7 @@ impl ImageStore {
             first_id,
             login: docker.config.as_ref().and_then(|secret| Some(secret.value.as_ref()?.data.clone())),
             accepts_stored: image.cached(),
+            upload,
         };
         let pull = match self.address.ask(|responder| StoreMessage::Get { request, responder }).await?? {
             Availability::Stored(lease) => return Ok(lease),

@@ -1,0 +1,56 @@
+//! Reads the archive of an image from the masters' upload store.
+
+use std::io::{self, Read};
+
+use bytes::{Buf, Bytes};
+use protocol::TeamName;
+use protocol::upload::{ChunkHash, read_index};
+use tokio::runtime::Handle;
+
+use crate::fetcher::{UploadReader, UploadSource};
+
+/// An image that a team has uploaded.
+#[derive(Clone)]
+pub(crate) struct UploadedImage {
+    source: UploadSource,
+    pub(crate) team: TeamName,
+    hash: ChunkHash,
+    /// Drives the requests, because a pull has a thread without a runtime.
+    runtime: Handle,
+}
+
+/// The unread part of an archive.
+struct ChunkStream<'a> {
+    image: &'a UploadedImage,
+    chunks: std::vec::IntoIter<ChunkHash>,
+    current: Bytes,
+}
+
+impl UploadedImage {
+    /// Returns the upload that the name of an image stands for, if any. Must be called within a runtime.
+    pub(crate) fn named(name: &str, team: &TeamName, source: &UploadSource) -> Option<Self> {
+        let hash = ChunkHash::in_uri(name)?;
+        Some(Self { source: source.clone(), team: team.clone(), hash, runtime: Handle::current() })
+    }
+
+    /// Returns the archive. Its reads block.
+    pub(super) fn open(&self) -> io::Result<impl Read + Send> {
+        let chunks = read_index(&self.chunk(self.hash)?).map_err(io::Error::other)?;
+        Ok(ChunkStream { image: self, chunks: chunks.into_iter(), current: Bytes::new() })
+    }
+
+    fn chunk(&self, hash: ChunkHash) -> io::Result<Bytes> {
+        let reader = UploadReader { source: &self.source, team: &self.team };
+        self.runtime.block_on(reader.read(hash)).map_err(io::Error::other)
+    }
+}
+
+impl Read for ChunkStream<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty() {
+            let Some(hash) = self.chunks.next() else { return Ok(0) };
+            self.current = self.image.chunk(hash)?;
+        }
+        (&mut self.current).reader().read(buffer)
+    }
+}

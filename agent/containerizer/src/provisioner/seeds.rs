@@ -1,0 +1,182 @@
+//! Gives named volumes and scratch directories their first content and owner.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use linux::task_dir::{TaskDir, TaskFile};
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use protocol::container_options::SeedSource;
+use protocol::volumes::NAME_LABEL;
+
+use super::admit::{Provision, host_user};
+use super::error::ProvisionError;
+use super::seed_copy::{SeedCopier, settle};
+use super::state::Provisioner;
+use crate::host::account::Account;
+use crate::host::context::During;
+use crate::host::namespace::{self, ID_COUNT};
+use crate::host::volumes::{self, ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, record_id};
+use crate::host::{files, rootless};
+use crate::plan::{ContainerSpec, Overlay, UserIds};
+
+/// Number of attempts to resolve a path. The kernel gives up if anything on the host is mounted or renamed meanwhile.
+const RESOLVE_ATTEMPTS: usize = 100;
+
+/// Fills the directories of one container.
+struct Seeder<'a> {
+    overlay: &'a Overlay,
+    /// The place for a second overlay of the image's layers.
+    mount_point: PathBuf,
+    /// The root of the image, once it was needed.
+    image: Option<TaskDir>,
+    sandbox: &'a TaskDir,
+    /// The task's account on the host, unless that is root.
+    account: Option<UserIds>,
+    /// The container's user, with the IDs that the host sees.
+    user: UserIds,
+}
+
+impl Provisioner {
+    /// Fills the empty directories among the seeds of a container whose root is planned. May take long.
+    pub(super) fn seed_volumes(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+    ) -> Result<(), ProvisionError> {
+        let Provision { plan, options, first_id, unmapped_volumes, .. } = provision;
+        let first_id = *first_id;
+        let Some(root) = plan.root.as_ref().filter(|_| !options.seeds.is_empty()) else { return Ok(()) };
+        let image_user = plan.confinement.user.as_ref().filter(|_| !rootless::has_single_id());
+        let sandbox =
+            TaskDir::open(&self.config.work_dir.join(&spec.sandbox)).during("cannot open the sandbox")?;
+        let mut seeder = Seeder {
+            overlay: &root.overlay,
+            mount_point: self.directory(&spec.container_id).join("seed"),
+            image: None,
+            sandbox: &sandbox,
+            account: host_user(spec.user.as_deref())?.map(|account| account.numbers()),
+            user: image_user.map_or(UserIds { uid: 0, gid: 0, groups: Vec::new() }, |user| {
+                Account::from_numbers(user, first_id).numbers()
+            }),
+        };
+        let named = spec.resources.filtered(|one| one.reservation_label(NAME_LABEL).is_some());
+        for seed in &options.seeds {
+            let path = Path::new(&seed.directory);
+            let found = volumes::all(&self.config.work_dir, &named)
+                .find(|(volume, _)| path.starts_with(&volume.container_path));
+            let Some((volume, directory)) = found else {
+                seeder.fill_scratch(path, &seed.source).during("cannot fill a scratch directory")?;
+                continue;
+            };
+            let step = format!("cannot fill the volume '{}'", volume.id);
+            directory.close_parent().during(&step)?;
+            if first_id != 0 {
+                directory.move_to_range(self.settings().first_id, first_id).during(&step)?;
+            }
+            let below = path.strip_prefix(&volume.container_path).unwrap_or(path);
+            let owner = directory
+                .change_exclusively(|top| seeder.fill_volume(top, below, &seed.source))
+                .during(&step)?;
+            if first_id != 0 && (first_id..first_id + ID_COUNT).contains(&owner) {
+                unmapped_volumes.push(directory.path());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Seeder<'_> {
+    /// Fills a directory of a volume if it is empty. Returns the owner of the volume.
+    fn fill_volume(&mut self, top: &TaskDir, below: &Path, source: &SeedSource) -> io::Result<u32> {
+        // A job of root may have come first without leaving a file.
+        if settle(top)? && [0, self.overlay.first_id].contains(&top.status()?.uid) {
+            if let Some(account) = &self.account {
+                // Exports and imports would take the volume for one of root.
+                record_id(top, GROUP_ATTRIBUTE, account.gid)?;
+                record_id(top, ACCOUNT_ATTRIBUTE, account.uid)?;
+            }
+            self.give_to_user(top)?;
+        }
+        let mut directory = top.try_clone()?;
+        for name in below {
+            directory = match directory.create_directory(name, 0o700) {
+                Ok(new) => self.give_to_user(&new).map(|()| new)?,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    // A part of a volume may also be a single file.
+                    let Ok(existing) = directory.directory(name) else { return Ok(top.status()?.uid) };
+                    existing
+                }
+                Err(error) => return Err(error),
+            };
+        }
+        if settle(&directory)? {
+            self.fill(&directory, source)?;
+        }
+        Ok(top.status()?.uid)
+    }
+
+    /// Creates a directory at the top of the sandbox. Its account could otherwise swap in the directory of another user.
+    fn fill_scratch(&mut self, path: &Path, source: &SeedSource) -> io::Result<()> {
+        let directory = self.sandbox.create_directory(path, 0o700)?;
+        if directory.status()?.uid != 0 || directory.names()?.next().is_some() {
+            return Err(io::Error::other("a process has replaced it"));
+        }
+        self.give_to_user(&directory)?;
+        self.fill(&directory, source)
+    }
+
+    fn give_to_user(&self, directory: &TaskDir) -> io::Result<()> {
+        directory.set_mode(0o755)?;
+        directory.set_owner(self.user.uid, Some(self.user.gid))
+    }
+
+    fn fill(&mut self, target: &TaskDir, source: &SeedSource) -> io::Result<()> {
+        match source {
+            SeedSource::Nothing => Ok(()),
+            SeedSource::Sandbox(path) => {
+                let source_uid = self.account.as_ref().map(|account| account.uid);
+                let files = self.sandbox.directory(path).during("cannot open the uploaded files")?;
+                SeedCopier { new_owner: Some(&self.user), source_uid }.fill(target, &files)
+            }
+            SeedSource::Image(path) => {
+                let Some(files) = self.open_in_image(path)? else { return Ok(()) };
+                // Without a user namespace, an ordinary user cannot become the users of the image.
+                let has_one_user = self.overlay.first_id == 0 && self.account.is_some();
+                SeedCopier { new_owner: has_one_user.then_some(&self.user), source_uid: None }
+                    .fill(target, &files)
+            }
+        }
+    }
+
+    /// Opens a directory as the container would see it. Returns `None` if the image has none at the path.
+    fn open_in_image(&mut self, path: &str) -> io::Result<Option<TaskDir>> {
+        let image = self.image.take().map_or_else(|| self.mount_image(), Ok)?;
+        let image = &*self.image.insert(image);
+        let how = OpenHow::new()
+            .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+            .resolve(ResolveFlag::RESOLVE_IN_ROOT);
+        for _ in 0..RESOLVE_ATTEMPTS {
+            match openat2(image, path, how) {
+                Err(Errno::EAGAIN) => {}
+                Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(None),
+                opened => return TaskFile::from(opened?).into_directory().map(Some),
+            }
+        }
+        Err(Errno::EAGAIN.into())
+    }
+
+    /// Returns the root of the image. Its mount is attached nowhere, and ends with the descriptor.
+    fn mount_image(&self) -> io::Result<TaskDir> {
+        if self.overlay.layers.is_empty() {
+            return TaskDir::open(&self.overlay.create_upper()?);
+        }
+        files::create_private(&self.mount_point)?;
+        let overlay = Overlay { directory: self.mount_point.clone(), changes: None, ..self.overlay.clone() };
+        namespace::on_own_thread(|| {
+            namespace::unshare_mounts()?;
+            overlay.mount()?;
+            TaskDir::open(&overlay.directory)
+        })
+    }
+}

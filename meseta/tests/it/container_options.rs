@@ -1,0 +1,30 @@
+//! Named volumes, mounts of local files and the table `runtime`, in real containers.
+
+use std::process::Command;
+
+/// Runs a script with a cluster of its own, in a private network.
+fn run(script: &str, user: &str) {
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../manual/sandbox/run.sh"))
+        .args([
+            env!("CARGO_BIN_EXE_meseta"),
+            &[include_str!("container_options/start.sh"), script].concat(),
+            user,
+        ])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn volumes_are_filled_and_shared_and_options_are_applied() {
+    let scripts =
+        [include_str!("container_options/volumes.sh"), include_str!("container_options/runtime.sh")];
+    run(&scripts.concat(), "root");
+}
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn volumes_are_filled_and_shared_on_an_agent_without_root() {
+    run(include_str!("container_options/volumes.sh"), "nobody");
+}
