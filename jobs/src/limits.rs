@@ -297,3 +297,19 @@ pub(crate) const MAX_UPKEEP_INTERVAL: Duration = Duration::from_secs(120);
 pub(crate) const UNLIMITED_VOLUME_MB: u64 = 1;
 /// Maximum number of jobs of one group that are searched for shared volumes before a volume is placed.
 pub(crate) const MAX_VOLUME_NEIGHBORS: usize = 256;
+/// Time after which an absent agent without tasks leaves the network `cluster`.
+pub(crate) const SUBNET_GRACE: Duration = Duration::from_secs(60);
+/// Time for which no other agent gets the subnet of one that has left.
+pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
+/// Time after which an update of the directory is repeated.
+pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
+/// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
+pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
+/// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory.
+pub(crate) const MAX_TEAM_NETWORK_ENTRIES: usize = 2000;
+/// Maximum number of instances outside of the network `cluster` to which one VIP leads.
+pub(crate) const MAX_VIP_BACKENDS: usize = 256;
+/// Minimum time between a version and an update for new addresses, and between two attempts to deliver files.
+pub(crate) const INPUTS_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of a service's tasks that get new files at the same time.
+pub(crate) const MAX_FILE_ORDERS: usize = 16;

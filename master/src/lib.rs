@@ -20,6 +20,8 @@ pub use edge::undelivered;
 pub use formats::formats;
 
 pub use edge::NAME;
+pub use edge::admin::secret_values::{SecretUsers, SecretUsersFuture};
+pub use edge::admin::secrets::describe_secret;
 pub use edge::admin::tokens::describe as describe_token;
 pub use edge::mirror::SharedMap;
 #[doc(hidden)]

@@ -18,6 +18,7 @@
 //! use jobs::shell::JobsConfig;
 //!
 //! let config = JobsConfig {
+//!     cluster_range: Default::default(),
 //!     defaults: Default::default(),
 //!     default_partition: None,
 //!     masters: "127.0.0.1:5050".to_owned(),

@@ -140,7 +140,7 @@ impl Jobs {
         })
     }
 
-    fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
+    pub(super) fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
         let name = version.spec.name.clone();
         self.install(vec![version])?;
         if let Some(rollout) = &mut self.tables.jobs.edit(&name).rollout {

@@ -50,6 +50,7 @@ pub(crate) fn is_plain_script(spec: &JobSpec) -> bool {
         && spec.pull_secret.is_none()
         && spec.sidecars.is_empty()
         && spec.secrets.is_empty()
+        && spec.files.is_empty()
         && spec.volumes.is_empty()
         && spec.fetch.is_empty()
         && spec.ports.is_empty()

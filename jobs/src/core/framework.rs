@@ -140,7 +140,11 @@ impl Jobs {
             Callback::Offers(offers) => self.receive_offers(offers),
             Callback::Update(status) => self.status_update(status, out),
             Callback::Message { executor_id, agent_id, data } => {
-                if let Some(report) = IdleReport::from_message(&data) {
+                if executor_id.as_str() == protocol::directory::DIRECTORY_EXECUTOR {
+                    self.network.publication.record_receipt(&agent_id, &data);
+                } else if let Ok(receipt) = serde_json::from_slice(&data) {
+                    self.files_reported(&executor_id, receipt);
+                } else if let Some(report) = IdleReport::from_message(&data) {
                     self.idleness_reported(&agent_id, &executor_id, report);
                 } else if let Some(sample) = LoadSample::from_message(&data) {
                     self.load_reported(&agent_id, &executor_id, sample);
@@ -208,6 +212,7 @@ impl Jobs {
             self.remove_framework(REMOVED);
         }
         self.sweep_queue();
+        self.sweep_address_followers();
         self.subscription.has_stale_roles = true;
         self.subscription.must_describe |= self.queue_len() > 0;
         self.reconcile_all();

@@ -36,6 +36,8 @@
 //! | `credentials` | the keys and tokens of jobs with steps |
 //! | `idleness` | the end of idle sessions, and of jobs with idle GPUs |
 //! | `autoscaler` | the number of instances that the load of a service needs |
+//! | `network` | subnets, virtual addresses, and the directory of the network `cluster` |
+//! | `configuration` | updates and new files after a change of secrets or addresses |
 //! | `digests` | the builds of images that versions record |
 //! | `explain` | reasons for waiting |
 //! | `events` | the log of events, and notifications |
@@ -52,6 +54,7 @@ mod catalog;
 mod changes;
 mod claims;
 mod clock;
+mod configuration;
 mod credentials;
 mod dependencies;
 mod deployments;
@@ -70,6 +73,7 @@ mod keys;
 mod leases;
 mod loader;
 mod named_volumes;
+mod network;
 mod numbers;
 mod pods;
 mod queue;
@@ -110,6 +114,7 @@ pub use adjustments::Mandate;
 pub use catalog::JobCatalog;
 pub(crate) use catalog::{merge, responsible_team};
 pub use changes::Refusal;
+pub use configuration::SecretIndex;
 pub use credentials::MasterContact;
 pub(crate) use credentials::is_plain_script;
 pub use deployments::DeploymentStage;
@@ -126,6 +131,8 @@ pub use explain::Wait;
 pub use faults::Quarantine;
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub(crate) use loader::TableLoader;
+pub(crate) use network::group_of;
+pub use network::{ClusterRange, InvalidClusterRange, SubnetLease};
 pub use numbers::{JobPart, NumberCounter};
 pub(crate) use queue::ShareBalance;
 pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
@@ -216,6 +223,9 @@ enum Alarm {
     Delivery(ReceiverKey),
     Mailbox(events::TeamMailbox),
     Disk(VolumeKey),
+    Directory,
+    Subnets,
+    Inputs(JobId),
     Pass,
     Quarantine(protocol::AgentId),
     Reconcile,
@@ -264,6 +274,8 @@ pub struct Jobs {
     /// The changes of volumes that users wait for.
     volume_orders: BTreeMap<api::volumes::VolumeAddress, volume_orders::VolumeOrder>,
     disks: disks::DiskMemory,
+    network: network::NetworkMemory,
+    configuration: configuration::ConfigurationMemory,
     recovery: recovery::RecoveryMemory,
     /// The key of each active task.
     task_keys: BTreeMap<TaskId, TaskKey>,
@@ -299,6 +311,8 @@ impl Jobs {
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
             volume_orders: BTreeMap::new(),
             disks: disks::DiskMemory::default(),
+            network: network::NetworkMemory::default(),
+            configuration: configuration::ConfigurationMemory::default(),
             recovery: recovery::RecoveryMemory::default(),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
@@ -337,6 +351,7 @@ impl Jobs {
         }
         jobs.finish_disk_releases();
         jobs.index_events();
+        jobs.index_network();
         jobs.index_deployments();
         jobs.index_history();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
@@ -493,6 +508,9 @@ impl Machine for Jobs {
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
+                Alarm::Directory => self.network.publication.start_round(),
+                Alarm::Subnets => self.network.is_outdated = true,
+                Alarm::Inputs(name) => self.retry_inputs(name),
                 Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => self.reconcile(),
@@ -505,9 +523,11 @@ impl Machine for Jobs {
         self.review_stale();
         self.ensure_framework();
         self.update_roles();
+        self.advance_network();
         self.run_queue();
         self.decline_offers();
         self.review_stale();
+        self.advance_network();
         self.advance_disks();
         self.request_offers();
         self.finish_deployments();
@@ -531,6 +551,7 @@ impl Machine for Jobs {
         self.check_catalog();
         self.check_autoscalers();
         self.check_numbers();
+        self.check_network();
         self.check_volume_hosts();
         self.check_elements();
         self.check_events();

@@ -167,6 +167,10 @@ tables! {
     disks: Disk(VolumeKey => super::DiskClaim),
     /// The counter of job numbers.
     numbers: Numbers(u64 => super::NumberCounter),
+    /// The subnets of the agents in the network `cluster`.
+    subnets: Subnet(AgentId => super::SubnetLease),
+    /// The virtual addresses of services and of named VIPs.
+    addresses: VirtualAddress(JobId => std::net::Ipv4Addr),
 }
 
 /// A framework of the scheduler.
@@ -357,6 +361,9 @@ pub struct JobRecord {
     /// The number of network disks that each position has released. It is part of the name of the next disk.
     #[serde(default, skip_serializing_if = "Since::is_omitted")]
     pub disk_generations: Since<10, BTreeMap<u32, u64>>,
+    /// Services: the secrets and addresses that the tasks should have.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) inputs: HintSince<168, Option<Box<super::configuration::SeenInputs>>>,
     /// Present if a recovery of the cluster concerns the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<Box<super::recovery::JobRecovery>>,
@@ -552,7 +559,7 @@ pub struct Instance {
     pub host: String,
     /// The IP address of the agent.
     pub ip: String,
-    /// The host port for each port of the job.
+    /// The host port for each port of the job; 0 for a port that exists only in the network `cluster`.
     pub ports: Vec<u16>,
     /// The number of the instance, the position in the array, or the rank.
     pub position: u32,

@@ -64,6 +64,7 @@ impl Jobs {
             self.wake_disks(&name);
             if self.is_frozen(&name) || self.waits_for_recovery(&name) {
                 self.set_demand(&name, None);
+                self.update_listing(&name);
                 self.track_shortage(&name);
                 self.update_catalog(&name);
                 self.touch_job(&name);
@@ -74,6 +75,8 @@ impl Jobs {
             self.keep_places(&name);
             self.send_kills(&name);
             self.deliver_limit(&name);
+            self.update_listing(&name);
+            self.wake_address_followers(&name);
             self.update_catalog(&name);
             self.track_shortage(&name);
             self.set_alarm(&name);
@@ -94,6 +97,9 @@ impl Jobs {
         if !self.is_active(name) {
             self.wind_down(name);
             return None;
+        }
+        if self.current(name).spec.kind() == JobKind::Service {
+            self.review_inputs(name);
         }
         let is_released = self.release(name);
         match self.current(name).spec.kind() {
@@ -227,7 +233,11 @@ impl Jobs {
         match &spec.shutdown_delay {
             Some(delay) if task.preempted_at.is_some() => delay.0.min(SHUTDOWN_DELAY),
             Some(delay) => delay.0,
-            None if spec.kind() == JobKind::Service && !task.ports.is_empty() => SHUTDOWN_DELAY,
+            None if spec.kind() == JobKind::Service
+                && (!task.ports.is_empty() || spec.joins_cluster_network()) =>
+            {
+                SHUTDOWN_DELAY
+            }
             None => Duration::ZERO,
         }
     }

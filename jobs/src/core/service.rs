@@ -342,7 +342,7 @@ impl Jobs {
         let version = self.current(name).clone();
         let settled = self.census(name).settled;
         let size = self.size(name) as usize;
-        if settled == size && self.tasks(name).count() == size {
+        if settled == size && self.tasks(name).count() == size && !self.awaits_files(name) {
             self.complete_rollout(name);
             return;
         }

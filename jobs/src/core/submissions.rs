@@ -111,6 +111,7 @@ impl Jobs {
             self.check_dependencies(spec, &specs)?;
         }
         self.check_cycles(&specs)?;
+        self.check_template_services(&specs)?;
         Ok(submissions
             .into_iter()
             .map(|submission| self.with_fair_size(self.next_version(submission)))
@@ -151,6 +152,7 @@ impl Jobs {
         }
         self.check_allowances(&team, versions)?;
         self.check_room(&team, versions, [])?;
+        self.check_listings(&team, versions)?;
         self.settle_claims(&team, versions)
     }
 
@@ -376,6 +378,7 @@ impl Jobs {
         *self.tables.jobs.edit(name).scaled_to = scaled_to;
         self.start_autoscaler(name);
         self.update_claims(name);
+        self.update_listing(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);
         self.grown.insert(team);

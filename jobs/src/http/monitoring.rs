@@ -14,11 +14,6 @@ use crate::core::{Instance, Jobs, TeamActivity};
 use crate::limits::{MAX_INSPECTED_WAITS, MAX_METRIC_JOBS, MAX_METRIC_TEAMS, MAX_TEAM_TARGETS};
 use crate::time::seconds;
 
-/// The name of a port that Prometheus scrapes.
-const METRICS_PORT: &str = "metrics";
-/// The label by which a port of any name asks for that, with the path as its value.
-const PATH_LABEL: &str = "metrics_path";
-
 impl Caller<'_> {
     pub(crate) fn metrics(&self) -> LabeledMetrics {
         let mut metrics = LabeledMetrics::default();
@@ -63,8 +58,7 @@ impl Caller<'_> {
 fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Instance) -> impl Iterator<Item = TargetGroup> {
     let ports = jobs.version(name, task.version).spec.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
-        let by_name = (port.name.as_deref() == Some(METRICS_PORT)).then_some("/metrics");
-        let path = port.labels.get(PATH_LABEL).map(String::as_str).or(by_name)?;
+        let path = port.metrics_path()?;
         let address = SocketAddr::new(task.ip.parse().ok()?, *number);
         // No label has a name of the user's choice: `__address__` would send Prometheus anywhere.
         Some(TargetGroup::new(

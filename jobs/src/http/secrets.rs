@@ -15,10 +15,7 @@ pub(super) struct NeededSecrets {
 }
 
 fn names_in(spec: &JobSpec) -> BTreeSet<String> {
-    let of_sidecars = spec.sidecars.iter().flat_map(|sidecar| sidecar.secrets.values());
-    let volumes = spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
-    let files = volumes.filter_map(|volume| volume.secret.as_ref());
-    spec.secrets.values().chain(of_sidecars).chain(files).chain(&spec.pull_secret).cloned().collect()
+    spec.startup_secrets().chain(&spec.pull_secret).cloned().chain(spec.file_needs().secrets).collect()
 }
 
 impl NeededSecrets {

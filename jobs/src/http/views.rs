@@ -64,6 +64,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         message: wait
             .map(|wait| wait.message)
             .or_else(|| jobs.idle_warning(name))
+            .or_else(|| jobs.inputs_warning(name))
             .or_else(|| jobs.is_asleep(name).then(|| "sleeps until the next request".to_owned()))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
@@ -140,6 +141,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         summary: summary(jobs, name, Depth::InspectAgents),
         spec: version.spec.clone(),
         service_ports: version.service_ports.clone(),
+        network: jobs.reach_of(name),
         images: version.digests.pinned_names(),
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),

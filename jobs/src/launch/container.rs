@@ -2,6 +2,7 @@
 
 use api::job_file::{DockerSpec, JobSpec, VolumeSpec};
 use protocol::container::{self, BRIDGE_NETWORK};
+use protocol::directory::ServiceMembership;
 use protocol::wire::v1::container_info::docker_info::{self, Network};
 use protocol::wire::v1::container_info::{DockerInfo, MesosInfo, Type};
 use protocol::wire::v1::network_info::PortMapping;
@@ -86,10 +87,11 @@ impl TaskContext<'_> {
 
     fn outer_container(&self) -> ContainerInfo {
         let spec = &self.version.spec;
-        let first = spec
-            .network
-            .iter()
-            .map(|name| NetworkInfo { port_mappings: self.port_mappings(), ..named_network(name) });
+        let first = spec.network.iter().map(|name| NetworkInfo {
+            port_mappings: self.port_mappings(),
+            labels: spec.joins_cluster_network().then(|| self.membership().to_labels()),
+            ..named_network(name)
+        });
         let others = spec.extra_networks.iter().map(|name| named_network(name));
         ContainerInfo {
             network_infos: first.chain(others).collect(),
@@ -110,6 +112,7 @@ impl TaskContext<'_> {
         }
         let mut info = if is_pod { plain_container() } else { self.outer_container() };
         info.volumes = volumes;
+        info.volumes.extend(self.file_volumes().filter(|_| member.is_own));
         add_to_container(&spec.runtime, &mut info);
         info.mesos = image.map(|image| self.mesos_info(image, member));
         let window_size = spec.session.as_ref().map(|session| WindowSize {
@@ -185,9 +188,21 @@ impl TaskContext<'_> {
         }
     }
 
+    fn membership(&self) -> ServiceMembership {
+        let spec = &self.version.spec;
+        ServiceMembership {
+            group: crate::core::group_of(&spec.name).to_owned(),
+            service: (spec.kind() == api::job_file::JobKind::Service).then(|| spec.name.to_string()),
+            index: self.task.position,
+            ready_statuses: spec.readiness.iter().flat_map(|check| &check.statuses).copied().collect(),
+        }
+    }
+
     fn port_mappings(&self) -> Vec<PortMapping> {
         let mut mappings = Vec::new();
-        for (port, host_port) in self.version.spec.ports.iter().zip(&self.task.ports) {
+        for (port, host_port) in
+            self.version.spec.ports.iter().zip(&self.task.ports).filter(|(_, number)| **number != 0)
+        {
             mappings.extend(port.protocols().map(|protocol| PortMapping {
                 host_port: (*host_port).into(),
                 container_port: port.container_port.unwrap_or(*host_port).into(),

@@ -84,7 +84,9 @@ impl TaskContext<'_> {
 
     fn add_ports(&self, all: &mut Variables) {
         let mut list = Vec::new();
-        for (position, (port, number)) in self.version.spec.ports.iter().zip(&self.task.ports).enumerate() {
+        let spec = &self.version.spec;
+        let numbers = if spec.joins_cluster_network() { self.inner_ports() } else { self.task.ports.clone() };
+        for (position, (port, number)) in spec.ports.iter().zip(&numbers).enumerate() {
             all.set(
                 &format!(
                     "PORT{position} PORT_{}",

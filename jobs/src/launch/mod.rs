@@ -13,6 +13,7 @@ mod command;
 mod container;
 mod disk;
 mod environment;
+mod files;
 mod gang;
 mod runtime;
 mod workplace;
@@ -63,6 +64,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) borrowed: &'a [BorrowedVolume],
     /// Absent in an example.
     pub(crate) origin: Option<protocol::recovery::TaskOrigin>,
+    /// The files of the job's own container. Absent in an example.
+    pub(crate) files: Option<Box<protocol::task_files::TaskFiles>>,
 }
 
 /// One of the containers of an instance.
@@ -119,15 +122,21 @@ pub(crate) fn stable_hash(text: &str) -> u64 {
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
+/// Returns the [`stable_hash`] of a value in JSON.
+pub(crate) fn json_hash(value: &impl serde::Serialize) -> u64 {
+    stable_hash(&serde_json::to_string(value).expect("a hashed value must have only textual keys"))
+}
+
 /// Returns the place of a persistent volume in the sandbox. An absolute path is a further mount of it.
 pub(crate) fn sandbox_path(volume: &VolumeSpec, number: usize) -> String {
     let kind = if volume.from.is_some() { "borrowed" } else { "volume" };
     if volume.path.starts_with('/') { format!("{kind}-{number}") } else { volume.path.clone() }
 }
 
-/// Returns ports as unreserved resources.
+/// Returns host ports as unreserved resources. The number 0 stands for no port.
 pub(crate) fn port_resources(ports: &[u16]) -> Resources {
-    let ranges = ports.iter().map(|port| (u64::from(*port), u64::from(*port))).collect();
+    let ranges =
+        ports.iter().filter(|port| **port != 0).map(|port| (u64::from(*port), u64::from(*port))).collect();
     protocol::Resource::new("ports", protocol::resources::Value::Ranges(ranges)).into()
 }
 
@@ -152,6 +161,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         bound_peers: BTreeMap::new(),
         borrowed: &[],
         origin: None,
+        files: None,
     }
     .operation(parts)
 }
@@ -160,7 +170,9 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
 /// at the submission, and not from a failed launch.
 pub(crate) fn validate(spec: &JobSpec) -> Result<(), SpecError> {
     spec.validate()?;
-    validate_launch(&example(spec)).map_err(|invalid| SpecError {
+    let launch = example(spec);
+    files::validate(spec, &launch.tasks()[0])?;
+    validate_launch(&launch).map_err(|invalid| SpecError {
         field: spec.name.to_string(),
         problem: format!("would launch invalid tasks: {invalid}"),
     })
@@ -297,6 +309,7 @@ impl TaskContext<'_> {
         self.add_workplace(&mut task);
         TaskInfo {
             resources,
+            files: self.files.as_ref().filter(|_| member.is_own).cloned().into(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
             ..task
@@ -348,7 +361,14 @@ impl TaskContext<'_> {
 
     fn discovery(&self, name: &str, member: Member<'_>) -> v1::DiscoveryInfo {
         let mut ports = Vec::new();
-        for (port, number) in self.version.spec.ports.iter().zip(&self.task.ports).filter(|_| member.is_own) {
+        for (port, number) in self
+            .version
+            .spec
+            .ports
+            .iter()
+            .zip(&self.task.ports)
+            .filter(|(_, number)| member.is_own && **number != 0)
+        {
             ports.extend(port.protocols().map(|protocol| v1::Port {
                 number: (*number).into(),
                 name: port.name.clone(),

@@ -32,7 +32,7 @@ pub use requests::RouteActor;
 
 use self::actor::{Chore, ClusterInterest};
 use self::server::{JobsServer, ServerInput};
-use crate::core::{Input, Jobs, MasterContact};
+use crate::core::{Input, Jobs, MasterContact, SecretIndex};
 use crate::http::AdapterFactory;
 use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{PREFIX, RecordStorage};
@@ -51,6 +51,8 @@ pub struct JobsConfig {
     pub defaults: api::jobs::JobDefaults,
     /// The partition of the batch jobs that name none.
     pub default_partition: Option<String>,
+    /// The addresses of the network `cluster`.
+    pub cluster_range: crate::core::ClusterRange,
     /// Permissions of HTTP clients.
     pub policy: SharedPolicy,
     /// The APIs to serve besides Meseta's own.
@@ -114,6 +116,7 @@ pub struct JobsService {
     uploads: OnceLock<Arc<Uploads>>,
     logins: JobLogins,
     contact: watch::Sender<MasterContact>,
+    secrets: watch::Sender<Arc<SecretIndex>>,
 }
 
 /// Stops the machine of a term, also if the term is cancelled.
@@ -143,6 +146,7 @@ impl JobsService {
         let service = Arc::new(Self {
             node: node.clone(),
             logins: JobLogins::default(),
+            secrets: watch::Sender::default(),
             contact: watch::Sender::new(MasterContact {
                 masters: config.masters.clone(),
                 ..MasterContact::default()
@@ -174,6 +178,22 @@ impl JobsService {
     pub fn set_contact(&self, contact: MasterContact) {
         if *self.contact.borrow() != contact {
             self.contact.send_replace(contact);
+        }
+    }
+
+    /// Sets the secrets of the cluster, whose new values update services.
+    pub fn set_secrets(&self, secrets: SecretIndex) {
+        if **self.secrets.borrow() != secrets {
+            self.secrets.send_replace(Arc::new(secrets));
+        }
+    }
+
+    async fn follow_secrets(&self, shell: &ShellHandle<ServerInput>) -> Result<Infallible, TermError> {
+        let mut secrets = self.secrets.subscribe();
+        loop {
+            let input = ServerInput::Secrets(secrets.borrow_and_update().clone());
+            shell.feed(input).await.map_err(|_| TermError::ActorEnded)?;
+            secrets.changed().await.expect("the service must own the sender");
         }
     }
 
@@ -234,6 +254,8 @@ impl JobsService {
         jobs.issuer.contact = contacts.borrow().clone();
         jobs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
         jobs.set_share_settings(self.config.shares);
+        jobs.set_cluster_range(self.config.cluster_range);
+        jobs.set_secrets(self.secrets.borrow().clone());
         jobs.set_default_partition(self.config.default_partition.clone());
         jobs.set_disk_profiles(self.config.disk_profiles.clone());
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
@@ -271,6 +293,7 @@ impl JobsService {
             ended = self.follow_cluster(changes, cursor, interests, &guard.shell) => ended,
             ended = follow_policy => ended,
             ended = follow_contact => ended,
+            ended = self.follow_secrets(&guard.shell) => ended,
             ended = do_chores(queue, &store, storage, &guard.shell) => ended,
         }
     }

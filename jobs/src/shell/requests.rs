@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::messages::MASTER;
+use api::secrets::{MAX_LISTED_USES, SecretUse};
 use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, LabeledMetrics, StatusCode, forward};
 use libactor::{Context, Install, Node, SpawnError};
@@ -127,6 +128,23 @@ impl JobsService {
             Ok(is_settled.then(|| ChunkResponse::References(TeamUploads::next(caller.jobs, after.as_ref()))))
         });
         response.await.ok()?.0
+    }
+
+    /// Returns the first active jobs that need a secret, if this scheduler is the active one.
+    pub async fn secret_users(
+        self: Arc<Self>,
+        team: protocol::TeamName,
+        secret: String,
+    ) -> Option<Vec<SecretUse>> {
+        let mut destinations = self.destination.subscribe();
+        let is_here = |destination: &Destination| matches!(destination, Destination::Machine(_));
+        self.wait_briefly(async { drop(destinations.wait_for(is_here).await) }).await;
+        let session = ClientSession { scheduler: self, subject: access::Subject::ADMIN, own_task: None };
+        let response = session.ask(Timing::default(), move |caller| {
+            let users: Vec<_> = caller.jobs.secret_users(&team, &secret).take(MAX_LISTED_USES).collect();
+            Ok(users)
+        });
+        Some(response.await.ok()?.0)
     }
 
     async fn serve_native(self: Arc<Self>, routes: axum::Router, request: HttpRequest) -> HttpResponse {

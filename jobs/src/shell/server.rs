@@ -21,6 +21,8 @@ pub(super) enum ServerInput {
     PolicyChanged,
     /// The masters have other addresses or another authority.
     Contact(MasterContact),
+    /// A secret was set or removed.
+    Secrets(Arc<crate::core::SecretIndex>),
     /// A request of Meseta's own API.
     Native(Errand),
     /// A request for the adapter at a position of [`JobsConfig::adapters`].
@@ -119,6 +121,7 @@ impl Machine for JobsServer {
             ServerInput::Core(input) => self.jobs.handle(now, input, out),
             ServerInput::PolicyChanged => self.jobs.at(now).set_policy(&self.policy.current()),
             ServerInput::Contact(contact) => self.jobs.issuer.contact = contact,
+            ServerInput::Secrets(secrets) => self.jobs.at(now).set_secrets(secrets),
             ServerInput::Native(mut errand) => {
                 errand.resolve_watch(self.jobs.at(now), &self.policy.current());
                 self.attend(errand, now, now, out);

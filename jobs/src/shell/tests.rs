@@ -52,6 +52,7 @@ impl Fixture {
         let config = JobsConfig {
             defaults: Default::default(),
             courier: Default::default(),
+            cluster_range: Default::default(),
             disk_profiles: Default::default(),
             shares: crate::core::ShareSettings::default(),
             default_partition: None,

@@ -156,6 +156,15 @@ impl GroupHandle {
         self.secrets.set_keys(SecretKeys::Fixed(Box::new(key)));
     }
 
+    /// Connects a scheduler, which protects the secrets of its jobs from removal. Returns the encrypted secrets.
+    pub fn share_secrets(
+        &self,
+        users: Box<dyn crate::SecretUsers>,
+    ) -> tokio::sync::watch::Receiver<Arc<registry::Secrets>> {
+        self.secrets.users.get_or_init(|| users);
+        self.secrets.stored.clone()
+    }
+
     /// Returns the value of a secret, if the tasks of this owner would get it.
     ///
     /// # Errors

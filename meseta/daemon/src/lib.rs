@@ -33,6 +33,7 @@ mod doctor;
 mod flags;
 mod formats;
 mod helpers;
+mod job_secrets;
 mod local;
 mod login;
 mod master;

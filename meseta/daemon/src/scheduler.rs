@@ -19,7 +19,7 @@ use cli::connection::ConnectionArgs;
 use cli::exit::usage;
 use cli::output::print;
 use client::Client;
-use jobs::core::{MasterContact, ShareSettings};
+use jobs::core::{ClusterRange, MasterContact, ShareSettings};
 use jobs::delivery::Courier;
 use jobs::discovery::prometheus::{self, DaemonDirectory as _};
 use jobs::shell::{JobsConfig, JobsService, RouteActor};
@@ -115,6 +115,9 @@ pub struct EmbeddedSchedulerFlags {
     /// Partition for the batch jobs that name none (default: all agents).
     #[arg(long, value_name = "NAME")]
     default_partition: Option<String>,
+    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/11).
+    #[arg(long, value_name = "CIDR")]
+    cluster_network: Option<ClusterRange>,
     #[command(flatten)]
     disks: DiskFlags,
     #[command(flatten)]
@@ -141,6 +144,12 @@ impl EmbeddedSchedulerFlags {
             return Err(invalid(
                 "default_partition",
                 "the scheduler places the jobs; give the flag to 'meseta jobs'",
+            ));
+        }
+        if self.cluster_network.is_some() && !self.jobs {
+            return Err(invalid(
+                "cluster_network",
+                "the scheduler assigns the addresses; give the flag to 'meseta jobs'",
             ));
         }
         if !self.disks.profiles()?.is_empty() && !self.jobs {
@@ -197,6 +206,7 @@ impl EmbeddedSchedulerFlags {
         let service = install(
             node,
             &self.disks,
+            self.cluster_network,
             config(
                 node.address().to_string(),
                 self.jobs_history,
@@ -208,6 +218,7 @@ impl EmbeddedSchedulerFlags {
             ),
             routes,
         )?;
+        crate::job_secrets::connect(master, service.clone());
         service.accept_uploads(self.uploads.config(master, work_dir))?;
         if let Some(policy) = logins {
             policy.set_job_logins(service.logins());
@@ -254,10 +265,11 @@ async fn lead(service: &JobsService, own: &OwnMaster, accepts_tokens: bool) -> I
     }
 }
 
-/// Installs the scheduler with its disk profiles.
+/// Installs the scheduler with its disk profiles and the range of its network.
 fn install(
     node: &Node,
     flags: &DiskFlags,
+    range: Option<ClusterRange>,
     config: JobsConfig,
     routes: impl FnOnce(&mut Install<RouteActor>),
 ) -> Result<Arc<JobsService>> {
@@ -265,7 +277,11 @@ fn install(
     if !disk_profiles.is_empty() {
         disks::report_calls(node);
     }
-    Ok(JobsService::install(node, JobsConfig { disk_profiles, ..config }, routes)?)
+    Ok(JobsService::install(
+        node,
+        JobsConfig { disk_profiles, cluster_range: range.unwrap_or_default(), ..config },
+        routes,
+    )?)
 }
 
 fn config(
@@ -286,6 +302,7 @@ fn config(
         policy,
         courier,
         disk_profiles: Default::default(),
+        cluster_range: ClusterRange::default(),
         adapters: marathon::adapters(),
     }
 }
@@ -346,6 +363,9 @@ pub struct SchedulerFlags {
     /// Partition for the batch jobs that name none (default: all agents).
     #[arg(long, value_name = "NAME")]
     default_partition: Option<String>,
+    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/11).
+    #[arg(long, value_name = "CIDR")]
+    cluster_network: Option<ClusterRange>,
     #[command(flatten)]
     disks: DiskFlags,
     #[command(flatten)]
@@ -388,6 +408,7 @@ impl SchedulerFlags {
         has_address
             || self.jobs_history.is_some()
             || self.default_partition.is_some()
+            || self.cluster_network.is_some()
             || self.shares.settings() != ShareSettings::default()
             || self.notifications.are_set()
             || self.disks.disk_profiles.is_some()
@@ -449,7 +470,7 @@ impl SchedulerFlags {
                 requirement.check(&policy.current(), &subject).err()?,
             ))
         });
-        let service = install(&node, &self.disks, config, |_| {})?;
+        let service = install(&node, &self.disks, self.cluster_network, config, |_| {})?;
         tracing::info!("listening on {}", node.pid("jobs"));
         let mut has_failed = false;
         let changes = async |query| {
@@ -463,6 +484,7 @@ impl SchedulerFlags {
         tokio::select! {
             never = service.run(changes) => match never {},
             never = following => match never {},
+            never = crate::job_secrets::poll(client.without_retries(), &service) => match never {},
             signal = signals.next() => tracing::info!(signal, "shutting down; the tasks continue"),
         }
         node.shutdown().await;

@@ -7,7 +7,7 @@ use api::explain::{self, ExplainQuery, OfferExplanations};
 use api::hosts::{self, AssignAttributes, UnpinHost};
 use api::permissions::{self, LoginLink, PermissionAnswer, PermissionQuestion};
 use api::sandboxes::{self, AgentQuery, ExecutorUsage};
-use api::secrets::{self, SecretList, SecretName, SetSecret};
+use api::secrets::{self, SecretList, SecretName, SecretReceipt, SetSecret};
 use api::tasks::{self, KillTaskRequest, TaskList, TaskQuery};
 use api::tokens::{self, CreateToken, CreatedToken, RevokeNode, RevokedNode, TokenList, TokenReference};
 use protocol::{AgentId, Attributes};
@@ -134,15 +134,16 @@ impl Client {
     ///
     /// # Errors
     /// The client may not deploy in the team, or the request is invalid.
-    pub fn set_secret(&self, request: &SetSecret) -> Result<(), ClientError> {
-        self.send(&Request::post(secrets::SET, request)).map(drop)
+    pub fn set_secret(&self, request: &SetSecret) -> Result<SecretReceipt, ClientError> {
+        self.post(secrets::SET, request)
     }
 
     /// Removes the secret with this name.
     ///
     /// # Errors
-    /// The client may not deploy in the team, or there is no such secret.
-    pub fn remove_secret(&self, secret: &SecretName) -> Result<(), ClientError> {
-        self.send(&Request::post(secrets::REMOVE, secret)).map(drop)
+    /// The client may not deploy in the team, there is no such secret, or jobs use it and `force` is not set.
+    pub fn remove_secret(&self, secret: &SecretName, force: bool) -> Result<(), ClientError> {
+        let path = format!("{}{}", secrets::REMOVE, if force { "?force=true" } else { "" });
+        self.send(&Request::post(&path, secret)).map(drop)
     }
 }

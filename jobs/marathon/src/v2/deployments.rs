@@ -333,6 +333,9 @@ impl ApiCall<'_> {
             Obstacle::Constraint(_)
             | Obstacle::Member
             | Obstacle::FailedLaunches
+            | Obstacle::NoClusterNetwork
+            | Obstacle::InClusterRange
+            | Obstacle::NoSubnet
             | Obstacle::OlderRelease => "UnfulfilledConstraint",
             Obstacle::Volume(_)
             | Obstacle::Lender(_)

@@ -54,6 +54,13 @@ impl<'a> HostSearch<'a> {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
             Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
+            Obstacle::NoClusterNetwork => {
+                "the network 'cluster' needs an agent of this release that runs as root with nftables; \
+                 the agent's log names the cause"
+                    .to_owned()
+            }
+            Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),
+            Obstacle::NoSubnet => "all subnets of --cluster_network are used".to_owned(),
             Obstacle::FailedLaunches => "its launches keep failing there".to_owned(),
             Obstacle::Volume(host) => format!("the volume on {host} is not available"),
             Obstacle::DiskProfile(name) => format!("the profile '{name}' is not in --disk_profiles"),

@@ -180,11 +180,23 @@ impl Jobs {
         let restarts = self.restart_count(name, task.position);
         let origin = Some(self.origin(version, key, task));
         let inherited = self.environment_of(version);
+        let files = self.files_on(&version.spec, &task.agent_id);
         let bound_peers = self.bound_peers(name);
         let lent = self.borrow_on(&version.spec, &task.agent_id).expect("the agent must have been admitted");
         let borrowed = &[lent, self.borrow_named_volumes(&version.spec)].concat();
-        TaskContext { version, task, attempt, restarts, peers, inherited, bound_peers, borrowed, origin }
-            .operation(parts)
+        TaskContext {
+            version,
+            task,
+            attempt,
+            restarts,
+            peers,
+            inherited,
+            bound_peers,
+            borrowed,
+            origin,
+            files,
+        }
+        .operation(parts)
     }
 
     /// Returns the addresses of the agents that have the volumes of a service's first instances, by index.

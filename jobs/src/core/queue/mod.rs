@@ -157,6 +157,11 @@ impl Jobs {
         self.queue.fleet.get(id).map(|host| &host.capacity)
     }
 
+    /// Returns the IDs of the registered agents.
+    pub(super) fn agent_ids(&self) -> impl Iterator<Item = &AgentId> {
+        self.queue.fleet.all().map(|host| &host.id)
+    }
+
     /// Returns the time after which the machine needs the next update of the cluster, unless it is idle.
     pub fn cluster_interval(&self) -> Option<Duration> {
         let is_waiting = !self.queue.demands.is_empty() || self.queue.rivalry.has_offers();
@@ -230,12 +235,15 @@ impl Jobs {
             old.connected == new.connected
                 && old.deactivated == new.deactivated
                 && old.draining == new.draining
+                && old.network == new.network
+                && old.address == new.address
         });
         if capacity.as_ref().is_some_and(|new| old.is_none_or(|old| !fair_size::has_same_hardware(old, new)))
         {
             self.stale.append(&mut self.queue.open_sizes);
         }
         if !has_same_state {
+            self.network.is_outdated = true;
             self.stale
                 .extend(self.queue.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
             self.stale.append(&mut self.queue.unkept);

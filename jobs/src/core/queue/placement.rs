@@ -48,6 +48,12 @@ pub enum Obstacle {
     FailedLaunches,
     /// The job uses a feature that the release of the agent lacks.
     OlderRelease,
+    /// The agent cannot join the network `cluster`.
+    NoClusterNetwork,
+    /// The agent's own address is in the range of that network.
+    InClusterRange,
+    /// Other agents have all subnets of that network.
+    NoSubnet,
     /// The instance's volumes are on this host, or are in use.
     Volume(String),
     /// The agent lacks the volumes that the task borrows from this job.
@@ -201,6 +207,9 @@ impl Placer {
             return self.check_constraints(host);
         }
         jobs.borrow_on(&self.version.spec, &host.id)?;
+        if self.version.spec.joins_cluster_network() {
+            jobs.check_network_on(&host.id, &host.capacity)?;
+        }
         jobs.check_disk_on(&self.version.spec, position, &host.id)?;
         match self.own_claim(jobs, position) {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
@@ -346,7 +355,11 @@ fn choose_ports(spec: &JobSpec, offered: Ranges, salt: u64) -> Result<Vec<u16>, 
         free.subtract(&range(port, port));
         Some(port)
     };
-    let wanted =
-        spec.ports.iter().map(|port| port.host_port).chain(std::iter::repeat_n(None, spec.gang_ports()));
+    let own = spec
+        .ports
+        .iter()
+        .enumerate()
+        .map(|(index, port)| if spec.needs_host_port(index) { port.host_port } else { Some(0) });
+    let wanted = own.chain(std::iter::repeat_n(None, spec.gang_ports()));
     wanted.map(|fixed| fixed.or_else(&mut any).ok_or(Obstacle::Port(None))).collect()
 }

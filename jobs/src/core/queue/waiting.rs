@@ -34,6 +34,7 @@ pub(super) struct Shape {
     pub(super) is_whole_agent: bool,
     /// The protocol version that an agent needs.
     protocol: u32,
+    joins_cluster_network: bool,
     /// The job, if its own tasks or volumes decide where it fits.
     pub(super) job: Option<JobId>,
 }
@@ -50,13 +51,16 @@ impl Shape {
             ports: spec
                 .ports
                 .iter()
-                .map(|port| port.host_port)
+                .enumerate()
+                .filter(|(index, _)| spec.needs_host_port(*index))
+                .map(|(_, port)| port.host_port)
                 .chain(std::iter::repeat_n(None, spec.gang_ports()))
                 .collect(),
             constraints: spec.constraints.iter().map(ToString::to_string).collect(),
             partitions: partitions.to_vec(),
             is_whole_agent: spec.queue.exclusive,
             protocol: protocol::version::required_protocol(spec),
+            joins_cluster_network: spec.joins_cluster_network(),
             job: is_unique.then(|| spec.name.clone()),
         }
     }

@@ -28,7 +28,7 @@ pub(crate) mod masters;
 pub(super) mod quotas;
 pub(super) mod recovery;
 pub(crate) mod secret_values;
-pub(super) mod secrets;
+pub(crate) mod secrets;
 mod team_settings;
 pub(super) mod teams;
 pub(crate) mod tokens;

@@ -1,10 +1,12 @@
 //! Encrypts secrets for the registry, and decrypts them for the tasks that may use them. Clear values exist
 //! only in messages to agents: the master machine never has them.
 
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use access::login::SealingKey;
 use access::master_keys::MasterKeys;
+use api::secrets::SecretUse;
 use bytes::Bytes;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
@@ -13,7 +15,7 @@ use protocol::{Owner, TeamName};
 use tokio::sync::watch;
 
 use super::external_secrets::{ExternalSecrets, PREFIX, ResolveError};
-use registry::{SealedValue, Secrets};
+use registry::{SealedValue, Secret, SecretId, Secrets};
 
 /// Reason why an open cluster has no secrets.
 const OPEN: &str =
@@ -63,10 +65,21 @@ pub(crate) enum SecretKeys {
     Fixed(Box<SealingKey>),
 }
 
+/// The result of [`SecretUsers::users_of`].
+pub type SecretUsersFuture = Pin<Box<dyn Future<Output = Option<Vec<SecretUse>>> + Send>>;
+
+/// The scheduler in a master's process, which has the jobs that use secrets.
+pub trait SecretUsers: std::fmt::Debug + Send + Sync {
+    /// Returns the active jobs that need a secret, unless the scheduler is not available.
+    fn users_of(&self, secret: SecretId) -> SecretUsersFuture;
+}
+
 /// The secrets of the registry, and the key for them.
 #[derive(Clone, Debug)]
 pub(crate) struct SecretValues {
-    stored: watch::Receiver<Arc<Secrets>>,
+    pub(crate) stored: watch::Receiver<Arc<Secrets>>,
+    /// Absent in a master without a scheduler.
+    pub(crate) users: Arc<OnceLock<Box<dyn SecretUsers>>>,
     /// Absent in an open cluster.
     keys: Arc<OnceLock<SecretKeys>>,
     pub(crate) external: ExternalSecrets,
@@ -74,7 +87,7 @@ pub(crate) struct SecretValues {
 
 impl SecretValues {
     pub(crate) fn new(stored: watch::Receiver<Arc<Secrets>>) -> Self {
-        Self { stored, keys: Arc::default(), external: ExternalSecrets::default() }
+        Self { stored, users: Arc::default(), keys: Arc::default(), external: ExternalSecrets::default() }
     }
 
     /// Sets the keys. The first call counts.
@@ -107,6 +120,20 @@ impl SecretValues {
         let keys = self.sealing_keys().unwrap_or_default();
         let sealed = keys.first().ok_or(SealError::OpenCluster)?.seal(name, value);
         sealed.map(SealedValue).ok_or(SealError::NoRandomness)
+    }
+
+    /// Reports whether a stored secret has a value.
+    pub(crate) fn has_value(&self, name: &str, secret: &Secret, value: &[u8]) -> bool {
+        let keys = self.sealing_keys().unwrap_or_default();
+        keys.iter().find_map(|key| key.open(name, &secret.value.0)).is_some_and(|stored| stored == value)
+    }
+
+    /// Returns the active jobs that need a secret, unless the scheduler is not available.
+    pub(crate) async fn users_of(&self, secret: SecretId) -> Option<Vec<SecretUse>> {
+        match self.users.get() {
+            Some(users) => users.users_of(secret).await,
+            None => Some(Vec::new()),
+        }
     }
 
     /// Adds the values of all secrets to which the tasks in a message refer.
@@ -179,7 +206,6 @@ mod tests {
     use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, UnixTime};
 
     use super::*;
-    use registry::Secret;
 
     #[test]
     fn secrets_are_added_for_their_principals_only() {

@@ -5,11 +5,14 @@
 use std::collections::BTreeSet;
 
 use access::ActionKind;
-use api::secrets::{LIST, REMOVE, SET, SecretDescription, SecretList, SecretName, SetSecret};
+use api::secrets::{
+    LIST, REMOVE, SET, SecretDescription, SecretList, SecretName, SecretReceipt, SecretRemoval, SetSecret,
+};
 use api::{ApiError, ErrorCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use registry::{AccessChange, SecretId};
-use router::{Failure, Json};
+use protocol::UnixTime;
+use registry::{AccessChange, Secret, SecretId};
+use router::{Failure, Json, Query};
 
 use super::administrator::{RegistryClient, check_name};
 
@@ -19,6 +22,8 @@ const MAX_VALUE_BYTES: usize = 64 << 10;
 pub(crate) const MAX_BODY_BYTES: usize = 512 << 10;
 /// Maximum number of principals of a secret. Not in Mesos.
 const MAX_PRINCIPALS: usize = 100;
+/// Minimum distance between the times of two values, in nanoseconds. The scheduler detects a new value by its time.
+const MIN_CHANGE_NANOS: u64 = 2_000_000;
 
 /// Lists the secrets that the client may manage, without their values.
 #[utoipa::path(get, path = LIST, tag = "secrets", responses(
@@ -28,24 +33,28 @@ pub(crate) async fn list_secrets(client: RegistryClient) -> Result<Json<SecretLi
     let registry = client.registry().await?;
     let own =
         registry.secrets.iter().filter(|(id, _)| client.require(ActionKind::ManageSecrets, &id.team).is_ok());
-    let secrets = own.map(|(id, secret)| SecretDescription {
+    Ok(Json(SecretList { secrets: own.map(|(id, secret)| describe_secret(&id, secret)).collect() }))
+}
+
+/// Returns a secret without its value.
+pub fn describe_secret(id: &SecretId, secret: &Secret) -> SecretDescription {
+    SecretDescription {
         name: id.name().to_owned(),
         team: id.team.to_string(),
         principals: secret.principals.clone(),
         version: secret.version,
         changed: secret.changed.as_secs_f64(),
-    });
-    Ok(Json(SecretList { secrets: secrets.collect() }))
+    }
 }
 
-/// Stores a secret, or replaces its value.
+/// Stores a secret, or replaces its value. The services that use the secret get the new value.
 #[utoipa::path(post, path = SET, tag = "secrets", request_body = SetSecret, responses(
-    (status = OK, description = "The secret is stored", body = SecretName),
+    (status = OK, description = "The secret is stored", body = SecretReceipt),
 ))]
 pub(crate) async fn set_secret(
     client: RegistryClient,
     Json(request): Json<SetSecret>,
-) -> Result<Json<SecretName>, Failure> {
+) -> Result<Json<SecretReceipt>, Failure> {
     let id = authorize(&client, &request.name, request.team.as_deref())?;
     if client.subject().is_admin() && !client.registry().await?.access.policy.directory.has_team(&id.team) {
         return Err(ApiError::new(ErrorCode::NotFound, access::PolicyRejection::UnknownTeam).into());
@@ -60,23 +69,50 @@ pub(crate) async fn set_secret(
         check_principals(principals)?;
     }
     let SetSecret { name, team, principals, .. } = request;
-    let value = client.api.secrets.seal(&id.key(), &value).map_err(ApiError::invalid)?;
-    client.commit(AccessChange::SetSecret { name: id.key(), value, principals, at: client.now() }).await?;
-    Ok(Json(SecretName { name, team }))
+    let secrets = &client.api.secrets;
+    let old = client.registry().await?.secrets.0.get(&id.key()).cloned();
+    let same = old.as_ref().filter(|old| secrets.has_value(&id.key(), old, &value));
+    let has_effect = same.is_none_or(|old| principals.as_ref().is_some_and(|new| *new != old.principals));
+    if has_effect {
+        let earliest = old.as_ref().map_or(0, |old| old.changed.0.saturating_add(MIN_CHANGE_NANOS));
+        let at = same.map_or(UnixTime(client.now().0.max(earliest)), |old| old.changed);
+        let value = secrets.seal(&id.key(), &value).map_err(ApiError::invalid)?;
+        client.commit(AccessChange::SetSecret { name: id.key(), value, principals, at }).await?;
+    }
+    let jobs = if same.is_some() { None } else { secrets.users_of(id).await };
+    Ok(Json(SecretReceipt { name, team, unchanged: same.is_some(), jobs: jobs.unwrap_or_default() }))
 }
 
 /// Removes a secret. Tasks that are already running keep their copy of its value.
-#[utoipa::path(post, path = REMOVE, tag = "secrets", request_body = SecretName, responses(
+#[utoipa::path(post, path = REMOVE, tag = "secrets", params(SecretRemoval), request_body = SecretName, responses(
     (status = OK, description = "The secret is removed", body = SecretName),
-    (status = CONFLICT, description = "There is no such secret", body = ApiError),
+    (status = CONFLICT, description = "There is no such secret, or jobs use it", body = ApiError),
 ))]
 pub(crate) async fn remove_secret(
     client: RegistryClient,
+    Query(removal): Query<SecretRemoval>,
     Json(secret): Json<SecretName>,
 ) -> Result<Json<SecretName>, Failure> {
     let id = authorize(&client, &secret.name, secret.team.as_deref())?;
+    if !removal.force && client.registry().await?.secrets.0.contains_key(&id.key()) {
+        require_unused(&client, id.clone()).await?;
+    }
     client.commit(AccessChange::RemoveSecret { name: id.key() }).await?;
     Ok(Json(secret))
+}
+
+async fn require_unused(client: &RegistryClient, id: SecretId) -> Result<(), ApiError> {
+    let Some(users) = client.api.secrets.users_of(id).await else {
+        let reason = "the scheduler cannot report which jobs use the secret; try again, or add --force";
+        return Err(ApiError::new(ErrorCode::Unavailable, reason));
+    };
+    if users.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<&str> = users.iter().map(|one| one.job.as_str()).collect();
+    let reason =
+        format!("it is used by {}; change or stop these jobs first, or add --force", names.join(", "));
+    Err(ApiError::new(ErrorCode::Conflict, reason))
 }
 
 /// Returns the secret that a request names, if the client may manage it.

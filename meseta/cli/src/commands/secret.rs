@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use api::secrets::{SecretName, SetSecret};
+use api::secrets::{SecretEffect, SecretName, SecretReceipt, SetSecret};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Subcommand;
 use client::Client;
@@ -22,7 +22,7 @@ const MAX_INPUT_BYTES: u64 = 80 << 10;
 pub enum SecretVerb {
     /// List the secrets, without their values; this is the default
     List(ViewArgs),
-    /// Store standard input as a secret, unchanged
+    /// Store standard input as a secret, unchanged, and update the services that use it
     #[command(override_usage = "meseta secret set [OPTIONS] <NAME> < FILE")]
     Set {
         /// The name by which tasks refer to the secret
@@ -36,11 +36,14 @@ pub enum SecretVerb {
         #[command(flatten)]
         connection: ConnectionArgs,
     },
-    /// Remove secrets; running tasks keep the values that they already have
+    /// Remove secrets that no job uses
     Rm {
         /// The names of the secrets
         #[arg(required = true, value_name = "SECRET")]
         names: Vec<String>,
+        /// Remove a secret even if jobs use it; their running tasks keep its value, but new tasks fail
+        #[arg(long)]
+        force: bool,
         /// Team that owns the secret, unless its name is NAME@TEAM [default: your personal team]
         #[arg(long, env = "MESETA_TEAM")]
         team: Option<String>,
@@ -56,20 +59,37 @@ impl SecretVerb {
             Self::Set { name, team, principals, connection } => {
                 let client = connection.connect()?;
                 let request = request(qualified(&name, team), read_value()?, principals);
-                client.set_secret(&request).with_context(|| format!("cannot set secret {name}"))?;
-                print(&format!("secret {name} is set\n"));
+                let receipt =
+                    client.set_secret(&request).with_context(|| format!("cannot set secret {name}"))?;
+                print(&receipt_text(&name, &receipt));
             }
-            Self::Rm { names, team, connection } => {
+            Self::Rm { names, force, team, connection } => {
                 let client = connection.connect()?;
                 for name in names {
                     let secret = qualified(&name, team.clone());
-                    client.remove_secret(&secret).with_context(|| format!("cannot remove secret {name}"))?;
+                    client
+                        .remove_secret(&secret, force)
+                        .with_context(|| format!("cannot remove secret {name}"))?;
                     print(&format!("secret {name} is removed\n"));
                 }
             }
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn receipt_text(name: &str, receipt: &SecretReceipt) -> String {
+    let remark = if receipt.unchanged { "; its value is the same as before" } else { "" };
+    let mut text = format!("secret {name} is set{remark}\n");
+    for one in &receipt.jobs {
+        let effect = match one.effect {
+            SecretEffect::Update => "is being updated",
+            SecretEffect::Rewrite => "gets new files without a restart",
+            SecretEffect::NextUse => "gets the new value when it next needs it",
+        };
+        text += &format!("  {} {effect}\n", one.job);
+    }
+    text
 }
 
 /// Splits `NAME@TEAM`. A name without a team belongs to that of the flag.

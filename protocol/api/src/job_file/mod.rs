@@ -73,7 +73,7 @@ pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
-pub use reach::{ALL_TEAMS, DiscoverySpec, VipHost, VipLabel};
+pub use reach::{ALL_TEAMS, CLUSTER_NETWORK_PROTOCOL, DiscoverySpec, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
 pub use runtime::{RUNTIME_PROTOCOL, RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;

@@ -99,6 +99,9 @@ impl JobSpec {
 
     /// Returns the oldest protocol version whose masters understand the fields of the job, and their notations.
     pub fn masters_protocol(&self) -> u32 {
+        if self.joins_cluster_network() {
+            return required_protocol(self).max(super::CLUSTER_NETWORK_PROTOCOL);
+        }
         let has_new_notation = (self.array.is_some() && self.nodes.is_some())
             || self.constraints.iter().chain(&self.prefer).any(|one| matches!(one.rule, Rule::Has(_)))
             || self.after.iter().any(|dependency| dependency.follows_tasks());

@@ -11,6 +11,8 @@ use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
 use super::validate::{Validity, require};
 use super::{JobKind, JobSpec, PortSpec};
 
+/// The first protocol version whose masters manage the network `cluster`.
+pub const CLUSTER_NETWORK_PROTOCOL: u32 = 162;
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
 /// Maximum length of one part of a name in DNS, in bytes.

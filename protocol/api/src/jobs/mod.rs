@@ -33,6 +33,7 @@ pub mod exit_status;
 mod files;
 mod lines;
 mod nodes;
+mod reach;
 mod reason_name;
 mod rows;
 mod selector;
@@ -660,6 +661,8 @@ pub struct JobDetails {
     pub spec: JobSpec,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
+    /// The names and addresses of a service in the network `cluster`.
+    pub network: Option<ServiceReach>,
     /// The addresses of a service at the ingress, and whether they work.
     #[serde(default)]
     pub addresses: Vec<crate::ingress::RouteAddress>,

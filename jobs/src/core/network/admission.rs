@@ -1,0 +1,116 @@
+//! The checks of new versions against the network `cluster`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::{JobId, JobSpec, PortSpec, VipHost};
+use protocol::{Ranges, TeamName};
+
+use super::services::{full_name, is_listed};
+use crate::core::{JobVersion, Jobs, Refusal};
+use crate::limits::MAX_TEAM_NETWORK_ENTRIES;
+
+/// The ports of hosts that no service may take over, with their uses.
+const PROTECTED_PORTS: [(u16, &str); 3] = [(22, "SSH"), (4789, "VXLAN"), (51820, "WireGuard")];
+
+fn address_count(spec: &JobSpec) -> usize {
+    1 + spec.ports.iter().flat_map(PortSpec::vips).count()
+}
+
+fn entry_count(spec: &JobSpec) -> usize {
+    address_count(spec) + spec.discovery.aliases.len() + spec.discovery.open_to.len()
+}
+
+impl Jobs {
+    pub(in crate::core) fn check_listings(
+        &self,
+        team: &TeamName,
+        versions: &[JobVersion],
+    ) -> Result<(), Refusal> {
+        let growing =
+            versions.iter().filter(|version| is_listed(&version.spec) && !self.is_shrinking(version));
+        let specs: Vec<&JobSpec> = growing.map(|version| &version.spec).collect();
+        if specs.is_empty() {
+            return Ok(());
+        }
+        let active = self.catalog().services_in(team, "").filter(|name| self.is_active(name));
+        let mut all: BTreeMap<&JobId, &JobSpec> =
+            active.map(|name| (name, &self.current(name).spec)).collect();
+        all.retain(|_, spec| is_listed(spec));
+        let mut addresses = self.tables.addresses.len();
+        for spec in specs {
+            let old = all.insert(&spec.name, spec);
+            addresses += address_count(spec).saturating_sub(old.map_or(0, address_count));
+            self.check_listed_ports(spec, old)?;
+        }
+        if addresses > self.cluster_range().address_count() as usize {
+            return Err(Refusal::Conflict(
+                "all virtual addresses are used; the masters need a larger --cluster_network".to_owned(),
+            ));
+        }
+        if !team.is_default()
+            && all.values().copied().map(entry_count).sum::<usize>() > MAX_TEAM_NETWORK_ENTRIES
+        {
+            return Err(Refusal::Conflict(format!(
+                "the team '{team}' can have at most {MAX_TEAM_NETWORK_ENTRIES} services, aliases, VIPs and entries of \
+                 open_to in the network 'cluster'; stop some of its services"
+            )));
+        }
+        let mut names = BTreeMap::new();
+        for spec in all.values().filter(|spec| spec.joins_cluster_network()) {
+            if let Some(other) = names.insert(full_name(&spec.name), &spec.name) {
+                return Err(Refusal::Conflict(format!(
+                    "'{other}' and '{}' would have the same name in DNS; rename one of them",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_listed_ports(&self, spec: &JobSpec, old: Option<&JobSpec>) -> Result<(), Refusal> {
+        let range = self.cluster_range();
+        for label in spec.ports.iter().flat_map(PortSpec::vips) {
+            if let VipHost::Address(address) = label.host
+                && range.0.contains(&address)
+            {
+                return Err(Refusal::Invalid(format!(
+                    "the VIP {address} is in the network {range}; choose another address, or a name"
+                )));
+            }
+        }
+        let published = |spec: &JobSpec| -> BTreeSet<u16> {
+            spec.ports
+                .iter()
+                .filter(|_| spec.joins_cluster_network())
+                .filter_map(|port| port.service_port)
+                .collect()
+        };
+        for port in &published(spec) - &old.map(published).unwrap_or_default() {
+            if let Some(holder) = self.use_of_host_port(port) {
+                return Err(Refusal::Conflict(format!(
+                    "every agent would serve the service port {port} of '{}', but that port is needed for {holder}; \
+                     choose another one",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the purpose for which some host needs a port.
+    fn use_of_host_port(&self, port: u16) -> Option<String> {
+        if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
+            return Some((*purpose).to_owned());
+        }
+        let suffix = format!(":{port}");
+        if self.issuer.contact.masters.split(',').any(|master| master.ends_with(&suffix)) {
+            return Some("the masters".to_owned());
+        }
+        let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
+        let mut agents = self.agent_ids().filter_map(|id| self.agent(id));
+        let agent = agents.find(|agent| {
+            agent.info.port == port || agent.info.resources.ranges("ports").contains(&wanted)
+        })?;
+        Some(format!("the agent {} or its tasks", agent.info.hostname))
+    }
+}
