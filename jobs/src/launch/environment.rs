@@ -44,7 +44,10 @@ impl TaskContext<'_> {
             // Scripts for Slurm test whether this variable is set.
             all.set("SLURM_RESTART_COUNT", self.restarts);
         }
-        all.set("HOST", &self.task.host);
+        // Many images listen on $HOST and $PORT, and have their own values for both.
+        if !spec.runtime.docker_defaults {
+            all.set("HOST", &self.task.host);
+        }
         all.set("MESETA_HOST_IP", &self.task.ip);
         self.add_ports(&mut all);
         self.add_bound_peers(&mut all);
@@ -103,7 +106,7 @@ impl TaskContext<'_> {
             }
             list.push(number.to_string());
         }
-        if let Some(first) = list.first() {
+        if let Some(first) = list.first().filter(|_| !self.version.spec.runtime.docker_defaults) {
             all.set("PORT", first);
             all.set("PORTS", list.join(","));
         }

@@ -70,7 +70,9 @@ impl FilesystemIsolator {
         if path.components().any(|part| part == Component::ParentDir) || path.exists() {
             return Ok(());
         }
-        let is_requested = path.is_absolute() && container.spec.options().docker_defaults;
+        // A directory in the place of a socket would keep its daemon from starting.
+        let is_socket = path.extension().is_some_and(|extension| extension == "sock");
+        let is_requested = path.is_absolute() && !is_socket && container.spec.options().docker_defaults;
         let for_data = DATA_DIRECTORIES
             .map(Path::new)
             .into_iter()

@@ -83,3 +83,28 @@ fn renamed_service_waits_for_the_end_of_its_former_task() {
     cluster.run(10);
     assert_eq!(cluster.launched.len(), 2);
 }
+
+#[test]
+fn random_changes_and_failovers_neither_duplicate_a_volume_nor_block_a_service() {
+    for seed in 0..20 {
+        let random = &mut libactor::Random::new(seed);
+        let cluster = &mut ModelCluster::new(3);
+        let chain: [&[&str]; 4] = [&["x"], &["z"], &["x", "y"], &["y", "z"]];
+        for step in 0..30 {
+            let index = if step < chain.len() { step } else { random.below(4) as usize };
+            let file =
+                format!("{};instances={};env.STEP='{step}'", mounting(chain[index]), 1 + random.below(2));
+            cluster.try_submit(&format!("shop/s{index}"), "service", &file).unwrap();
+            if step >= chain.len() {
+                cluster.run(1);
+                if random.below(4) == 0 {
+                    cluster.fail_over();
+                    cluster.run(1);
+                }
+            }
+        }
+        cluster.run(60);
+        assert_eq!((volumes(cluster).len(), used_agents(cluster)), (3, 1), "seed {seed}");
+        assert_eq!(cluster.jobs.waiting_jobs().len(), 0, "seed {seed}");
+    }
+}
