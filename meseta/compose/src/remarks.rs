@@ -1,0 +1,90 @@
+//! Collects the problems and warnings of a project, so that the user sees all of them at once.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::limits::{MAX_PROJECT_BYTES, MAX_REMARKS};
+
+/// A sentence about a line of a file.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ComposeRemark {
+    /// The Compose file, or a file of variables.
+    pub file: PathBuf,
+    /// The line, counting from 1; 0 for the file as a whole.
+    pub line: usize,
+    /// The key and its problem. A remedy or a reason follows a colon.
+    pub message: String,
+}
+
+impl fmt::Display for ComposeRemark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.file.strip_prefix(".").unwrap_or(&self.file).display())?;
+        if self.line > 0 {
+            write!(f, ":{}", self.line)?;
+        }
+        write!(f, ": {:.600}", self.message)
+    }
+}
+
+/// The reasons why a project cannot run.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+pub struct ComposeError {
+    /// The problems in the order of their lines. Never empty.
+    pub problems: Vec<ComposeRemark>,
+    /// The warnings, which may explain a problem: for example, a variable is not set.
+    pub warnings: Vec<ComposeRemark>,
+}
+
+/// The remarks about a project so far, and the memory that it has used.
+#[derive(Default)]
+pub(crate) struct RemarkLog {
+    problems: RefCell<BTreeSet<ComposeRemark>>,
+    warnings: RefCell<BTreeSet<ComposeRemark>>,
+    used_bytes: Cell<usize>,
+}
+
+fn record(remarks: &RefCell<BTreeSet<ComposeRemark>>, remark: ComposeRemark) {
+    let mut remarks = remarks.borrow_mut();
+    if remarks.len() < MAX_REMARKS {
+        remarks.insert(remark);
+    }
+}
+
+impl RemarkLog {
+    pub(crate) fn refuse(&self, remark: ComposeRemark) {
+        record(&self.problems, remark);
+    }
+
+    pub(crate) fn warn(&self, remark: ComposeRemark) {
+        record(&self.warnings, remark);
+    }
+
+    pub(crate) fn problem_count(&self) -> usize {
+        self.problems.borrow().len()
+    }
+
+    /// Accounts for memory. Returns `None` and refuses the project if it has become too large.
+    pub(crate) fn charge(&self, file: &std::path::Path, bytes: usize) -> Option<()> {
+        self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));
+        if self.used_bytes.get() <= MAX_PROJECT_BYTES {
+            return Some(());
+        }
+        let message = format!(
+            "the project expands to more than {} MB: use fewer aliases, variables and included files",
+            MAX_PROJECT_BYTES >> 20
+        );
+        self.refuse(ComposeRemark { file: file.to_owned(), line: 0, message });
+        None
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<ComposeRemark> {
+        self.warnings.take().into_iter().collect()
+    }
+
+    pub(crate) fn into_error(self) -> ComposeError {
+        ComposeError { warnings: self.warnings(), problems: self.problems.take().into_iter().collect() }
+    }
+}

@@ -1,0 +1,154 @@
+//! Mounts of paths. Compose assumes one machine, so they need rules for a cluster: see `docs/compose.md`.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+
+use api::job_file::VolumeSpec;
+
+use super::ComposeService;
+use super::mounts::{ComposeMount, ComposeMountSource};
+use crate::key::ComposeKey;
+use crate::project::ComposeProject;
+
+/// Paths that every host has, and that contain no data of an application.
+const SYSTEM_PATHS: [&str; 9] =
+    ["/dev", "/etc/localtime", "/etc/timezone", "/lib", "/proc", "/run", "/sys", "/usr/lib", "/var/run"];
+/// The empty volume that ties services to the agent on which their host paths have data.
+const ANCHOR_VOLUME: &str = "host-paths";
+
+/// The directories in which the services of a project store data.
+#[derive(Default)]
+pub(crate) struct WrittenPaths {
+    directories: BTreeSet<PathBuf>,
+    /// The project's directory, the contexts of its builds, and their parents.
+    source_trees: BTreeSet<PathBuf>,
+}
+
+impl WrittenPaths {
+    pub(crate) fn of(project: &ComposeProject<'_>) -> Self {
+        let mut written = Self::default();
+        let contexts =
+            project.services.values().filter_map(|service| service.get("build").get("context").path());
+        for tree in contexts.chain([project.directory().to_owned()]) {
+            written.source_trees.extend(tree.ancestors().map(Path::to_owned));
+        }
+        for mount in project.services.values().flat_map(|service| ComposeMount::all(service, project)) {
+            let ComposeMountSource::Bind { path, is_in_project } = mount.source else { continue };
+            let has_data = if is_in_project { !written.is_copied(&path) } else { !is_system_path(&path) };
+            if has_data && !mount.volume.read_only {
+                written.directories.insert(path);
+            }
+        }
+        written
+    }
+
+    /// Reports whether tasks get a fresh copy of a path of the project, even if they write to it.
+    fn is_copied(&self, path: &Path) -> bool {
+        path.is_file() || (self.source_trees.contains(path) && path.exists())
+    }
+
+    /// Reports whether a path is within a written directory, or contains one.
+    fn overlaps(&self, path: &Path) -> bool {
+        path.ancestors().any(|parent| self.directories.contains(parent))
+            || self.directories.range(path.to_owned()..).next().is_some_and(|next| next.starts_with(path))
+    }
+}
+
+fn is_system_path(path: &Path) -> bool {
+    path.parent().is_none() || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
+}
+
+/// Escapes the characters that the name of a volume cannot have.
+pub(super) fn volume_word(text: &str) -> String {
+    let mut word = String::new();
+    for letter in text.chars() {
+        if letter.is_ascii_alphanumeric() || "-_.".contains(letter) {
+            word.push(letter);
+        } else {
+            word += &format!("_{:x}_", u32::from(letter));
+        }
+    }
+    word
+}
+
+/// Returns the way from an absolute directory to an absolute path, starting with `.` or `..`.
+pub(super) fn relative(path: &Path, directory: &Path) -> PathBuf {
+    let common =
+        path.components().zip(directory.components()).take_while(|(left, right)| left == right).count();
+    let start = path.starts_with(directory).then_some(Component::CurDir);
+    let upwards = directory.components().skip(common).map(|_| Component::ParentDir);
+    start.into_iter().chain(upwards).chain(path.components().skip(common)).collect()
+}
+
+/// Stores `./data/db` as `db` in the volume `dir.data`. The place depends on no other mount, so no edit moves data.
+fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
+    let inside = relative.trim_start_matches("./").trim_start_matches("../");
+    let (first, rest) = inside.split_once('/').unwrap_or((inside, ""));
+    let upwards = "parent.".repeat(relative.split('/').filter(|part| *part == "..").count());
+    *volume.name = Some(format!("{upwards}dir.{}", volume_word(first)));
+    *volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
+}
+
+pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
+    if path.ends_with("docker.sock") {
+        key.warn("mounts the socket of Docker: the agent needs Docker, which does not see the containers of Meseta");
+    }
+    volume.host_path = Some(path.display().to_string());
+}
+
+impl ComposeService<'_> {
+    pub(super) fn bind_project_path(
+        &self,
+        path: &Path,
+        volume: &mut VolumeSpec,
+        key: &ComposeKey<'_>,
+        written: &WrittenPaths,
+    ) {
+        let name = relative(path, self.project.directory()).display().to_string();
+        let is_data = !written.is_copied(path) && written.overlaps(path) && !*self.job.every_agent;
+        let exists = path.exists();
+        if exists {
+            *volume.local = Some(name.clone());
+        } else {
+            *volume.no_copy = true;
+            if !is_data || path.extension().is_some() {
+                key.warn(&format!("mounts an empty directory, because {name} does not exist"));
+            }
+        }
+        if is_data {
+            store_in_volume(&name, volume);
+            if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+                key.warn(&format!("copies {name} into a volume only once: if your later edits should arrive, add ':ro' to all its mounts"));
+            }
+            return;
+        }
+        *volume.scratch = !volume.read_only || !exists;
+        if !volume.read_only {
+            key.warn(&format!("gives each task a copy of {name}, and discards its changes: add ':ro', or store data in a volume"));
+        }
+    }
+
+    /// Prevents that a service leaves its data behind on an agent, or that two versions write to it at once.
+    pub(super) fn stay_with_host_paths(&mut self, written: &WrittenPaths) {
+        let has_data = |volume: &&VolumeSpec| {
+            volume
+                .host_path
+                .as_deref()
+                .map(Path::new)
+                .is_some_and(|path| !is_system_path(path) && written.overlaps(path))
+        };
+        let access = self.job.volumes.iter().filter(has_data).map(|volume| volume.read_only);
+        let Some(read_only) = access.reduce(|left, right| left && right) else { return };
+        if *self.job.every_agent || !self.job.constraints.is_empty() || self.overrides("constraints") {
+            self.job.single = self.is_service() && !self.is_replicated() && !read_only;
+            return;
+        }
+        self.job.volumes.push(VolumeSpec {
+            path: format!(".{ANCHOR_VOLUME}"),
+            name: Some(ANCHOR_VOLUME.to_owned()).into(),
+            no_copy: true.into(),
+            read_only,
+            ..VolumeSpec::default()
+        });
+    }
+}

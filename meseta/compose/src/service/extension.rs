@@ -1,0 +1,128 @@
+//! The key `x-meseta`, which adds any fields of a job file to a service.
+
+use api::job_file::limits::MAX_LIST_ITEMS;
+use api::job_file::{CheckSpec, JobSpec, PortSpec, RouteSpec};
+use serde_json::Value;
+
+use super::ComposeService;
+use crate::document::YamlValue;
+use crate::key::ComposeKey;
+
+/// Fields whose entries are added to the translated ones. Other lists replace them.
+const GROWING_LISTS: [&str; 6] = ["after", "aliases", "constraints", "files", "ports", "volumes"];
+/// Fields that contain only strings, even if these look like numbers.
+const TEXT_FIELDS: [&str; 8] =
+    ["args", "command", "content", "env", "labels", "mode", "program", "variables"];
+
+fn to_json(key: &ComposeKey<'_>, is_text: bool) -> Value {
+    match key.value() {
+        YamlValue::Null => Value::Null,
+        YamlValue::Text { text, is_quoted } => {
+            let literal = text.parse::<Value>().ok().filter(|value| value.is_number() || value.is_boolean());
+            literal.filter(|_| !is_text && !is_quoted).unwrap_or_else(|| text.as_str().into())
+        }
+        YamlValue::List(_) => key.items().iter().map(|item| to_json(item, is_text)).collect(),
+        YamlValue::Map(_) => {
+            let entries = key.entries().into_iter();
+            entries
+                .map(|(name, entry)| (name, to_json(&entry, is_text || TEXT_FIELDS.contains(&name))))
+                .collect()
+        }
+    }
+}
+
+fn overlay(base: &mut Value, name: &str, addition: Value) {
+    match (base, addition) {
+        (Value::Object(fields), Value::Object(additions)) => {
+            for (name, value) in additions {
+                overlay(fields.entry(name.clone()).or_insert(Value::Null), &name, value);
+            }
+        }
+        (Value::Array(items), Value::Array(additions)) if GROWING_LISTS.contains(&name) => {
+            items.extend(additions)
+        }
+        (base, addition) => *base = addition,
+    }
+}
+
+/// Reads the table of a route, or `HOST[/PATH]`, or a list of those with the same path.
+fn route(key: &ComposeKey<'_>) -> Option<RouteSpec> {
+    if key.is_map() {
+        return serde_json::from_value(to_json(key, false))
+            .map_or_else(|error| key.fail(&format!("is invalid: {error}")), Some);
+    }
+    let mut route = RouteSpec::default();
+    for address in key.strings() {
+        let address = address.trim_start_matches("https://");
+        let paths: Vec<String> =
+            address.find('/').map(|start| address[start..].to_owned()).into_iter().collect();
+        if !route.hosts.is_empty() && paths != route.paths {
+            return key.fail("has different paths: write a mapping with the lists 'hosts' and 'paths'");
+        }
+        route.hosts.extend(address.split('/').next().map(str::to_owned));
+        route.paths = paths;
+    }
+    Some(route)
+}
+
+impl ComposeService<'_> {
+    pub(super) fn read_extension(&mut self) {
+        let extension = self.key.get("x-meseta");
+        let mut fields = extension.entries();
+        let routes = fields.remove("routes");
+        if fields.len() > MAX_LIST_ITEMS {
+            return extension.refuse("has more fields than a job file: remove the unknown ones");
+        }
+        for (name, key) in fields {
+            self.set_field(name, &key);
+        }
+        for (number, key) in routes.iter().flat_map(ComposeKey::entries) {
+            self.add_route(number, &key);
+        }
+        // With these, one file can serve Docker on a laptop, and the cluster.
+        if self.overrides("command") && !self.overrides("args") {
+            self.job.args.clear();
+        }
+        self.job.env.retain(|name, _| !self.job.secrets.contains_key(name));
+    }
+
+    fn set_field(&mut self, name: &str, key: &ComposeKey<'_>) {
+        if ["name", "application", "image"].contains(&name) {
+            return key.refuse("comes from the service: remove it");
+        }
+        let mut value = to_json(key, TEXT_FIELDS.contains(&name));
+        if name == "schedule" && value.is_string() {
+            value = Value::from_iter([("cron", value)]);
+        }
+        let mut job = self.job.to_json();
+        overlay(&mut job[name], name, value);
+        match JobSpec::parse_incomplete(&job.to_string()) {
+            Ok(job) => self.job = job,
+            Err(error) => {
+                for problem in error.problems {
+                    let remedy = problem.remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
+                    key.refuse(&format!("is invalid: {}{remedy}", problem.message));
+                }
+            }
+        }
+    }
+
+    fn add_route(&mut self, number: &str, key: &ComposeKey<'_>) {
+        let Ok(container_port) = number.parse::<u16>().map(Some) else {
+            return key.refuse(
+                "does not name a port of the container: write a line such as '8000: shop.example.com'",
+            );
+        };
+        let route = route(key).map(Box::new).into();
+        if let Some(port) = self.job.ports.iter_mut().find(|port| port.container_port == container_port) {
+            port.route = route;
+        } else {
+            self.job.ports.push(PortSpec { container_port, route, ..PortSpec::default() });
+        }
+        // Without a check, the ingress would send requests to an instance that does not listen yet.
+        if self.job.readiness.is_none() && self.is_service() {
+            self.job.readiness =
+                Some(Box::new(CheckSpec { port: key.convert(number), ..CheckSpec::default() }));
+        }
+    }
+}

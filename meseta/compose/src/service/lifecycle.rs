@@ -1,0 +1,269 @@
+//! When the tasks of a service start, become ready, restart and stop.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::job_file::{CheckSpec, JobKind, RestartCondition, Written};
+use protocol::notation::Span;
+
+use super::ComposeService;
+use crate::key::ComposeKey;
+use crate::project::ComposeProject;
+
+/// Default time between SIGTERM and SIGKILL. Source: Docker.
+const STOP_GRACE: &str = "10s";
+/// Default interval and timeout of a health check. Source: Docker.
+const CHECK_PERIOD: &str = "30s";
+/// Default number of failed probes after which a container is unhealthy. Source: Docker.
+const CHECK_RETRIES: u32 = 3;
+/// Default time between the probes of an instance that is not ready.
+const UNREADY_INTERVAL: &str = "2s";
+/// Number of retries of a one-shot service that Docker would restart without a limit.
+const ONE_SHOT_RETRIES: u32 = 10;
+
+fn span(constant: &str) -> Written<Span> {
+    constant.parse().expect("the default must be a duration")
+}
+
+/// Returns the type of the job for a service.
+pub(super) fn kind(project: &ComposeProject<'_>, name: &str, service: &ComposeKey<'_>) -> JobKind {
+    let extension = service.get("x-meseta");
+    let is_job = service.get("deploy").get("mode").text() == Some("replicated-job");
+    match extension.entry("type").and_then(|kind| kind.text()) {
+        _ if extension.entry("schedule").is_some() => JobKind::Scheduled,
+        Some("batch") => JobKind::Batch,
+        None if is_job || project.one_shots.contains(name) => JobKind::Batch,
+        _ => JobKind::Service,
+    }
+}
+
+/// Returns the probe of a health check, unless it is disabled or left to the image.
+fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
+    let test = healthcheck.get("test");
+    if healthcheck.get("disable").is_true() {
+        return None;
+    }
+    let words: Vec<&str> = test.items().iter().map(|word| word.raw().unwrap_or_default()).collect();
+    let mut check = CheckSpec::default();
+    match words.as_slice() {
+        [] if healthcheck.is_used() => {
+            healthcheck.warn("has no effect without 'test': copy the image's HEALTHCHECK there")
+        }
+        [] | ["NONE", ..] => {}
+        ["CMD", program @ ..] if !program.is_empty() => {
+            *check.program = program.iter().map(ToString::to_string).collect()
+        }
+        ["CMD-SHELL", line] | [line] => check.command = Some((*line).to_owned()),
+        ["CMD-SHELL", rest @ ..] => {
+            *check.program = ["/bin/sh", "-c"].iter().chain(rest).map(ToString::to_string).collect()
+        }
+        _ => test.refuse("has an unknown form: start the list with CMD, CMD-SHELL or NONE"),
+    }
+    Some(check).filter(CheckSpec::starts_process)
+}
+
+impl ComposeService<'_> {
+    pub(super) fn read_lifecycle(&mut self) {
+        self.read_replicas();
+        self.read_restart();
+        self.read_healthcheck();
+        self.read_dependencies();
+        self.job.kill_grace =
+            Some(self.key.get("stop_grace_period").parse().unwrap_or_else(|| span(STOP_GRACE)));
+        self.job.runtime.stop_signal = self.key.get("stop_signal").string();
+    }
+
+    fn read_replicas(&mut self) {
+        let mode = self.key.get("deploy").get("mode");
+        match mode.text() {
+            None | Some("replicated" | "replicated-job") => {
+                *self.job.every_agent = self.overrides("every_agent")
+            }
+            Some("global") => *self.job.every_agent = true,
+            Some(other) => {
+                mode.refuse(&format!("cannot be '{other}': choose replicated, global or replicated-job"))
+            }
+        }
+        let replicas = self.key.get("deploy").get("replicas").or(self.key.get("scale"));
+        let Some(count) = replicas.number::<u32>() else { return };
+        if *self.job.every_agent || self.overrides("autoscale") {
+            replicas.warn("has no effect: the cluster chooses the number of instances of this service");
+        } else if self.is_service() {
+            self.job.instances = Some(count);
+        } else if count != 1 {
+            self.job.array = replicas.convert(&format!("1-{count}"));
+        }
+    }
+
+    fn read_restart(&mut self) {
+        let policy = self.key.get("deploy").get("restart_policy");
+        let key = policy.get("condition").or(self.key.get("restart"));
+        let mut parts = key.text().unwrap_or("on-failure").splitn(2, ':');
+        let condition = parts.next().unwrap_or_default();
+        let written = parts.next().and_then(|count| key.convert::<u32>(count));
+        let mut attempts = policy.get("max_attempts").number().or(written).filter(|count| *count > 0);
+        let mut on = RestartCondition::Failure;
+        match condition {
+            "always" | "unless-stopped" | "any" => on = RestartCondition::Exit,
+            "on-failure" => {}
+            "no" | "none" | "false" => attempts = Some(0),
+            other => {
+                key.refuse(&format!("cannot be '{other}': choose no, on-failure, always or unless-stopped"))
+            }
+        }
+        if self.is_service() {
+            *self.job.restart.on = on;
+            *self.job.restart.attempts = attempts;
+        } else if key.is_set() || attempts.is_some() {
+            self.job.retries = attempts.unwrap_or(ONE_SHOT_RETRIES);
+        }
+        if *self.job.restart.attempts > Some(0) {
+            *self.job.restart.window = policy.get("window").period();
+        } else {
+            policy.without_effect(&["window"], "it needs a long-running service with 'max_attempts'");
+        }
+        if !self.is_service() && self.job.retries == 0 {
+            policy.without_effect(&["delay"], "the service is not restarted");
+        } else if let Some(delay) = policy.get("delay").period() {
+            self.job.restart.max_delay = delay.clone();
+            self.job.restart.delay = delay;
+        }
+    }
+
+    /// Docker does not kill an unhealthy container, so its health check is a readiness check.
+    fn read_healthcheck(&mut self) {
+        let key = self.key.get("healthcheck");
+        let interval = key.get("interval").period().unwrap_or_else(|| span(CHECK_PERIOD));
+        let timeout = key.get("timeout").period().unwrap_or_else(|| span(CHECK_PERIOD));
+        let unready = key.get("start_interval").period().unwrap_or_else(|| span(UNREADY_INTERVAL));
+        let retries = key.get("retries").number().filter(|count: &u32| *count > 0).unwrap_or(CHECK_RETRIES);
+        let start_period = key.get("start_period").period().map_or(Duration::ZERO, |period| period.0);
+        let Some(mut check) = probe(&key) else { return };
+        if !self.is_service() {
+            return key.warn("has no effect: the service runs to completion");
+        }
+        if self.overrides("readiness") {
+            return key.warn("has no effect: 'x-meseta.readiness' replaces it");
+        }
+        self.allow_update_time(&key, start_period);
+        *check.unready_interval = Some(unready).filter(|unready| unready.0 < interval.0);
+        *check.tolerated_failures = retries - 1;
+        self.job.readiness = Some(Box::new(CheckSpec { interval, timeout, ..check }));
+    }
+
+    /// Extends the deadline of updates if an instance needs a large part of it.
+    fn allow_update_time(&mut self, key: &ComposeKey<'_>, needed: Duration) {
+        let deadline = self.job.update.deadline.0;
+        if needed > deadline / 2
+            && let Some(longer) = key.convert(&Span(deadline + needed).to_string())
+        {
+            self.job.update.deadline = longer;
+        }
+    }
+
+    fn read_dependencies(&mut self) {
+        let mut awaited = BTreeMap::new();
+        for link in self.key.get("links").items() {
+            awaited.extend(link.text().and_then(|text| text.split(':').next()).map(|name| (name, link)));
+        }
+        awaited.extend(self.key.get("depends_on").entries());
+        for (name, key) in awaited {
+            if let Some(condition) = self.condition(name, &key) {
+                self.job.after.extend(key.convert(&format!("{condition}:{name}")));
+            }
+        }
+    }
+
+    /// Returns the condition of `after` with which the job waits for another service.
+    fn condition(&self, name: &str, key: &ComposeKey<'_>) -> Option<&'static str> {
+        let condition = key.long("condition");
+        let is_required = key.long("required").boolean() != Some(false);
+        if key.long("restart").is_true() {
+            key.without_effect(&["restart"], "a service retains its address when it is updated");
+        }
+        let Some(other) = self.project.services.get(name) else {
+            if is_required {
+                key.refuse(&format!(
+                    "needs the service '{name}': define it, or enable its profile with --profile"
+                ));
+            }
+            return None;
+        };
+        if [self.job.kind(), kind(self.project, name, other)].contains(&JobKind::Scheduled) {
+            key.warn("has no effect: a scheduled job starts at its own times");
+            return None;
+        }
+        match condition.text() {
+            None | Some("service_started") => Some("started"),
+            Some("service_completed_successfully") => Some("ok"),
+            Some("service_healthy") => {
+                if probe(&other.get("healthcheck")).is_none()
+                    && other.get("x-meseta").entry("readiness").is_none()
+                {
+                    condition.warn(&format!(
+                        "waits only for the start of '{name}': give it a 'healthcheck' with a 'test'"
+                    ));
+                }
+                Some("ok")
+            }
+            Some(_) => condition.fail(
+                "is unknown: choose service_started, service_healthy or service_completed_successfully",
+            ),
+        }
+    }
+
+    /// Lets an update stop this many old instances before it starts their replacements.
+    pub(super) fn stop_first(&mut self, at_once: u32) {
+        if !self.is_service() || *self.job.every_agent {
+            return;
+        }
+        self.job.update.max_surge = "0".parse().expect("zero must be a portion");
+        self.job.update.min_healthy = self.key.convert(&self.job.size().saturating_sub(at_once).to_string());
+    }
+
+    pub(super) fn read_update(&mut self) {
+        let deploy = self.key.get("deploy");
+        deploy.without_effect(&["rollback_config"], "a rollback follows 'update_config'");
+        if !self.is_service() {
+            return deploy.without_effect(&["update_config"], "the service runs to completion");
+        }
+        let key = deploy.get("update_config");
+        key.without_effect(
+            &["max_failure_ratio"],
+            "an update fails when its new instances do not become ready",
+        );
+        let periods = ["delay", "monitor"].map(|name| key.get(name).period());
+        if let Some(longest) = periods.into_iter().flatten().max_by_key(|period| period.0) {
+            self.allow_update_time(&key, longest.0);
+            self.job.update.min_healthy_time = longest;
+        }
+        match key.get("failure_action").text() {
+            None | Some("rollback") => {}
+            Some("pause") => self.job.update.auto_rollback = false,
+            Some(_) => key.without_effect(
+                &["failure_action"],
+                "a failed update is rolled back, or paused with 'pause'",
+            ),
+        }
+        if self.job.is_exclusive() || *self.job.every_agent {
+            return key.without_effect(
+                &["order", "parallelism"],
+                "the instances of this service stop first, one at a time",
+            );
+        }
+        let parallelism = key.get("parallelism");
+        let at_once =
+            parallelism.number::<u32>().map(|count| if count == 0 { self.job.size() } else { count });
+        match key.get("order").text() {
+            Some("stop-first") => self.stop_first(at_once.unwrap_or(1)),
+            None if self.job.update.min_healthy.is_some() => self.stop_first(at_once.unwrap_or(1)),
+            None | Some("start-first") => {
+                self.job.update.min_healthy = None;
+                if let Some(surge) = at_once.and_then(|count| parallelism.convert(&count.to_string())) {
+                    self.job.update.max_surge = surge;
+                }
+            }
+            Some(_) => key.get("order").refuse("is unknown: choose start-first or stop-first"),
+        }
+    }
+}

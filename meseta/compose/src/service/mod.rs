@@ -1,0 +1,111 @@
+//! Translates one service into a job. Each module reads a group of keys.
+
+mod binds;
+mod container;
+mod extension;
+mod files;
+mod lifecycle;
+mod mounts;
+mod network;
+mod ports;
+mod process;
+mod resources;
+
+use std::collections::BTreeMap;
+
+use api::application::SecretOrigin;
+use api::job_file::{JobKind, JobSpec};
+
+pub(crate) use binds::WrittenPaths;
+pub(crate) use container::ulimits;
+pub(crate) use network::{check_networks, extra_hosts};
+pub(crate) use process::passed_variables;
+
+use crate::key::ComposeKey;
+use crate::project::ComposeProject;
+
+/// The network of the agent, as an application names it.
+const HOST_NETWORK: &str = "host";
+
+/// A service, with the part of its job that is translated so far.
+pub(crate) struct ComposeService<'a> {
+    project: &'a ComposeProject<'a>,
+    name: &'a str,
+    key: ComposeKey<'a>,
+    job: JobSpec,
+}
+
+impl<'a> ComposeService<'a> {
+    pub(crate) fn new(project: &'a ComposeProject<'a>, name: &'a str, key: ComposeKey<'a>) -> Self {
+        let mut job = JobSpec {
+            name: name.into(),
+            kind: Some(lifecycle::kind(project, name, &key)),
+            ..JobSpec::default()
+        };
+        job.runtime.docker_defaults = true;
+        Self { project, name, key, job }
+    }
+
+    /// Returns the job, and adds the secrets that it needs to those of the application.
+    pub(crate) fn translate(
+        mut self,
+        written: &WrittenPaths,
+        secrets: &mut BTreeMap<String, SecretOrigin>,
+    ) -> JobSpec {
+        let earlier_problems = self.key.log.problem_count();
+        self.read_process();
+        self.read_lifecycle();
+        self.read_resources();
+        self.read_network();
+        self.read_ports();
+        self.read_container();
+        self.read_mounts(written);
+        self.read_files(secrets);
+        self.read_update();
+        self.read_extension();
+        self.check_other_keys();
+        self.job.network.take_if(|name| name == HOST_NETWORK);
+        if self.key.log.problem_count() == earlier_problems {
+            self.validate();
+        }
+        self.job.network.get_or_insert_with(|| HOST_NETWORK.to_owned());
+        self.job
+    }
+
+    fn is_service(&self) -> bool {
+        self.job.kind() == JobKind::Service
+    }
+
+    /// Reports whether `x-meseta` sets a field of the job.
+    fn overrides(&self, field: &str) -> bool {
+        self.key.get("x-meseta").entry(field).is_some_and(|key| key.is_used())
+    }
+
+    fn is_replicated(&self) -> bool {
+        self.job.instances > Some(1) || *self.job.every_agent || self.overrides("autoscale")
+    }
+
+    fn check_other_keys(&self) {
+        let key = &self.key;
+        key.without_effect(&["logging"], "agents store and rotate the output, and 'meseta logs' shows it");
+        key.without_effect(&["attach"], "'meseta up' shows no output of the services");
+        key.without_effect(&["develop"], "run 'meseta up' again after a change");
+        key.without_effect(
+            &["isolation", "credential_spec", "cpu_percent", "cpu_count"],
+            "it is for Windows",
+        );
+        key.unsupported(&["post_start", "pre_stop"], "run the command from the entrypoint of the service");
+        key.unsupported(&["pre_start"], "use 'before_update' in 'x-meseta'");
+        key.unsupported(&["models", "provider"], "run that program as a service with an image");
+        key.unsupported(&["use_api_socket"], "mount /var/run/docker.sock of an agent that has Docker");
+    }
+
+    /// Applies the rules of job files, and reports a violation at the key of the same name if there is one.
+    fn validate(&self) {
+        let Err(error) = self.job.validate_new() else { return };
+        let extension = self.key.get("x-meseta");
+        let key =
+            error.field.split('.').find_map(|name| extension.entry(name).or_else(|| self.key.entry(name)));
+        key.as_ref().unwrap_or(&self.key).refuse(&format!("cannot run, because the job's {error}"));
+    }
+}

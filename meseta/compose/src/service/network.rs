@@ -1,0 +1,140 @@
+//! The network and the names of a service.
+
+use std::collections::BTreeMap;
+
+use protocol::container::CLUSTER_NETWORK;
+
+use super::ComposeService;
+use crate::key::ComposeKey;
+
+const MANAGED: &str = "the cluster manages its network";
+
+/// Reports the parts of the top-level `networks` that the cluster's one network does not have.
+pub(crate) fn check_networks(networks: &ComposeKey<'_>) {
+    let all = networks.entries();
+    if all.len() > 1 {
+        networks.warn("do not separate the services: all containers of a team can reach each other");
+    }
+    for network in all.values() {
+        network.get("name");
+        network.get("attachable");
+        network.without_effect(&["external"], "reach the services of other applications by their full names");
+        network.without_effect(&["internal"], "containers can connect to addresses outside the cluster");
+        network.without_effect(&["ipam", "driver_opts", "enable_ipv4", "enable_ipv6", "labels"], MANAGED);
+        if !matches!(network.get("driver").text(), None | Some("bridge" | "overlay" | "default")) {
+            network.unsupported(
+                &["driver"],
+                "remove it, and use 'network_mode: host' or a CNI network in 'x-meseta'",
+            );
+        }
+    }
+}
+
+/// Returns the addresses of `extra_hosts` by name.
+pub(crate) fn extra_hosts(key: &ComposeKey<'_>) -> BTreeMap<String, String> {
+    let mut hosts = BTreeMap::new();
+    let mut add = |name: &str, address: &str| {
+        let address = address.trim().trim_matches(['[', ']']);
+        if hosts.insert(name.to_owned(), address.to_owned()).is_some_and(|earlier| earlier != address) {
+            key.warn(&format!("gives '{name}' only the last of its addresses"));
+        }
+    };
+    for item in key.items() {
+        if item.is_map() {
+            for (name, addresses) in item.entries() {
+                addresses.strings().iter().for_each(|address| add(name, address));
+            }
+        } else if let Some((name, address)) = item.text().and_then(|text| text.split_once(['=', ':'])) {
+            add(name, address);
+        } else {
+            item.refuse("has no address: write NAME=ADDRESS");
+        }
+    }
+    hosts
+}
+
+impl ComposeService<'_> {
+    pub(super) fn read_network(&mut self) {
+        self.job.network = Some(CLUSTER_NETWORK.to_owned());
+        let mode = self.key.get("network_mode");
+        match mode.text() {
+            None | Some("bridge" | "default") => {}
+            Some("host") => {
+                self.job.network = None;
+                // A second copy on the same agent could not open the ports of the first one.
+                self.stop_first(1);
+                if self.job.instances > Some(1) {
+                    self.job.constraints.extend(mode.convert("hostname UNIQUE"));
+                }
+            }
+            Some("none") => mode.refuse("cannot be 'none': remove it if the service may use the cluster's network"),
+            Some(other) => mode.refuse(&format!("cannot be '{other}': remove it, and connect to other services by their names instead of localhost")),
+        }
+        self.job.runtime.extra_hosts = extra_hosts(&self.key.get("extra_hosts"));
+        self.job.runtime.dns = self.key.get("dns").strings();
+        self.job.runtime.dns_search = self.key.get("dns_search").strings();
+        self.job.runtime.dns_search.retain(|domain| domain != ".");
+        self.key.without_effect(&["dns_opt", "mac_address"], MANAGED);
+        self.key.unsupported(
+            &["external_links"],
+            "remove it, and use the full name of the other application's service",
+        );
+        let deploy = self.key.get("deploy");
+        if deploy.get("endpoint_mode").text() != Some("vip") {
+            deploy.without_effect(&["endpoint_mode"], "the name of a service leads to its virtual address");
+        }
+        self.read_hostname();
+        self.read_aliases();
+    }
+
+    fn read_hostname(&mut self) {
+        let key = self.key.get("hostname");
+        let domain = self.key.get("domainname").text().map(|domain| format!(".{domain}"));
+        match key.text() {
+            None => self.key.without_effect(&["domainname"], "it needs 'hostname'"),
+            Some(name) if name.contains("{{") => {
+                key.warn("has no effect: the templates of Docker Swarm are not expanded")
+            }
+            Some(name) => self.job.hostname = Some(format!("{name}{}", domain.unwrap_or_default())),
+        }
+    }
+
+    fn read_aliases(&mut self) {
+        let mut aliases = self.project.linked_names.get(self.name).cloned().unwrap_or_default();
+        aliases.extend(self.key.get("container_name").string());
+        if let Some(full) = &self.job.hostname {
+            aliases.insert(full.clone());
+            aliases.extend(self.key.get("hostname").string());
+        }
+        for network in self.key.get("networks").entries().values() {
+            aliases.extend(network.get("aliases").strings());
+            network.without_effect(
+                &["ipv4_address", "ipv6_address"],
+                &format!(
+                    "the cluster chooses the addresses, so other services must use the name '{}'",
+                    self.name
+                ),
+            );
+            network.without_effect(
+                &[
+                    "link_local_ips",
+                    "mac_address",
+                    "driver_opts",
+                    "priority",
+                    "gw_priority",
+                    "interface_name",
+                ],
+                MANAGED,
+            );
+        }
+        aliases.remove(self.name);
+        if self.is_service() && self.job.network.is_some() && !self.overrides("network") {
+            self.job.discovery.aliases = aliases.into_iter().collect();
+        } else {
+            self.key.without_effect(
+                &["container_name"],
+                "only long-running services in the cluster's network have names in DNS",
+            );
+        }
+    }
+}

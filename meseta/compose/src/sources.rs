@@ -1,0 +1,116 @@
+//! The files, the variables and the name of a project.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use crate::document::{ComposeFile, ProjectReader, YamlNode, project_variables, without_dots};
+use crate::key::ComposeKey;
+use crate::project::ComposeProject;
+use crate::remarks::RemarkLog;
+use crate::{ComposeApplication, ComposeError};
+
+const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+/// Returns the Compose file of a directory and its override file, as far as they exist.
+pub fn default_files(directory: &Path) -> Vec<PathBuf> {
+    let first = |infix: &str| {
+        let names = ["compose", "docker-compose"]
+            .map(|stem| ["yaml", "yml"].map(|end| format!("{stem}{infix}.{end}")));
+        names.iter().flatten().map(|name| directory.join(name)).find(|path| path.is_file())
+    };
+    let Some(main) = first("") else { return Vec::new() };
+    std::iter::once(main).chain(first(".override")).collect()
+}
+
+/// Everything that the user has chosen about a project.
+#[derive(Clone, Default)]
+pub struct ComposeSources {
+    /// The absolute directory of the project, which is that of its first file.
+    pub directory: PathBuf,
+    /// The Compose files. Each one overrides those before it.
+    pub files: Vec<PathBuf>,
+    /// The environment of the command, and the variables of its flags.
+    pub variables: BTreeMap<String, String>,
+    /// The files of further variables. Default: `.env`.
+    pub env_files: Vec<PathBuf>,
+    /// The profiles to enable. Default: those in `COMPOSE_PROFILES`.
+    pub profiles: Vec<String>,
+    /// The name of the application, if it replaces that of the project.
+    pub name: Option<String>,
+}
+
+impl ComposeSources {
+    /// Reads the project, and translates it.
+    ///
+    /// # Errors
+    /// All problems of the files.
+    pub fn load(&self) -> Result<ComposeApplication, ComposeError> {
+        let log = RemarkLog::default();
+        let Some(mut translated) = self.translate(&log).filter(|_| log.problem_count() == 0) else {
+            return Err(log.into_error());
+        };
+        translated.application.notes = log.warnings().iter().map(ToString::to_string).collect();
+        Ok(translated)
+    }
+
+    /// Returns the name of the application, also if its services lack variables or files.
+    ///
+    /// # Errors
+    /// A file cannot be read as YAML.
+    pub fn application_name(&self) -> Result<String, ComposeError> {
+        let log = RemarkLog::default();
+        let context = self.context(&log);
+        self.find_name(&context, &log).ok_or_else(|| log.into_error())
+    }
+
+    /// Returns the files that the variable `COMPOSE_FILE` names.
+    ///
+    /// # Errors
+    /// A file of variables is invalid.
+    pub fn files_of_variable(&self) -> Result<Vec<PathBuf>, ComposeError> {
+        let log = RemarkLog::default();
+        let variables = self.context(&log).variables;
+        if log.problem_count() > 0 {
+            return Err(log.into_error());
+        }
+        let names = variables.get("COMPOSE_FILE").into_iter().flat_map(|names| names.split_terminator(':'));
+        Ok(names.map(|name| self.directory.join(name)).collect())
+    }
+
+    fn context(&self, log: &RemarkLog) -> ComposeFile {
+        let directory = without_dots(&self.directory);
+        let variables = Rc::new(project_variables(&directory, &self.env_files, &self.variables, log));
+        ComposeFile { path: self.files.first().cloned().unwrap_or_default(), directory, variables }
+    }
+
+    fn find_name(&self, context: &ComposeFile, log: &RemarkLog) -> Option<String> {
+        let of_variable = context.variables.get(NAME_VARIABLE).filter(|name| !name.is_empty());
+        if let Some(name) = self.name.as_ref().or(of_variable) {
+            return Some(name.clone());
+        }
+        let mut name = context.directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        for path in &self.files {
+            let root = ProjectReader { log, depth: 0 }
+                .read_file(ComposeFile { path: path.clone(), ..context.clone() })?;
+            if let Some(written) = root.get("name").and_then(YamlNode::text).filter(|text| !text.is_empty()) {
+                name = written.to_lowercase();
+            }
+        }
+        name.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        Some(name.trim_start_matches(['-', '_']).to_owned())
+    }
+
+    fn translate(&self, log: &RemarkLog) -> Option<ComposeApplication> {
+        let mut context = self.context(log);
+        // The files can use the name as a variable, so they are read twice. The second pass reports their problems.
+        let name = self.find_name(&context, &RemarkLog::default()).unwrap_or_default();
+        Rc::make_mut(&mut context.variables).insert(NAME_VARIABLE.to_owned(), name.clone());
+        let tree = ProjectReader { log, depth: 0 }.read(&self.files, &context)?;
+        let mut profiles: BTreeSet<&str> = self.profiles.iter().map(String::as_str).collect();
+        if let Some(listed) = context.variables.get("COMPOSE_PROFILES").filter(|_| profiles.is_empty()) {
+            profiles.extend(listed.split_terminator(',').map(str::trim));
+        }
+        Some(ComposeProject::new(ComposeKey::new(&tree, "", log), &profiles)?.translate(name))
+    }
+}

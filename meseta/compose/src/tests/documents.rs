@@ -1,0 +1,109 @@
+//! Tests of variables, and of projects with several files.
+
+use super::*;
+
+#[test]
+fn variables_are_substituted() {
+    for (written, value) in [
+        ("$SET/${SET}x", "shell/shellx"),
+        ("${EMPTY:-a}|${EMPTY-a}|${UNSET-a}", "a||a"),
+        ("${SET:+a}|${EMPTY:+a}|${EMPTY+a}", "a||a"),
+        ("${UNSET:-${EMPTY:-{é}}}", "{é}"),
+        ("${SET:-${UNSET:?unused}}", "shell"),
+        ("$$SET $1 $(date) $", "$SET $1 $(date) $"),
+        ("$COMPOSE_PROJECT_NAME", "myshop"),
+    ] {
+        assert_eq!(job(&format!("environment: {{A: '{written}'}}")).env["A"], value);
+    }
+    assert_warned(&with_keys("user: '$U:$G'"), "the variable U is not set");
+    assert_refused(&with_keys("user: '${U:?choose}'"), "U is required (choose)");
+    assert_refused(&with_keys("user: '${U'"), "lacks its '}'");
+}
+
+#[test]
+fn files_of_variables_follow_the_rules_of_compose() {
+    let files = r#"=== .env
+SET=file
+DOT=dot
+=== web.env
+# A comment.
+export A=two words # and a comment
+B='$SET#'
+C="${A:-x}\n\$
+end"
+D=file"#;
+    let keys = "env_file: [web.env, {path: none, required: false}], environment: [D=1, SET, DOT, UNSET]";
+    let env = r#"env = {A = 'two words', B = '$SET#', C = "two words\n$\nend", D = '1', SET = 'shell', DOT = 'dot'}"#;
+    assert_eq!(jobs(&(with_keys(keys) + files))[0].env, expected(env).env);
+}
+
+#[test]
+fn an_override_file_merges_replaces_and_resets() {
+    let text = "
+x-base: &base {image: nginx, user: a, command: [a, b]}
+services:
+  web: {<<: *base, environment: [A=1, B=1], ports: ['80:80'], dns: 1.1.1.1, volumes: ['/a:/x:ro']}
+=== compose.override.yml
+services:
+  web:
+    environment: {B: 2}
+    command: [
+      c
+    ]
+    ports: ['80:80', '81:81']
+    dns: !override [8.8.8.8]
+    user: !reset
+    volumes: ['/b:/x/:ro']";
+    let keys =
+        "environment: [A=1, B=2], command: c, ports: ['80:80', '81:81'], dns: 8.8.8.8, volumes: ['/b:/x:ro']";
+    assert_eq!(jobs(text), [job(keys)]);
+}
+
+#[test]
+fn extended_and_included_files_have_their_own_directories() {
+    let text = "
+include: [db/compose.yaml]
+services:
+  web: {extends: {file: base/all.yaml, service: b}}
+=== base/all.yaml
+services: {a: {image: nginx, env_file: a.env}, b: {extends: a}}
+=== base/a.env
+A=1
+=== db/compose.yaml
+services: {db: {image: 'postgres:$TAG'}}
+=== db/.env
+TAG=15";
+    let jobs = jobs(text);
+    assert_eq!(jobs[0].image.as_deref(), Some("postgres:15"));
+    assert_eq!(jobs[1].env["A"], "1");
+}
+
+#[test]
+fn profiles_select_services() {
+    let text = "services: {a: {image: a}, b: {image: b, profiles: [debug]}}";
+    assert_eq!(jobs(text).len(), 1);
+    assert_eq!(jobs(&format!("{text}\n=== .env\nCOMPOSE_PROFILES=debug")).len(), 2);
+}
+
+#[test]
+fn all_problems_are_reported_with_their_lines() {
+    let text = "services:\n  a:\n    image: a\n    enviroment: []\n    deploy:\n      replicas: many\n      color: red";
+    let problems = load(text).err().unwrap().problems;
+    assert_eq!(problems.iter().map(|problem| problem.line).collect::<Vec<_>>(), [4, 6, 7]);
+    assert!(problems[0].message.ends_with("did you mean 'environment'?"));
+}
+
+#[test]
+fn cycles_and_explosive_files_are_refused() {
+    assert_refused("include: [compose.yaml, compose.yaml]", "leads back to itself");
+    assert_refused(&with_keys("extends: web"), "leads back to itself");
+    assert_refused("a: &a [*a]", "invalid YAML");
+    assert_refused(&"[".repeat(10_000), "invalid YAML");
+    assert_refused(&with_keys("env_file: /dev/zero"), "too large");
+    assert_refused(&format!("a: 1\n=== .env\nA=aaaa\n{}", "A=$A$A\n".repeat(60)), "too large");
+    let mut aliases = format!("a0: &a0 {}\n", "a".repeat(10_000));
+    for level in 1..25 {
+        aliases += &format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1);
+    }
+    assert_refused(&aliases, "expands to more than");
+}

@@ -1,0 +1,113 @@
+//! Tests of the keys of a service.
+
+use api::job_file::JobKind;
+
+use super::*;
+
+#[test]
+fn a_plain_service_has_the_defaults_of_docker() {
+    let fields = "name = 'web'\ntype = 'service'\nimage = 'nginx'\nnetwork = 'cluster'\nkill_grace = '10s'\n\
+                  restart.on = 'failure'\nruntime.docker_defaults = true";
+    assert_eq!(job(""), expected(fields));
+}
+
+#[test]
+fn commands_run_without_a_shell() {
+    assert_eq!(job(r#"command: "serve 'a b' #c""#).args, ["serve", "a b", "#c"]);
+    assert_eq!(
+        job("entrypoint: sh -c, command: [a b]").command,
+        expected("command = ['sh', '-c', 'a b']").command
+    );
+    assert_eq!(job("entrypoint: '', command: a").command, expected("command = ['a']").command);
+}
+
+#[test]
+fn a_health_check_decides_readiness_and_never_kills() {
+    let job = job("healthcheck: {test: [CMD, /probe, -q], interval: 1m30s, retries: 5}");
+    let fields = "[readiness]\nprogram = ['/probe', '-q']\ninterval = '90s'\ntimeout = '30s'\n\
+                  unready_interval = '2s'\ntolerated_failures = 4";
+    assert_eq!(job.readiness, expected(fields).readiness);
+    assert_eq!(job.health, None);
+}
+
+#[test]
+fn dependencies_give_an_order_and_names() {
+    let text = "
+services:
+  api: {image: a, links: ['db:sql'], depends_on: {migrate: {condition: service_completed_successfully}}}
+  db: {image: a, container_name: shop_db, healthcheck: {test: 'true'}}
+  migrate: {image: a, depends_on: {db: {condition: service_healthy}}}";
+    let jobs = jobs(text);
+    assert_eq!(jobs[0].after, expected("after = ['started:db', 'ok:migrate']").after);
+    assert_eq!(jobs[1].discovery.aliases, ["shop_db", "sql"]);
+    assert_eq!(jobs[2].kind(), JobKind::Batch);
+}
+
+#[test]
+fn ports_are_published_no_wider_than_written() {
+    for (written, port) in [
+        ("'8080:80'", "{container_port = 80, service_port = 8080}"),
+        ("'127.0.0.1:81:80'", "{container_port = 80, service_port = 81, loopback = true}"),
+        (
+            "{host_ip: '::1', published: 81, target: 80}",
+            "{container_port = 80, service_port = 81, loopback = true}",
+        ),
+        ("'127.0.0.1::80'", ""),
+        ("80", "{container_port = 80, on_host = true}"),
+        ("'53:53', '53:53/udp'", "{container_port = 53, service_port = 53, protocol = 'udp,tcp'}"),
+        ("'1-2:3-4'", "{container_port = 3, service_port = 1}, {container_port = 4, service_port = 2}"),
+    ] {
+        assert_eq!(job(&format!("ports: [{written}]")).ports, expected(&format!("ports = [{port}]")).ports);
+    }
+}
+
+#[test]
+fn resources_and_placement_are_translated() {
+    let job =
+        job("mem_limit: 67108864, deploy: {placement: {constraints: [node.labels.disk==ssd]}, resources: \
+                   {limits: {cpus: '1.5'}, reservations: {devices: [{capabilities: [gpu], count: 2}]}}}");
+    let wanted = expected(
+        "resources = {mem = 64, gpus = 2}\nlimits = {mem = 64, cpus = 1.5}\nconstraints = ['disk == ssd']",
+    );
+    assert_eq!(job.resources, wanted.resources);
+    assert_eq!(job.limits, wanted.limits);
+    assert_eq!(job.constraints, wanted.constraints);
+}
+
+#[test]
+fn the_extension_adds_fields_of_job_files() {
+    let web = job("environment: [A=1], x-meseta: {env: {B: 2}, priority: 3, routes: {80: shop.example/api}}");
+    let wanted = expected(
+        "env = {A = '1', B = '2'}\nports = [{container_port = 80, route = {hosts = ['shop.example'], paths = ['/api']}}]",
+    );
+    assert_eq!(web.env, wanted.env);
+    assert_eq!(web.ports, wanted.ports);
+    assert_eq!(web.priority, 3);
+    assert!(web.readiness.is_some());
+    assert_eq!(job("restart: always, x-meseta: {schedule: '0 3 * * *'}").kind(), JobKind::Scheduled);
+}
+
+#[test]
+fn services_share_a_built_image() {
+    let text = "services: {a: {image: shop, build: {target: last, args: [SET]}}, b: {image: 'shop:latest'}}";
+    let builds = load(text).unwrap().builds;
+    assert_eq!(builds["b"].options, ["--target=last", "--build-arg=SET=shell"]);
+}
+
+#[test]
+fn keys_that_are_not_honored_are_named() {
+    assert_warned(&with_keys("logging: {driver: syslog}"), "'services.web.logging' has no effect");
+    for (keys, problem) in [
+        ("ports: ['10.0.0.1:80:80']", "ports' cannot be published only on 10.0.0.1"),
+        ("ports: ['1-65535:1-65535']", "ports' has more than"),
+        ("network_mode: 'service:vpn'", "network_mode' cannot be"),
+        ("post_start: [{command: a}]", "post_start' is not supported"),
+        ("depends_on: [db]", "depends_on.db' needs the service"),
+        ("volumes: ['data:/data']", "volumes' uses 'data', which is not defined"),
+        ("sysctls: [vm.swappiness=1]", "sysctls"),
+        ("x-meseta: {shedule: {}}", "x-meseta.shedule' is invalid"),
+        ("deploy: {x-meseta: {}}", "x-meseta' is in the wrong place"),
+    ] {
+        assert_refused(&with_keys(keys), problem);
+    }
+}

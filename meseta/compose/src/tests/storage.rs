@@ -1,0 +1,58 @@
+//! Tests of volumes, secrets and configs.
+
+use api::application::SecretOrigin;
+
+use super::*;
+
+#[test]
+fn each_kind_of_mount_gets_its_kind_of_volume() {
+    for (written, volume) in [
+        ("data:/x", "name = 'data'"),
+        ("old:/x:ro", "name = '/old', read_only = true"),
+        ("/x", "name = 'anonymous.web', subpath = '_2f_x'"),
+        ("./new/db:/x", "name = 'dir.new', subpath = 'db', no_copy = true"),
+        ("../new:/x", "name = 'parent.dir.new', no_copy = true"),
+        ("./conf:/x", "name = 'dir.conf', local = './conf'"),
+        ("./conf:/x:ro", "local = './conf', read_only = true"),
+        ("./conf/a:/x", "local = './conf/a', scratch = true"),
+        (".:/x", "local = '.', scratch = true"),
+        ("/etc/localtime:/x", "host_path = '/etc/localtime'"),
+    ] {
+        let text = with_keys(&format!("volumes: ['{written}']"))
+            + "volumes: {data: , old: {external: true}}\n=== conf/a";
+        assert_eq!(
+            jobs(&text)[0].volumes,
+            expected(&format!("volumes = [{{path = '/x', {volume}}}]")).volumes
+        );
+    }
+}
+
+#[test]
+fn a_reader_sees_the_directory_that_another_service_writes() {
+    let jobs =
+        jobs("services: {a: {image: a, volumes: ['./up/a:/x']}, b: {image: a, volumes: ['./up:/x:ro']}}");
+    assert!(jobs[0].has_named_volumes());
+    assert_eq!(jobs[0].named_volumes(), jobs[1].named_volumes());
+}
+
+#[test]
+fn a_database_in_a_host_path_neither_moves_nor_runs_twice() {
+    let anywhere = job("volumes: ['/mnt/db:/x']");
+    assert!(anywhere.has_named_volumes() && anywhere.is_exclusive());
+    let placed = job("volumes: ['/mnt/db:/x'], x-meseta: {constraints: [hostname == a]}");
+    assert!(!placed.has_named_volumes() && placed.is_exclusive());
+}
+
+#[test]
+fn secrets_and_configs_become_files() {
+    let text = with_keys("secrets: [a, {source: b, target: /key, mode: 0400, uid: '7'}], configs: [c]")
+        + "secrets: {a: {environment: SET}, b: {external: true, name: tls}}\nconfigs: {c: {content: '{{ $SET }}'}}";
+    let application = load(&text).unwrap().application;
+    let files = "files = [{path = '/c', content = '{{ shell }}'}, {path = '/key', secret = 'tls', mode = '400', uid = 7}, \
+                 {path = '/run/secrets/a', secret = 'a'}]";
+    assert_eq!(application.jobs[0].files, expected(files).files);
+    assert_eq!(
+        application.secrets.into_values().collect::<Vec<_>>(),
+        [SecretOrigin::Value("shell".to_owned())]
+    );
+}
