@@ -14,6 +14,8 @@ use crate::{AgentId, AgentInfo, Amounts, Label, OfferId, Resources, Role, TaskSt
 pub const PLANNING_LABEL: &str = "meseta.planning";
 /// The label of a task that its planning framework moves off a draining agent. The drain waits for the task's end.
 pub const MOVABLE_LABEL: &str = "meseta.movable";
+/// The label of a planning framework's task that serves its host. A drain neither kills the task nor waits for it.
+pub const RESIDENT_LABEL: &str = "meseta.resident";
 /// The start of an ID that names an agent and a role in place of an offer.
 const DIRECT_PREFIX: &str = "direct:";
 /// The label of a status update with a [`LaunchConflict`].
@@ -158,4 +160,10 @@ pub struct RolePolicy {
     pub preemptible: BTreeSet<Role>,
     /// The master's `--preemption_notice`.
     pub preemption_notice: Option<Duration>,
+}
+
+/// Reports whether a task stays on a drained agent. Only a planning framework, which needs a privilege, can ask for that.
+pub fn is_resident(framework: &crate::FrameworkInfo, task: &crate::Task) -> bool {
+    let is_planning = |label: &Label| label.key == PLANNING_LABEL && label.value.as_deref() == Some("true");
+    task.labels.iter().any(|label| label.key == RESIDENT_LABEL) && framework.labels.iter().any(is_planning)
 }

@@ -9,7 +9,7 @@
 //! A batch job pauses as a whole, because an array would otherwise continue at full speed with its next
 //! positions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::job_file::{JobId, JobKind};
@@ -26,7 +26,7 @@ use crate::limits::{
 
 /// Returns the key of a service's instance in [`JobRecord::retries`]. Instances of a very large service share keys,
 /// because the record must fit into a value of the store.
-fn instance_key(template: u64, position: u32) -> u64 {
+pub(super) fn instance_key(template: u64, position: u32) -> u64 {
     (template << u32::BITS) | (u64::from(position) % MAX_RETRYING as u64)
 }
 
@@ -125,7 +125,11 @@ impl Jobs {
                 policy.delay_after(previous).max(task.min_delay())
             });
         } else if task.started_at.is_some_and(|start| now.since(start) >= SHORT_RUN) {
-            *retry = Retry { restarts: retry.restarts.saturating_add(retry.failures), ..Retry::default() };
+            *retry = Retry {
+                restarts: retry.restarts.saturating_add(retry.failures),
+                limit: retry.limit,
+                ..Retry::default()
+            };
         }
     }
 
@@ -136,21 +140,57 @@ impl Jobs {
         template: u64,
         is_wanted: impl Fn(&Retry) -> bool,
     ) -> BTreeSet<u32> {
-        let size = self.size(name);
+        let roster = self.rosters.get(name);
+        let last_post = roster.and_then(|roster| roster.keys().next_back());
+        let size = last_post.map_or_else(|| self.size(name), |last| last + 1);
         let own =
             self.tables.jobs[name].retries.range(instance_key(template, 0)..instance_key(template + 1, 0));
         own.filter(|(_, retry)| is_wanted(retry))
             .flat_map(|(key, _)| (*key as u32..size).step_by(MAX_RETRYING))
+            .filter(|position| roster.is_none_or(|roster| roster.contains_key(position)))
             .collect()
     }
 
     /// Returns the positions of a service that wait for the end of their backoff.
     pub(super) fn delayed_positions(&self, name: &JobId, template: u64) -> BTreeSet<u32> {
-        let mut delayed = self.positions_where(name, template, |retry| retry.at > self.now);
-        for task in self.tasks(name).filter(|task| task.template == template && self.stays(name, task)) {
-            delayed.remove(&task.position);
+        self.vacant_positions_where(name, template, |retry| retry.at > self.now)
+    }
+
+    /// Returns the positions of a service that get no task now, or none at all.
+    pub(super) fn idle_positions(&self, name: &JobId, template: u64) -> BTreeSet<u32> {
+        self.vacant_positions_where(name, template, |retry| retry.at > self.now || retry.is_final())
+    }
+
+    /// As [`Self::positions_where`], but without the positions that have a task.
+    pub(super) fn vacant_positions_where(
+        &self,
+        name: &JobId,
+        template: u64,
+        is_wanted: impl Fn(&Retry) -> bool,
+    ) -> BTreeSet<u32> {
+        let mut vacant = self.positions_where(name, template, is_wanted);
+        if vacant.is_empty() {
+            return vacant;
         }
-        delayed
+        for task in self.tasks(name).filter(|task| task.template == template && self.stays(name, task)) {
+            vacant.remove(&task.position);
+        }
+        vacant
+    }
+
+    /// Returns the last agent of each instance of a service that has failed or finished, by position.
+    pub(super) fn last_agents(&self, name: &JobId, template: u64) -> BTreeMap<u32, AgentId> {
+        let own =
+            self.tables.jobs[name].retries.range(instance_key(template, 0)..instance_key(template + 1, 0));
+        own.filter_map(|(key, retry)| Some((*key as u32, retry.agents.first()?.clone()))).collect()
+    }
+
+    /// Removes the record of an instance's failures.
+    pub(super) fn forget_failures(&mut self, name: &JobId, template: u64, position: u32) {
+        let key = instance_key(template, position);
+        if self.tables.jobs[name].retries.contains_key(&key) {
+            self.tables.jobs.edit(name).retries.remove(&key);
+        }
     }
 
     /// Reports whether an instance of a service's current version keeps failing.

@@ -271,7 +271,7 @@ impl Jobs {
         if let Some(schedule) = &spec.schedule {
             return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
         }
-        let lacks_tasks = self.size(name) > 0 && self.tasks(name).next().is_none();
+        let lacks_tasks = self.unfinished_size(name) > 0 && self.tasks(name).next().is_none();
         if self.is_paused(name) {
             JobState::Paused
         } else if self.is_failing(name) {

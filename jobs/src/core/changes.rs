@@ -128,6 +128,13 @@ impl Jobs {
         // The earlier version may have other receivers, or none. Those who watched the update must learn of its end.
         let replaced = self.current(name).clone();
         self.install_without_canaries(JobVersion { template, note: note.clone(), digests, ..version })?;
+        // The database is ahead of an older version, whose migration would reject it.
+        if is_running_service
+            && template < replaced.template
+            && self.current(name).spec.before_update.is_some()
+        {
+            self.tables.jobs.edit(name).released = true;
+        }
         self.publish_for(&replaced, EventKind::RolledBack, &note);
         Ok(())
     }
@@ -158,6 +165,9 @@ impl Jobs {
             return Err(Refusal::Conflict(format!("'{name}' is not being updated")));
         }
         let job = self.tables.jobs.edit(name);
+        if job.is_overdue() {
+            *job.preparing_run = None;
+        }
         job.rollout = Some(Rollout { ready: 0, progress_at: self.now, promoted: true, failure: None });
         job.update_failure = None;
         self.record_event(name, "promoted".to_owned());

@@ -57,14 +57,22 @@ struct Counterparts {
 }
 
 impl Jobs {
+    /// Reports whether a batch job has launched a task, or whether an instance of a service runs or has been ready.
+    pub(super) fn has_started(&self, name: &JobId) -> bool {
+        let job = &self.tables.jobs[name];
+        if self.current(name).spec.kind() == JobKind::Service {
+            return job.stable.is_some() || self.tasks(name).any(|task| task.started_at.is_some());
+        }
+        job.tally.has_started || self.tables.tasks.has_any(name)
+    }
+
     /// Reports whether a dependency lets its job enter the queue, or never will. Returns `None` while that is open.
     pub(super) fn is_met(&self, dependency: &Dependency) -> Option<bool> {
         let Some(job) = self.tables.jobs.get(&dependency.job) else { return Some(false) };
         let has_succeeded = match &dependency.scope {
             DependencyScope::SameIndex => return Some(true),
             DependencyScope::Start => {
-                let has_started = job.tally.has_started || self.tables.tasks.has_any(&dependency.job);
-                return (has_started || !job.is_active()).then_some(true);
+                return (self.has_started(&dependency.job) || !job.is_active()).then_some(true);
             }
             DependencyScope::Indices(indices) => self.have_succeeded(&dependency.job, indices)?,
             DependencyScope::End if job.ended_at.is_some() => job.result() == Some(JobResult::Succeeded),
@@ -167,6 +175,7 @@ impl Jobs {
             }
             is_released = false;
         }
+        let is_released = is_released && self.prepare_update(name);
         if is_released {
             let job = self.tables.jobs.edit(name);
             job.released = true;

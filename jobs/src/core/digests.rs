@@ -112,7 +112,8 @@ impl Jobs {
             return false;
         }
         self.store_digests(&version, &digests);
-        if let Some(schedule) = name.parent().and_then(|parent| self.find_current(&parent)).cloned() {
+        let parent = name.parent().and_then(|parent| self.find_current(&parent));
+        if let Some(schedule) = parent.filter(|parent| parent.spec.schedule.is_some()).cloned() {
             let mut inherited = digests.inherited_by(&schedule.spec);
             inherited.by_name.extend(schedule.digests.by_name.clone());
             if inherited != schedule.digests {
@@ -139,7 +140,7 @@ impl Jobs {
     }
 
     /// Replaces the digests of all versions with the same template.
-    fn store_digests(&mut self, version: &JobVersion, digests: &ImageDigests) {
+    pub(super) fn store_digests(&mut self, version: &JobVersion, digests: &ImageDigests) {
         let name = &version.spec.name;
         let same = self.tables.versions.of(name).filter(|(_, other)| other.template == version.template);
         let numbers: Vec<u64> = same.map(|(_, other)| other.number).collect();

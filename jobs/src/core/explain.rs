@@ -59,6 +59,9 @@ impl Jobs {
         self.explain_hold(name)
             .or_else(|| self.explain_dependencies(name))
             .or_else(|| self.explain_pause(name))
+            .or_else(|| self.explain_preparation(name))
+            .or_else(|| self.explain_exhaustion(name))
+            .or_else(|| self.explain_posts(name))
             .or_else(|| self.explain_demand(name))
             .or_else(|| self.explain_digest(name))
             .or_else(|| self.explain_backoff(name))
@@ -170,7 +173,7 @@ impl Jobs {
         {
             return format!("{} failed: {}", task.id, task.message);
         }
-        match start.or_else(|| self.explain_demand(name)) {
+        match start.or_else(|| self.explain_demand(name)).or_else(|| self.explain_posts(name)) {
             Some(wait) => wait.message,
             None => "agents are not responding".to_owned(),
         }

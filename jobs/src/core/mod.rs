@@ -21,6 +21,7 @@
 //! | `catalog` | indexes for lists and lookups |
 //! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
+//! | `every_agent`, `before_update`, `restarts` | services on all agents, migrations, and limits for restarts |
 //! | `dependencies` | the conditions for a job's entry into the queue |
 //! | `numbers`, `elements`, `rows` | job numbers; results, requeues and lists of single array tasks |
 //! | `backoff`, `faults` | delays after failures; faults of the cluster, and the quarantine of agents |
@@ -49,6 +50,7 @@ mod allowances;
 mod autoscaler;
 mod backoff;
 mod batch;
+mod before_update;
 mod borrowing;
 mod catalog;
 mod changes;
@@ -63,6 +65,7 @@ mod disks;
 mod elements;
 mod environments;
 mod events;
+mod every_agent;
 mod explain;
 mod faults;
 mod framework;
@@ -79,6 +82,7 @@ mod pods;
 mod queue;
 mod records;
 mod recovery;
+mod restarts;
 mod retirement;
 mod review;
 mod revisions;
@@ -271,6 +275,8 @@ pub struct Jobs {
     faults: faults::FaultMemory,
     autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
     queue: JobQueue,
+    /// The posts of the active services that run on every agent.
+    rosters: BTreeMap<JobId, every_agent::Roster>,
     /// The changes of volumes that users wait for.
     volume_orders: BTreeMap<api::volumes::VolumeAddress, volume_orders::VolumeOrder>,
     disks: disks::DiskMemory,
@@ -309,6 +315,7 @@ impl Jobs {
             faults: faults::FaultMemory::default(),
             autoscalers: BTreeMap::new(),
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
+            rosters: BTreeMap::new(),
             volume_orders: BTreeMap::new(),
             disks: disks::DiskMemory::default(),
             network: network::NetworkMemory::default(),
@@ -427,7 +434,10 @@ impl Jobs {
 
     /// Reports whether decisions depend on [`Input::Cluster`] at present.
     pub fn needs_agents(&self) -> bool {
-        !self.queue.is_idle() || self.has_storage() || self.recovery_hold().is_some()
+        !self.queue.is_idle()
+            || !self.rosters.is_empty()
+            || self.has_storage()
+            || self.recovery_hold().is_some()
     }
 
     /// Reports whether any volume or network disk exists or has been ordered.
@@ -553,6 +563,7 @@ impl Machine for Jobs {
         self.check_numbers();
         self.check_network();
         self.check_volume_hosts();
+        self.check_posts();
         self.check_elements();
         self.check_events();
         self.check_environments();

@@ -346,6 +346,9 @@ pub struct JobRecord {
     /// Services: why the last update has failed. An automatic rollback retains it.
     #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
+    /// Services: the number of the run that precedes the tasks of the current version, once it exists.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) preparing_run: HintSince<116, Option<u64>>,
     /// Delays after failures: by template and position for a service, and by element for a batch job.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
@@ -477,6 +480,9 @@ pub struct Retry {
     /// The agents of the last failed attempts, the newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentId>,
+    /// Services: the use of the limit for restarts.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) limit: HintSince<117, super::restarts::RestartCount>,
 }
 
 /// A sign in a status update that the task is not at fault.

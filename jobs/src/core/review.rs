@@ -63,6 +63,7 @@ impl Jobs {
             }
             self.wake_disks(&name);
             if self.is_frozen(&name) || self.waits_for_recovery(&name) {
+                self.rosters.remove(&name);
                 self.set_demand(&name, None);
                 self.update_listing(&name);
                 self.track_shortage(&name);
@@ -94,6 +95,7 @@ impl Jobs {
         self.abandon_lost(name);
         self.bar_agents(name);
         self.faults.moving.remove(name);
+        self.update_roster(name);
         if !self.is_active(name) {
             self.wind_down(name);
             return None;
@@ -123,7 +125,8 @@ impl Jobs {
     fn set_alarm(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let update = &self.current(name).spec.update;
-        let is_replacing = job.rollout.is_some() || self.faults.moving.contains(name);
+        let is_replacing =
+            job.rollout.is_some() || self.faults.moving.contains(name) || self.rosters.contains_key(name);
         let is_failing = self.is_failing(name);
         let of_tasks = self.tasks(name).flat_map(|task| {
             let ready_since = task.ready_since.filter(|_| is_replacing);

@@ -177,7 +177,7 @@ impl Jobs {
         Ok(run)
     }
 
-    fn trim_runs(&mut self, name: &JobId) {
+    pub(super) fn trim_runs(&mut self, name: &JobId) {
         let mut runs = self.runs(name);
         let surplus = runs.len().saturating_sub(MAX_RUNS);
         runs.retain(|run| self.tables.jobs[run].ended_at.is_some());
@@ -190,6 +190,9 @@ impl Jobs {
     pub(super) fn run_ended(&mut self, run: &JobId) {
         let Some(name) = run.parent().filter(|name| self.tables.jobs.contains_key(name)) else { return };
         self.stale.insert(name.clone());
+        if self.current(&name).spec.kind() == JobKind::Service {
+            return;
+        }
         match self.tables.jobs[run].result() {
             Some(JobResult::Succeeded) => self.count_run(&name, true),
             Some(JobResult::Failed) => self.count_run(&name, false),

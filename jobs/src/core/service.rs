@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::events::EventKind;
 use api::job_file::{JobId, JobSpec, Rule};
 
-use super::records::Rollout;
+use super::restarts::InstanceEnd;
 use super::review::{Wanted, free_positions};
 use super::{Instance, JobVersion, Jobs, TaskKey};
 use crate::limits::ROOM_DELAY;
@@ -28,10 +28,19 @@ struct Census<'a> {
     old: Vec<Keyed<'a>>,
     /// Instances of any version that must leave a draining agent.
     moving: Vec<Keyed<'a>>,
-    /// Number of new instances that have been ready for long enough.
+    /// Number of new instances that have been ready for long enough, or have finished their work.
     settled: usize,
     /// Number of stopping instances that count against the surge.
     leaving: usize,
+}
+
+/// The progress of an update.
+pub(super) struct RolloutProgress {
+    /// Number of new instances that have been ready for long enough.
+    pub(super) settled: usize,
+    /// Number of such instances that the present stage of the update needs.
+    pub(super) goal: usize,
+    pub(super) is_complete: bool,
 }
 
 /// The next actions for a service.
@@ -77,6 +86,9 @@ impl Bounds {
 impl Jobs {
     /// Returns the number of tasks that an existing job should have now.
     pub fn size(&self, name: &JobId) -> u32 {
+        if let Some(roster) = self.rosters.get(name) {
+            return roster.len() as u32;
+        }
         self.current(name).spec.size()
     }
 
@@ -120,12 +132,19 @@ impl Jobs {
         task.is_serving() && task.confirmed && self.agent(&task.agent_id).is_some_and(|agent| agent.connected)
     }
 
+    /// Reports whether a task has been ready for long enough to replace an old one.
+    pub(super) fn is_settled(&self, spec: &JobSpec, task: &Instance) -> bool {
+        self.is_available(task)
+            && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
+    }
+
     /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
     /// while it runs, so its agent kills it.
     pub(crate) fn must_move(&self, name: &JobId, task: &Instance) -> bool {
         self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.current(name).spec.is_exclusive()
             && !self.current(name).spec.is_bound()
+            && !*self.current(name).spec.every_agent
     }
 
     /// Returns the services that have instances on draining agents.
@@ -148,6 +167,7 @@ impl Jobs {
         } else {
             self.size(name) as usize
         };
+        let needed = needed.saturating_sub(self.count_ended(name, InstanceEnd::Exhausted));
         let others = census.old.iter().chain(&census.moving);
         let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
         self.spare_instances(&census.moving, &mut available, needed)
@@ -185,12 +205,9 @@ impl Jobs {
             self.sort_for_stopping(spec, &mut new);
             self.sort_for_stopping(spec, &mut old);
         }
-        let is_settled = |task: &Instance| {
-            self.is_available(task)
-                && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
-        };
+        let finished = self.count_ended(name, InstanceEnd::Finished);
         Census {
-            settled: new.iter().filter(|(_, task)| is_settled(task)).count(),
+            settled: finished + new.iter().filter(|(_, task)| self.is_settled(spec, task)).count(),
             leaving: stopping
                 .iter()
                 .filter(|(_, task)| {
@@ -229,8 +246,19 @@ impl Jobs {
     }
 
     pub(super) fn review_service(&mut self, name: &JobId) -> Option<Wanted> {
+        self.conclude_service(name);
+        if !self.is_active(name) {
+            return None;
+        }
+        self.stop_obsolete_preparation(name);
+        if self.has_started(name) {
+            self.wake_task_followers(name);
+        }
         self.track_rollout(name);
         self.note_recoveries(name);
+        if self.rosters.contains_key(name) {
+            return self.review_posts(name);
+        }
         if self.tasks(name).any(|task| self.must_move(name, task)) {
             self.faults.moving.insert(name.clone());
             for key in self.finish_moves(name, &self.census(name)) {
@@ -243,7 +271,7 @@ impl Jobs {
         }
         let Start { version, count } = start?;
         // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
-        let delayed = self.delayed_positions(name, version.template);
+        let delayed = self.idle_positions(name, version.template);
         let count = count.saturating_sub(delayed.len());
         let holds_position = |task: &&Instance| {
             version.spec.is_exclusive() || (task.template == version.template && self.stays(name, task))
@@ -299,6 +327,8 @@ impl Jobs {
         // A move needs a further instance even if updates have no surge.
         let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
         let total = new.len() + old.len() + moving.len() + leaving;
+        // Finished instances have no tasks, but count among the idle ones.
+        let max_total = max_total + self.count_ended(name, InstanceEnd::Finished);
         let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
         Moves { stop, start: Some(Start::new(version, count)) }
     }
@@ -335,18 +365,29 @@ impl Jobs {
         Moves { stop, start: Some(Start::new(stable, size.saturating_sub(kept.len()))) }
     }
 
+    fn progress_of_instances(&self, name: &JobId) -> RolloutProgress {
+        let settled = self.census(name).settled;
+        let size = self.size(name) as usize;
+        let tasks = self.tasks(name).count();
+        let are_all_settled = tasks + self.count_ended(name, InstanceEnd::Finished) == settled;
+        let is_complete = are_all_settled && settled >= size && tasks <= size;
+        RolloutProgress { settled, goal: self.canaries(name).unwrap_or(size), is_complete }
+    }
+
     /// Records the progress of an update, and detects its end.
     fn track_rollout(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
         let version = self.current(name).clone();
-        let settled = self.census(name).settled;
-        let size = self.size(name) as usize;
-        if settled == size && self.tasks(name).count() == size && !self.awaits_files(name) {
+        let RolloutProgress { settled, goal, is_complete } = if self.rosters.contains_key(name) {
+            self.progress_of_posts(name)
+        } else {
+            self.progress_of_instances(name)
+        };
+        if is_complete && !self.awaits_files(name) {
             self.complete_rollout(name);
             return;
         }
-        let goal = self.canaries(name).unwrap_or(size);
         // The deadline also starts again when an instance fails after the goal was reached.
         if settled > rollout.ready || (rollout.ready >= goal && settled < goal) {
             rollout.ready = settled;
@@ -354,10 +395,17 @@ impl Jobs {
         }
         rollout.promoted |= settled >= goal && version.spec.update.auto_promote;
         let is_late = rollout.progress_at + version.spec.update.deadline.0 <= self.now;
-        if settled < goal && is_late && rollout.failure.is_none() {
-            self.fail_rollout(name, rollout);
-        } else if job.rollout.as_ref() != Some(&rollout) {
+        let can_fail = rollout.failure.is_none();
+        if job.rollout.as_ref() != Some(&rollout) {
             self.tables.jobs.edit(name).rollout = Some(rollout);
+        }
+        if can_fail && let Some(cause) = self.describe_exhaustion(name) {
+            self.fail_rollout(name, &cause);
+        } else if can_fail && settled < goal && is_late {
+            let deadline = &version.spec.update.deadline;
+            let cause =
+                format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name));
+            self.fail_rollout(name, &cause);
         }
     }
 
@@ -375,16 +423,12 @@ impl Jobs {
         self.wake_dependents(name);
     }
 
-    fn fail_rollout(&mut self, name: &JobId, rollout: Rollout) {
+    /// Ends the update to the current version, and rolls it back if the service asks for that.
+    pub(super) fn fail_rollout(&mut self, name: &JobId, cause: &str) {
         let version = self.current(name).clone();
-        let failure = format!(
-            "version {} failed: no further instance became ready in {} ({})",
-            version.number,
-            version.spec.update.deadline,
-            self.cause_of_stall(name)
-        );
+        let failure = format!("version {} failed: {cause}", version.number);
         self.record_event_as(name, EventKind::UpdateFailed, &failure);
-        self.tables.jobs.edit(name).rollout = Some(Rollout { failure: Some(failure.clone()), ..rollout });
+        self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
         if version.spec.update.auto_rollback
             && self.fallback(name).is_some()
             && let Err(refusal) = self.roll_back(name, None)
@@ -392,5 +436,6 @@ impl Jobs {
             self.record_event(name, format!("cannot roll back: {refusal}"));
         }
         self.tables.jobs.edit(name).update_failure = Some(failure);
+        self.stale.insert(name.clone());
     }
 }

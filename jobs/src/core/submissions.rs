@@ -183,6 +183,8 @@ impl Jobs {
         let is_data_unknown = self.is_unreadable(name) && !old.has_data() && spec.has_data();
         let problem = if old.kind() != spec.kind() {
             "has another type; remove it first, or choose another name"
+        } else if old.every_agent != spec.every_agent && job.ended_at.is_none() {
+            "cannot change 'every_agent' while it runs; stop it and wait, or choose another name"
         } else if is_running_batch && (job.is_stopping() || old.task_fields() != spec.task_fields()) {
             "has not ended; stop it and wait, or choose another name. Only its priority, class, preferences, \
              time limit, retries and the limit of its array can change"
@@ -337,7 +339,8 @@ impl Jobs {
             return false;
         }
         let current = self.current(name);
-        current.spec == version.spec
+        self.describe_exhaustion(name).is_none()
+            && current.spec == version.spec
             && current.origin == version.origin
             && current.environment == version.environment
             && current.sets_image_user == version.sets_image_user
@@ -420,11 +423,18 @@ impl JobRecord {
         if version.spec.kind() != JobKind::Service {
             return;
         }
+        let had_failed = self.is_overdue();
         let unfinished = self.rollout.take().filter(|_| !has_new_tasks);
         let promoted = unfinished.as_ref().map_or(!has_new_tasks, |rollout| rollout.promoted);
         // A user who only scales a service has not repaired it, so a failed update stays failed.
         let is_scaled = running.is_some_and(|running| running.spec.size() != version.spec.size());
         let failure = unfinished.and_then(|rollout| rollout.failure).filter(|_| is_scaled);
+        if has_new_tasks || (had_failed && failure.is_none()) {
+            *self.preparing_run = None;
+        }
+        if failure.is_none() {
+            self.renew_restarts(&version.spec.restart);
+        }
         self.update_failure.clone_from(&failure);
         self.rollout = Some(Rollout { ready: 0, progress_at: now, promoted, failure });
     }

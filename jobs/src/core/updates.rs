@@ -1,6 +1,6 @@
 //! Status updates of tasks.
 
-use api::job_file::{JobKind, JobSpec};
+use api::job_file::{JobKind, JobSpec, RestartCondition};
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
@@ -225,8 +225,9 @@ impl Jobs {
                     | Reason::AgentRemoved
             )
         );
+        let must_continue = is_service && *self.current(name).spec.restart.on == RestartCondition::Exit;
         let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
-            || (is_service && verdict.state == TaskState::Finished);
+            || (must_continue && verdict.state == TaskState::Finished);
         let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
         task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
         let is_excused = task.failed && self.excuse_failure(name, &task, &verdict);
@@ -260,6 +261,9 @@ impl Jobs {
                 self.count_batch_task(key, &mut task, &verdict, restarts);
             } else if task.failed || task.launch_failed {
                 self.back_off(name, &task);
+            }
+            if is_service {
+                self.apply_restart_limit(name, &task);
             }
         }
         self.retire_member(key, &task);

@@ -169,7 +169,7 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
     add("meseta_job_wait_seconds", waits.fold(wait_seconds(jobs, name), f64::max));
     match spec.kind() {
         JobKind::Service => {
-            add("meseta_job_wanted_instances", jobs.size(name).into());
+            add("meseta_job_wanted_instances", jobs.unfinished_size(name).into());
             add(
                 "meseta_job_ready_instances",
                 jobs.tasks(name).filter(|task| task.is_serving()).count() as f64,

@@ -27,9 +27,10 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
-    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.size(name)) };
+    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.unfinished_size(name)) };
     let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
-    let running = (running_tasks + jobs.active_runs(name).len()) as u64;
+    let running =
+        if spec.kind() == JobKind::Scheduled { jobs.active_runs(name).len() } else { running_tasks } as u64;
     let wait = if depth == Depth::RecordsOnly && jobs.waits_for_resources(name) {
         Some(Wait { reason: WaitReason::Resources, message: "waits for resources".to_owned() })
     } else {
@@ -108,7 +109,8 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
 /// Returns the active tasks of a job, and then the ended ones with the newest first. A scheduled job shows
 /// those of its last run.
 pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
-    let owner = jobs.runs(name).pop().unwrap_or_else(|| name.clone());
+    let is_scheduled = jobs.current(name).spec.kind() == JobKind::Scheduled;
+    let owner = jobs.runs(name).pop().filter(|_| is_scheduled).unwrap_or_else(|| name.clone());
     let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
 }

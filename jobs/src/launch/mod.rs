@@ -328,7 +328,9 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
-        if self.version.spec.kind() == api::job_file::JobKind::Service
+        if *self.version.spec.every_agent {
+            labels.insert(protocol::planning::RESIDENT_LABEL.to_owned(), "true".to_owned());
+        } else if self.version.spec.kind() == api::job_file::JobKind::Service
             && !self.version.spec.is_exclusive()
             && !self.version.spec.is_bound()
         {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use libactor::Time;
+use protocol::planning::is_resident;
 use protocol::pod::{MemberKind, MemberPolicy};
 use protocol::{ContainerId, FrameworkId, Task, TaskId};
 
@@ -30,7 +31,7 @@ impl Agent {
         self.kill_tasks_to_drain(now, out);
     }
 
-    /// Kills all tasks, once per drain request.
+    /// Kills all tasks besides the [resident](is_resident) ones, once per drain request.
     pub(in crate::core) fn kill_tasks_to_drain(&mut self, now: Time, out: &mut Vec<Output>) {
         if self.drain.is_none() || self.enforced_drain == self.drain {
             return;
@@ -42,7 +43,10 @@ impl Agent {
         let frameworks = self.frameworks.iter().filter(|(_, framework)| !framework.removed);
         let mut live: Vec<(bool, FrameworkId, TaskId)> = frameworks
             .flat_map(|(framework_id, framework)| {
-                let live = framework.tasks.values().filter(|task| !task.state.is_terminal());
+                let live = framework
+                    .tasks
+                    .values()
+                    .filter(|task| !task.state.is_terminal() && !is_resident(&framework.info, task));
                 live.map(|task| (is_sidecar(task), framework_id.clone(), task.task_id.clone()))
             })
             .collect();
@@ -64,7 +68,8 @@ impl Agent {
         if self.drain.is_none() {
             return;
         }
-        let tasks = self.frameworks[&framework_id].tasks.values();
+        let framework = &self.frameworks[&framework_id];
+        let tasks = framework.tasks.values().filter(|task| !is_resident(&framework.info, task));
         let live = tasks.filter(|task| task.executor_id == executor_id && !task.state.is_terminal());
         let kills = live
             .filter(|task| !self.frameworks[&framework_id].executors[&executor_id].has_queued(&task.task_id));

@@ -26,10 +26,10 @@ impl Jobs {
     }
 
     pub(in crate::core) fn track_shortage(&mut self, name: &JobId) {
-        let Some(version) = self.find_current(name).filter(|one| one.spec.kind() == JobKind::Service) else {
+        if self.find_current(name).is_none_or(|version| version.spec.kind() != JobKind::Service) {
             return;
-        };
-        let wanted = self.size(name) as usize;
+        }
+        let wanted = self.unfinished_size(name) as usize;
         let ready = self.tasks(name).filter(|task| task.is_serving()).count();
         let job = &self.tables.jobs[name];
         if !job.is_active() {

@@ -78,7 +78,8 @@ impl Jobs {
         let live = self.tasks(name).filter(|task| task.kill_at.is_none() && !self.is_lost(name, task));
         let mut taken = BTreeSet::new();
         let are_all_replaced = if spec.kind() == JobKind::Service {
-            live.count() >= self.size(name) as usize
+            // No other agent replaces a task that serves its host.
+            *spec.every_agent || live.count() >= self.size(name) as usize
         } else if spec.nodes.is_some() {
             // The other members must end before a gang can start again.
             self.fits_without(name, Vec::new())

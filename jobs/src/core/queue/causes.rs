@@ -168,6 +168,16 @@ impl<'a> HostSearch<'a> {
     /// Lists the obstacles of the agents for a task that fits on none of them.
     fn explain_idle_agents(self) -> Wait {
         let fleet = self.fleet();
+        if let Some(host) = self.post().and_then(|id| fleet.get(id))
+            && let Err(obstacle) = self.placer.fit(self.jobs, host, &host.total, self.position)
+        {
+            let message = format!(
+                "can never fit on the agent {}: {}; exclude that agent with a constraint",
+                host.info().hostname,
+                self.describe(&obstacle, &[&host.total])
+            );
+            return Wait::new(WaitReason::NeverFits, message);
+        }
         let mut obstacles: BTreeMap<Obstacle, Vec<&Resources>> = BTreeMap::new();
         for host in fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
             let total = &host.total;

@@ -1,11 +1,12 @@
 //! Decisions at a submission that depend on the sizes of the agents.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::job_file::limits::MAX_NODES;
 use api::job_file::{JobSpec, TaskSize, Written};
 use api::jobs::TaskSpread;
-use protocol::Scalar;
+use protocol::{AgentId, Scalar};
 
 use super::fleet::Host;
 use super::load::Load;
@@ -47,6 +48,25 @@ impl Jobs {
     /// Reports whether agents may be missing only because this scheduler has just taken over.
     pub(in crate::core) fn awaits_agents(&self) -> bool {
         self.queue.is_successor && self.now < self.queue.recovers_until
+    }
+
+    /// Reports whether an agent is registered, and can get new tasks.
+    pub(in crate::core) fn accepts_tasks(&self, id: &AgentId) -> bool {
+        self.queue.fleet.get(id).is_some_and(|host| host.is_usable)
+    }
+
+    /// Reports whether an agent is registered, and has the attributes and the partition that a job asks for.
+    pub(in crate::core) fn meets_constraints(&self, spec: &JobSpec, id: &AgentId) -> bool {
+        self.queue.fleet.get(id).is_some_and(|host| {
+            spec.constraints.iter().all(|constraint| constraint.admits(host.info()))
+                && self.partition_on(spec, host.info()).is_some()
+        })
+    }
+
+    /// Returns the agents that can get new tasks, and meet the constraints of a job.
+    pub(in crate::core) fn matching_agents(&self, spec: &JobSpec) -> BTreeSet<AgentId> {
+        let usable = self.queue.fleet.all_usable().map(|host| &host.id);
+        usable.filter(|id| self.meets_constraints(spec, id)).cloned().collect()
     }
 
     fn demand_of(&self, submission: &Submission) -> Demand {

@@ -187,6 +187,7 @@ impl Jobs {
     /// Keeps new tasks from an agent, or admits them again. The agent need not be registered.
     pub fn exclude_agent(&mut self, id: &AgentId, is_excluded: bool) {
         self.queue.fleet.exclude(id, is_excluded);
+        self.stale.extend(self.rosters.keys().cloned());
         self.queue.needs_pass = true;
     }
 
@@ -231,6 +232,7 @@ impl Jobs {
         if old == capacity.as_ref() {
             return;
         }
+        let has_same_info = old.zip(capacity.as_ref()).is_some_and(|(old, new)| old.info == new.info);
         let has_same_state = old.zip(capacity.as_ref()).is_some_and(|(old, new)| {
             old.connected == new.connected
                 && old.deactivated == new.deactivated
@@ -252,6 +254,9 @@ impl Jobs {
             self.queue.last_uses.remove(id);
         } else if self.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
             self.queue.last_uses.insert(id.clone(), self.now);
+        }
+        if !has_same_state || !has_same_info {
+            self.stale.extend(self.rosters.keys().cloned());
         }
         self.queue.fleet.set(id, capacity);
         self.queue.needs_pass = true;

@@ -144,8 +144,14 @@ impl Jobs {
     }
 
     /// Lets services replace the instances that have just released resources, before any other job can take these.
+    /// Services on every agent are next, because they cannot go elsewhere.
     fn serve_returning(&mut self, pass: &mut QueuePass) {
-        for (name, count) in std::mem::take(&mut self.queue.returning) {
+        let with_posts = self.rosters.keys().filter_map(|name| self.queue.demands.get(name));
+        let vacancies: BTreeMap<JobId, usize> = with_posts
+            .filter(|demand| demand.standing().tier.class == protocol::JobClass::Service)
+            .map(|demand| (demand.name().clone(), demand.wanted.count))
+            .collect();
+        for (name, count) in std::mem::take(&mut self.queue.returning).into_iter().chain(vacancies) {
             for _ in 0..count {
                 let Some(demand) = self.queue.demands.get(&name).cloned() else { break };
                 let is_outranked = pass

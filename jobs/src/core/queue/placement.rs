@@ -151,6 +151,9 @@ impl Placer {
         if spec.nodes.is_some() && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Member);
         }
+        if *spec.every_agent && self.by_agent.contains_key(&host.id) {
+            return Err(Obstacle::Constraint("one task on each agent".to_owned()));
+        }
         for (constraint, counts) in spec.constraints.iter().zip(&self.counts) {
             let here =
                 constraint.value(host.info()).and_then(|value| counts.get(&value).copied()).unwrap_or(0);

@@ -69,9 +69,18 @@ impl<'a> HostSearch<'a> {
         &self.jobs.queue.fleet
     }
 
+    /// Returns the agent that the task belongs to, if its service runs on every agent.
+    pub(super) fn post(self) -> Option<&'a AgentId> {
+        self.jobs.vacant_post(self.demand.name(), self.position)
+    }
+
     /// Returns the few agents to which a volume or a constraint limits the task, if there is such a limit.
     fn narrow_choice(self) -> Option<Vec<&'a Host>> {
         let fleet = self.fleet();
+        if let Some(id) = self.post() {
+            fleet.count_steps(1);
+            return Some(fleet.get(id).into_iter().collect());
+        }
         if let Some(claim) = self.placer.claim(self.jobs, self.position) {
             return Some(fleet.get(&claim.agent_id).into_iter().collect());
         }
@@ -88,6 +97,7 @@ impl<'a> HostSearch<'a> {
     /// Reports whether an agent is large enough for the task, and meets its constraints.
     pub(super) fn admits(self, host: &Host) -> bool {
         host.is_usable
+            && self.post().is_none_or(|id| *id == host.id)
             && host.total_load.contains(self.demand.shape().load)
             && self.placer.admits(self.jobs, host, self.position).is_ok()
             && self.preferred.iter().all(|preference| preference.admits(host.info()))
@@ -216,17 +226,23 @@ impl<'a> HostSearch<'a> {
     /// Returns a search for each waiting instance that differs from the others. Instances with volumes are bound to
     /// different agents, and all others are alike.
     pub(super) fn each_instance(self) -> impl Iterator<Item = Self> {
-        let count = if self.demand.version().spec.is_stateful() { usize::MAX } else { 1 };
+        let wanted = &self.demand.wanted;
+        let count = if *wanted.version.spec.every_agent {
+            usize::MAX
+        } else if wanted.version.spec.is_stateful() {
+            wanted.count
+        } else {
+            wanted.count.min(1)
+        };
         let mut has_unbound = false;
         let differs = move |position: &u32| {
             let key = crate::core::VolumeKey::of_instance(self.demand.name(), *position);
             self.placer.claim(self.jobs, *position).is_some()
                 || self.jobs.tables.disks.contains_key(&key)
+                || self.at_position(*position).post().is_some()
                 || !std::mem::replace(&mut has_unbound, true)
         };
-        self.demand
-            .wanted
-            .positions()
+        crate::core::review::each_position(&wanted.positions)
             .take(count)
             .filter(differs)
             .map(move |position| self.at_position(position))

@@ -42,7 +42,10 @@ pub(super) struct Shape {
 impl Shape {
     fn of(spec: &JobSpec, partitions: &[String]) -> Self {
         let size = size_of_task(spec);
-        let is_unique = spec.is_bound() || spec.is_stateful() || (spec.nodes.is_none() && counts_tasks(spec));
+        let is_unique = *spec.every_agent
+            || spec.is_bound()
+            || spec.is_stateful()
+            || (spec.nodes.is_none() && counts_tasks(spec));
         Self {
             load: Load::of(&size),
             members: spec.nodes.unwrap_or(1) as usize,

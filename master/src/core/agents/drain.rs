@@ -13,24 +13,27 @@
 //!
 //! Not in Mesos: the agent learns of its drain only when its tasks with [`MOVABLE_LABEL`] have ended, or their time is
 //! over. That time is the drain's maximum grace period, or else `--drain_move_timeout`; by default, there is none.
+//! [Resident](is_resident) tasks continue on a drained agent.
 
 use protocol::AgentId;
 use protocol::messages::AgentEvent;
-use protocol::planning::MOVABLE_LABEL;
+use protocol::planning::{MOVABLE_LABEL, is_resident};
 
 use super::Agent;
 use crate::core::turn::Turn;
 use crate::core::{Master, Timer};
 use registry::{Operation, Previous};
 
-impl Agent {
-    /// Reports whether nothing that the agent ran is left.
-    fn is_drained(&self) -> bool {
-        self.connected && !self.leaving && self.tasks.is_empty() && self.orphans.is_empty()
-    }
-}
-
 impl Master {
+    /// Reports whether an agent has nothing left but the tasks that serve its host.
+    fn is_drained(&self, agent: &Agent) -> bool {
+        let are_all_resident = agent.tasks.iter().all(|(framework_id, task_id)| {
+            let Some(framework) = self.frameworks.get(framework_id) else { return false };
+            framework.tasks.get(task_id).is_some_and(|record| is_resident(&framework.info, &record.task))
+        });
+        agent.connected && !agent.leaving && are_all_resident && agent.orphans.is_empty()
+    }
+
     /// Tells a connected agent to drain, if it has to and no task is being moved off it.
     pub(super) fn send_drain(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
         let Some(drain) = self.registry.drain(id) else { return };
@@ -81,8 +84,8 @@ impl Master {
             if drain.drained && drain.mark_gone && !self.is_on_hold() {
                 self.start_marking_gone(turn, &id);
             } else if !drain.drained
+                && self.agents.get(&id).is_some_and(|agent| self.is_drained(agent))
                 && let Some(agent) = self.agents.get_mut(&id)
-                && agent.is_drained()
                 && !agent.marking_drained
             {
                 agent.marking_drained = true;
@@ -108,6 +111,6 @@ impl Master {
     /// Reports whether a registered agent is drained and nothing records that.
     pub(in crate::core) fn misses_drained_agent(&self, agent: &Agent) -> bool {
         let draining = self.registry.drain(&agent.id).is_some_and(|drain| !drain.drained);
-        draining && agent.is_drained() && !agent.marking_drained
+        draining && self.is_drained(agent) && !agent.marking_drained
     }
 }

@@ -73,17 +73,22 @@ fn check_notifications(spec: &JobSpec) -> Validity {
         require(!rule.to.has_password(), "notify.to", problem)?;
         for event in &rule.on {
             let problem = format!("has '{event}', which never happens to this type of job: remove it");
-            require(can_happen(*event, spec.kind()), "notify.on", &problem)?;
+            require(can_happen(*event, spec), "notify.on", &problem)?;
         }
     }
     Ok(())
 }
 
-fn can_happen(event: EventKind, job: JobKind) -> bool {
+fn can_happen(event: EventKind, spec: &JobSpec) -> bool {
+    let job = spec.kind();
     match event {
         EventKind::Stopped | EventKind::TaskFailed | EventKind::RolledBack | EventKind::Info => true,
         EventKind::Submitted => job != JobKind::Batch,
-        EventKind::Started | EventKind::Succeeded | EventKind::Failed => job != JobKind::Service,
+        EventKind::Started => job != JobKind::Service,
+        EventKind::Succeeded => {
+            job != JobKind::Service || *spec.restart.on == super::RestartCondition::Failure
+        }
+        EventKind::Failed => job != JobKind::Service || spec.restart.attempts.is_some(),
         EventKind::Ready | EventKind::Degraded | EventKind::Recovered | EventKind::UpdateFailed => {
             job == JobKind::Service
         }

@@ -72,7 +72,9 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
     habit("completions parallelism", r#"array = "0-99%10""#)
         .note("use 'nodes' for tasks that must start together"),
     habit("backoff_limit restart_policy reschedule requeue attempts", "retries = 3")
-        .note("only batch jobs need this, because services always restart"),
+        .note("a service restarts without a limit unless it sets 'restart.attempts'"),
+    habit("mode global system daemon", "every_agent = true"),
+    habit("prestart release_command lifecycle", r#"before_update = { command = "./migrate" }"#),
     habit("periodic cron", r#"schedule = { cron = "30 2 * * *" }"#)
         .note(r#"the type of the job must be "scheduled""#),
     habit("stop_grace_period kill_timeout termination_grace_period_seconds", r#"kill_grace = "30s""#),
@@ -176,7 +178,7 @@ pub(super) fn value_remedy(field: &str, value: &Value) -> Option<String> {
         "volumes" => value.as_str().and_then(mount),
         "time_limit" => clock_time(&text),
         "schedule" if value.is_string() => Some(format!("write schedule = {{ cron = {value} }}")),
-        "restart" => Some("remove it, because services always restart; a batch job can have retries = 3".to_owned()),
+        "restart" => Some("remove it, because services always restart by default; restart = { attempts = 3 } limits that".to_owned()),
         "type" => Some(
             r#"write "service" to run until stopped, "batch" to run once, or "scheduled" to run at certain times"#
                 .to_owned(),

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use protocol::JobClass;
 use protocol::notation::Span;
+use protocol::version::Since;
 use serde::{Deserialize, Serialize};
 
-use super::limits::MAX_RESTART_ATTEMPTS;
+use super::limits::{MAX_LIMITED_INSTANCES, MAX_RESTART_ATTEMPTS};
 use super::validate::{Validity, require};
-use super::{CommandLine, JobKind, JobSpec, Rule, TaskSize, UpdatePolicy, Written};
+use super::{CommandLine, JobKind, JobSpec, Rule, TaskLimits, TaskSize, UpdatePolicy, Written};
 
 /// A task that must succeed before a new version of a service starts, such as a database migration. It has the image,
 /// the environment, the secrets, the files and the network of the new version.
@@ -25,6 +27,43 @@ pub struct BeforeUpdate {
     pub time_limit: Option<Written<Span>>,
     /// How many times to retry the task if it fails.
     pub retries: u32,
+}
+
+impl BeforeUpdate {
+    /// Returns the batch job that runs this task for a service. It gets no traffic, and none of the volumes that belong
+    /// to single instances.
+    pub fn job_for(&self, service: &JobSpec) -> JobSpec {
+        let mut job = JobSpec {
+            kind: Some(JobKind::Batch),
+            command: self.command.clone(),
+            args: Vec::new(),
+            class: service.class.filter(|class| *class != JobClass::Service),
+            single: true,
+            retries: self.retries,
+            time_limit: self.time_limit.clone().or_else(|| Some(service.update.deadline.clone())),
+            ports: Vec::new(),
+            health: None,
+            ready: None,
+            readiness: None,
+            before_update: Since::default(),
+            every_agent: Since::default(),
+            autoscale: Since::default(),
+            ingress: Since::default(),
+            ..service.task_fields()
+        };
+        if let Some(size) = &self.resources {
+            job.resources = size.clone();
+            job.limits = TaskLimits::default();
+        }
+        job.secrets.retain(|name, _| !self.env.contains_key(name));
+        job.env.extend(self.env.clone());
+        job.volumes.retain(|volume| volume.size.is_none());
+        for sidecar in &mut job.sidecars {
+            sidecar.health = None;
+            sidecar.ready.take_if(|check| check.command.is_none());
+        }
+        job
+    }
 }
 
 /// The exits after which an instance of a service starts again.
@@ -64,6 +103,11 @@ impl JobSpec {
             ("restart.on", *self.restart.on != RestartCondition::default()),
         ] {
             require(is_service || !is_set, field, "is only for services: use 'retries' for other jobs")?;
+            require(
+                !is_set || self.size() <= MAX_LIMITED_INSTANCES,
+                field,
+                &format!("works for at most {MAX_LIMITED_INSTANCES} instances: remove it"),
+            )?;
         }
         require(
             *self.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),

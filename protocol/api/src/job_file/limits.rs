@@ -23,6 +23,8 @@ pub const MAX_PATH_BYTES: usize = 4096;
 pub const MAX_INSTANCES: u32 = 30_000;
 /// Maximum time for which a request waits at the ingress while a sleeping service starts.
 pub const MAX_START_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Maximum size of a service with a limit for restarts. The count of each instance is a part of the job's record.
+pub const MAX_LIMITED_INSTANCES: u32 = 1000;
 /// Maximum of `restart.attempts`.
 pub const MAX_RESTART_ATTEMPTS: u32 = 1_000_000;
 /// Maximum number of tasks of an array.

@@ -261,8 +261,8 @@ pub struct JobSpec {
     #[cfg_attr(test, schemars(with = "RestartPolicy"))]
     pub restart: Sparse<RestartPolicy>,
     /// Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
-    /// until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. In a batch job,
-    /// "started:JOB" waits for a start, "ok:42_3" for one array task, and "each:JOB" lets each array task wait for
+    /// until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. "started:JOB" waits for
+    /// a start. In a batch job, "ok:42_3" waits for one array task, and "each:JOB" lets each array task wait for
     /// the success of the task with the same index.
     pub after: Vec<Written<Dependency>>,
     /// Webhooks and email addresses to notify about this job, in addition to the team's recipients.

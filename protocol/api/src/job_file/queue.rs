@@ -142,8 +142,14 @@ impl JobSpec {
             "have no effect on a whole agent: remove them",
         )?;
         let parents = self.schedule.iter().flat_map(|schedule| &schedule.parents);
-        let follows_tasks = self.after.iter().chain(parents).any(|dependency| dependency.follows_tasks());
-        require(is_batch || !follows_tasks, "after", "can name a start or array tasks only in a batch job")?;
+        let of_ends =
+            self.after.iter().filter(|dependency| dependency.scope != super::DependencyScope::Start);
+        let follows_tasks = of_ends.chain(parents).any(|dependency| dependency.follows_tasks());
+        require(
+            is_batch || !follows_tasks,
+            "after",
+            "can name array tasks only in a batch job, and a schedule cannot follow a start",
+        )?;
         require(
             self.nodes.is_none() || self.size() <= MAX_ARRAY_TASKS,
             "array",
