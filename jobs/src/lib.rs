@@ -14,7 +14,8 @@
 //! | [`shell`] | runs the machine with its driver |
 //! | [`uploads`] | the files that users upload for their jobs, on the disks of the masters |
 //! | [`delivery`] | sends notifications by webhook and by mail |
-//! | [`discovery`] | the DNS server and the load balancer for running tasks |
+//! | [`discovery`] | the DNS server for running tasks |
+//! | [`ingress`] | the load balancer, and the certificates of its routes |
 //! | `model` | with the feature `model`: a small cluster for tests |
 //!
 //! ```
@@ -39,6 +40,7 @@ pub mod delivery;
 pub mod discovery;
 mod formats;
 pub mod http;
+pub mod ingress;
 mod launch;
 pub mod limits;
 #[cfg(any(test, feature = "model"))]

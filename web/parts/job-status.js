@@ -64,23 +64,28 @@ function dnsLine(job, task) {
   return name && h('div.dns', { title }, code(name), quiet(' in DNS'));
 }
 
+function route({ url, state, message }) {
+  const verdict = { works: 'Works', pending: 'Does not work yet', broken: 'Does not work' }[state];
+  const link = url.includes('*') ? code(url) : h('a', { href: url, target: '_blank', rel: 'noreferrer' }, url);
+  return h('div.addresses', link, quiet(message ? `${verdict}: ${message}` : verdict));
+}
+
 function addresses(job, endpoints, task) {
   if (!job.spec.ports?.length)
     return panel('Address', quiet('This service has no ports. To give it an address, add ', code('ports'), ' to its file.'));
   const port = ({ name, addresses, tcp, explicit, service_port }, index, all) => {
     const one = (target) =>
       tcp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
-    const hostNames = job.spec.labels?.[`HAPROXY_${index}_VHOST`];
     return h(
       'div.addresses',
       all.length > 1 && quiet(name ?? `Port ${index}`),
       addresses.length ? addresses.slice(0, MAX_ADDRESSES).map(one) : quiet('No instance is ready for requests.'),
       addresses.length > MAX_ADDRESSES && quiet(`and ${number(addresses.length - MAX_ADDRESSES)} more`),
-      (hostNames || explicit) && quiet('Load balancer: ', hostNames ?? `port ${service_port}`),
+      explicit && quiet('Load balancer: ', `port ${service_port}`),
     );
   };
   const ports = endpoints[0]?.ports.map(port) ?? quiet(hasEnded(job) ? 'The service is stopped.' : endpoints.error);
-  return panel('Address', dnsLine(job, task), ports);
+  return panel('Address', job.addresses?.map(route), dnsLine(job, task), ports);
 }
 
 function deployment(job) {

@@ -55,6 +55,10 @@ nightly)
     need busybox-static is_static /bin/busybox
     shop
     programs runsc openssl
+    # The ingress.
+    programs pebble pgrep:procps
+    need python3-grpcio /usr/bin/python3 -c 'import grpc'
+    need python3-websockets /usr/bin/python3 -c 'import websockets'
     programs mpirun.openmpi:openmpi-bin mpirun.mpich:mpich
     need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'
     need libmpich-dev compgen -G '/usr/include/*/mpich/mpi.h'

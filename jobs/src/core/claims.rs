@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use access::{Action, ActionKind, decide};
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec, canonical_host};
 use protocol::TeamName;
 
 use super::{JobOrigin, JobVersion, Jobs, Refusal};
 use crate::discovery::dns::{dns_labels, job_label};
-use crate::discovery::haproxy::{labeled_hosts, labeled_ports};
 use crate::limits::{MAX_TEAM_ROUTES, SERVICE_PORTS};
 
 /// A name or a number by which traffic reaches a job.
@@ -96,6 +95,10 @@ impl ClaimIndex {
         self.holders.range(first..).take_while(move |held| held.claim == claim).map(|held| &held.job)
     }
 
+    pub(super) fn holders_of_host(&self, host: String) -> impl Iterator<Item = &JobId> {
+        self.holders_of(TrafficClaim::HostName(host))
+    }
+
     fn holders_of_port(&self, port: u16) -> impl Iterator<Item = &JobId> {
         self.holders_of(TrafficClaim::Port(port))
     }
@@ -108,14 +111,25 @@ fn requested_claims(spec: &JobSpec) -> BTreeSet<TrafficClaim> {
         claims.extend(dns_labels(spec).map(TrafficClaim::DnsLabel));
     }
     if spec.kind() == JobKind::Service {
-        claims.extend(labeled_hosts(spec).map(TrafficClaim::HostName));
+        let routed =
+            spec.ports.iter().filter_map(|port| port.route.as_deref()).flat_map(|route| &route.hosts);
+        let hosts = label_values(spec, "_VHOST").chain(routed.map(String::as_str));
+        claims.extend(hosts.map(canonical_host).map(TrafficClaim::HostName));
         claims.extend(requested_ports(spec).map(TrafficClaim::Port));
     }
     claims
 }
 
+/// Returns the words of marathon-lb's labels. All of them are claims, because another load balancer may serve them.
+fn label_values<'a>(spec: &'a JobSpec, suffix: &'a str) -> impl Iterator<Item = &'a str> {
+    let labels =
+        spec.labels.iter().filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
+    labels.flat_map(|(_, list)| list.split(',')).flat_map(str::split_whitespace)
+}
+
 fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
-    labeled_ports(spec).chain(spec.ports.iter().filter_map(|port| port.service_port))
+    let labeled = label_values(spec, "_PORT").filter_map(|port| port.parse().ok());
+    labeled.chain(spec.ports.iter().filter_map(|port| port.service_port))
 }
 
 impl Jobs {
@@ -146,6 +160,7 @@ impl Jobs {
             self.check_grouped_name(version)?;
         }
         self.check_service_ports(versions)?;
+        self.check_routes(versions)?;
         self.assign_service_ports(team, versions)
     }
 

@@ -1,4 +1,4 @@
-//! The keys and tokens of jobs with steps. `docs/internals/research.md` has the design.
+//! The keys and tokens of jobs with steps, and of the ingress. `docs/internals/research.md` has the design.
 
 use api::job_file::{JobKind, JobSpec};
 use libactor::login::{Fingerprint, Token};
@@ -60,7 +60,7 @@ impl Jobs {
     /// Adds a common key and separate tokens to the launches of one run. The hashes of the tokens become part of
     /// the new task records, so they need no write of their own.
     pub(super) fn issue_credentials(&mut self, version: &JobVersion, operations: &mut [Operation]) {
-        if version.spec.steps.is_none() {
+        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
             return;
         }
         let key = self.issuer.derive();

@@ -35,6 +35,7 @@
 //! | `disks` | network disks, which follow their instances |
 //! | `environments` | the variables that tasks inherit from their submitters |
 //! | `credentials` | the keys and tokens of jobs with steps |
+//! | `ingress` | the reports of load balancers, conflicts of routes, and the states of addresses |
 //! | `idleness` | the end of idle sessions, and of jobs with idle GPUs |
 //! | `autoscaler` | the number of instances that the load of a service needs |
 //! | `network` | subnets, virtual addresses, and the directory of the network `cluster` |
@@ -71,6 +72,7 @@ mod faults;
 mod framework;
 mod history;
 mod idleness;
+mod ingress;
 mod inventory;
 mod keys;
 mod leases;
@@ -133,6 +135,7 @@ pub use events::{
 };
 pub use explain::Wait;
 pub use faults::Quarantine;
+pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub(crate) use loader::TableLoader;
 pub(crate) use network::group_of;
@@ -249,6 +252,7 @@ pub struct Jobs {
     grants_exception: bool,
     catalog: JobCatalog,
     claims: claims::ClaimIndex,
+    pub(crate) ingress: ingress::IngressMemory,
     activity: BTreeMap<protocol::TeamName, TeamActivity>,
     deliveries: events::DeliveryQueue,
     /// The settings by which new rules for notifications are checked.
@@ -329,6 +333,7 @@ impl Jobs {
             grants_exception: false,
             catalog: JobCatalog::default(),
             claims: claims::ClaimIndex::default(),
+            ingress: ingress::IngressMemory::new(reading),
             activity: BTreeMap::new(),
             deliveries: events::DeliveryQueue::default(),
             delivery_abilities: DeliveryAbilities::default(),

@@ -12,6 +12,7 @@ use protocol::{KillPolicy, Ranges};
 use super::dependencies::begin_of;
 use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
+use crate::ingress::limits::STREAM_CHECK_INTERVAL;
 use crate::limits::{KILL_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
 /// Time that load balancers get by default to remove a task.
@@ -248,6 +249,10 @@ impl Jobs {
     fn send_kills(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now))
         {
+            if self.finishes_streams(&key) {
+                self.tables.tasks.edit_in_memory(&key).kill_at = Some(self.now + STREAM_CHECK_INTERVAL);
+                continue;
+            }
             let grace = self.grace_of_victim(&key);
             let task = self.tables.tasks.edit_in_memory(&key);
             if !self.subscription.reaches(task) {

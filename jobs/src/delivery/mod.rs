@@ -32,6 +32,11 @@ pub trait SecretReader: fmt::Debug + Send + Sync {
     /// # Errors
     /// The owner has no such secret.
     fn read(&self, name: &str, owner: &Owner) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>>;
+
+    /// Returns the means to store secrets, unless the cluster cannot encrypt any.
+    fn vault(&self) -> Option<&dyn crate::ingress::certificates::SecretVault> {
+        None
+    }
 }
 
 /// Delivers notifications within the operator's settings.

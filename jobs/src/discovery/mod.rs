@@ -4,12 +4,8 @@
 //! |---|---|
 //! | [`name_server`] | the sockets of `meseta dns`, and the refresh of its records |
 //! | [`dns`], `state`, `lookup` | the records as plain functions |
-//! | [`balancer`] | the sockets and the processes of `meseta lb` |
-//! | [`haproxy`] | HAProxy's configuration as a plain function |
 
-pub mod balancer;
 pub mod dns;
-pub mod haproxy;
 mod lookup;
 pub mod name_server;
 pub mod prometheus;
@@ -40,7 +36,7 @@ pub enum AskError {
 
 /// Makes a blocking call on a thread of its own. Tokio's pool would delay the exit of the process until the
 /// call has returned, which can take as long as the search for a leader.
-async fn ask<T: Send + 'static>(
+pub(crate) async fn ask<T: Send + 'static>(
     client: &Client,
     call: impl FnOnce(&Client) -> Result<T, ClientError> + Send + 'static,
 ) -> Result<T, AskError> {

@@ -1,10 +1,8 @@
-use api::jobs::{ServiceEndpoints, ServicePort};
 use libactor::Random;
 use serde_json::{Value, json};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 
 use super::dns::{DnsZone, team_label};
-use super::haproxy::Routing;
 
 /// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
 fn zone() -> DnsZone {
@@ -70,36 +68,6 @@ fn no_query_makes_the_name_server_panic() {
 }
 
 #[test]
-fn labels_select_ports_and_cannot_inject_configuration() {
-    for (label, value, group, expected) in [
-        ("GROUP", "outer", "outer", Some("server task0 10.0.0.1:31000")),
-        ("GROUP", "inner", "outer", None),
-        ("OTHER", "", "", None),
-        ("0_PORT", "81", "", Some("bind :81")),
-        ("0_VHOST", "a.example,b.example", "", Some("-i b.example }")),
-        ("0_VHOST", "a\n  lua-load /x", "", None),
-        ("0_BALANCE", "source\nprogram x", "", None),
-        ("0_VHOST", ".", "", None),
-        ("0_AUTH", "realm:user:hash", "", None),
-    ] {
-        let addresses = vec!["10.0.0.1:31000".parse().unwrap()];
-        let ports = vec![ServicePort {
-            name: None,
-            service_port: 10_000,
-            explicit: false,
-            tcp: true,
-            http: false,
-            addresses,
-        }];
-        let labels = [(format!("HAPROXY_{label}"), value.to_owned())].into();
-        let services = [ServiceEndpoints { name: "shop/web".into(), labels, ports, tasks: [].into() }];
-        let groups: Vec<_> = group.split_terminator(',').map(str::to_owned).collect();
-        let text = Routing::new(&services, &groups).configuration(80, |port| Some(format!(":{port}")));
-        assert!(expected.map_or(!text.contains("backend"), |line| text.contains(line)), "{label}: {text}");
-    }
-}
-
-#[test]
 fn frameworks_add_records_only_to_the_domain_of_their_team() {
     let task = |agent: &str, labels: Value| json!({ "id": agent, "name": "web", "state": "TASK_RUNNING", "slave_id": agent, "labels": labels });
     let of_bob = |name: &str| json!({ "name": name, "principal": "bob", "pid": "s@10.6.6.6:1", "tasks": [task("S6", json!([]))] });
@@ -150,15 +118,6 @@ fn job_in_a_group_has_both_dns_names_but_takes_none_from_another_job() {
     assert_eq!(addresses(&tasks, "shop-api.jobs.mesos"), ["10.0.0.3"]);
     let similar = [task("S1", "b-c.a", "a/b-c"), task("S2", "c.a-b", "a-b/c")];
     assert!(addresses(&similar, "a-b-c.jobs.mesos").is_empty());
-}
-
-#[test]
-fn balancer_searches_system_directories_after_the_path() {
-    let locate =
-        |program: &str, path: &str| super::balancer::locate_in(program.into(), path.as_ref(), &["/bin"]);
-    assert_eq!(locate("sh", "/nowhere"), "/bin/sh");
-    assert_eq!(locate("sh", "/bin"), "sh");
-    assert_eq!(locate("./sh", "/nowhere"), "./sh");
 }
 
 #[test]

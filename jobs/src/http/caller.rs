@@ -29,6 +29,8 @@ pub struct Caller<'a> {
     pub subject: Subject,
     /// The job whose token the client has sent.
     pub(super) own_job: Option<Arc<JobVersion>>,
+    /// Reads the secrets with the certificates of new routes. Absent in a model.
+    pub(crate) courier: Option<Arc<crate::delivery::Courier>>,
 }
 
 /// The source of the user for a job that names none.
@@ -60,7 +62,7 @@ impl<'a> Caller<'a> {
     pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
         jobs.set_policy(policy);
         jobs.serve(&subject);
-        Self { jobs, policy, subject, own_job: None }
+        Self { jobs, policy, subject, own_job: None, courier: None }
     }
 
     /// Returns the principal that owns what this client creates; none for an administrator.
@@ -331,8 +333,9 @@ impl<'a> Caller<'a> {
         let is_partial = matches!(default_user, DefaultUser::Unchanged) && self.policy.separates_teams();
         let amended = running.filter(|running| is_partial && running.spec.user == spec.user);
         let principal = self.principal().or_else(|| amended?.principal.clone());
+        let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
+        self.check_ingress_use(&spec, &owner)?;
         for rule in spec.notify.iter() {
-            let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
             self.jobs.delivery_abilities.check(&rule.to, &owner)?;
         }
         Ok(Submission { spec, origin, principal, sets_image_user, ..Submission::default() })

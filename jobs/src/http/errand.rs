@@ -35,6 +35,11 @@ pub(crate) trait Scheduler: Send + Sync {
         None
     }
 
+    /// Returns the certificates of the ingress, and requests their next review.
+    fn certificates(&self) -> Option<Arc<api::ingress::CertificateBundle>> {
+        None
+    }
+
     /// Returns the task whose token is in the value of a header `Authorization`.
     fn task_with_token(&self, _authorization: &str) -> Option<TaskId> {
         None
@@ -111,8 +116,13 @@ impl Errand {
     }
 
     /// Does the work.
-    pub(crate) fn run(self, jobs: &mut Jobs, policy: &AccessPolicy) -> ErrandReply {
-        (self.operation)(&mut Caller::new(jobs, policy, self.subject))
+    pub(crate) fn run(
+        self,
+        jobs: &mut Jobs,
+        policy: &AccessPolicy,
+        courier: Option<Arc<crate::delivery::Courier>>,
+    ) -> ErrandReply {
+        (self.operation)(&mut Caller { courier, ..Caller::new(jobs, policy, self.subject) })
     }
 }
 

@@ -11,6 +11,7 @@
 //! | `native`, `pages`, `views`, `agents`, `volumes`, `recovery` | the effects and the responses of Meseta's own API |
 //! | `numbers`, `rows`, `shares` | jobs by number; the lists of batch jobs and of fair shares |
 //! | `events`, `monitoring` | events and notifications; metrics and targets for Prometheus |
+//! | `ingress` | the reports of load balancers, and the addresses of services |
 //! | `uploads` | the chunks of uploaded projects |
 //! | `adapter` | other APIs on the same jobs |
 
@@ -19,6 +20,7 @@ mod agents;
 mod caller;
 mod errand;
 mod events;
+mod ingress;
 mod monitoring;
 mod native;
 mod numbers;

@@ -30,9 +30,10 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Reports whether a job is that of the client's token, or was submitted by it. Other clients reach all jobs.
+    /// Reports whether a job is that of the client's token, or was submitted by it. Other clients reach all
+    /// jobs, and so does the ingress, whose token is valid only for its own endpoints.
     pub(super) fn token_reaches(&self, version: &JobVersion) -> bool {
-        let Some(own) = &self.own_job else { return true };
+        let Some(own) = self.own_job.as_ref().filter(|own| own.spec.ingress.is_none()) else { return true };
         let parent = version.spec.labels.get(PARENT_LABEL).and_then(|number| number.parse::<u64>().ok());
         version.spec.name == own.spec.name
             || (parent == Some(*own.job_number) && version.principal == own.principal)

@@ -72,6 +72,7 @@ struct MonitoringApi;
 pub fn openapi() -> utoipa::openapi::OpenApi {
     JobsApi::openapi()
         .merge_from(MonitoringApi::openapi())
+        .merge_from(super::ingress::IngressApi::openapi())
         .merge_from(TargetsApi::openapi())
         .merge_from(UploadsApi::openapi())
 }
@@ -88,6 +89,8 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::SUMMARY, get(summary))
         .route(jobs::TASKS, get(tasks))
         .route(jobs::ENDPOINTS, get(endpoints))
+        .route(api::ingress::STATUS, get(super::ingress::status))
+        .route(api::ingress::REPORT, post(super::ingress::report))
         .route(jobs::WATCH, get(watch))
         .route(api::events::LIST, get(events))
         .route(api::notifications::LIST, get(notifications))

@@ -144,6 +144,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         spec: version.spec.clone(),
         service_ports: version.service_ports.clone(),
         network: jobs.reach_of(name),
+        addresses: jobs.addresses(name),
         images: version.digests.pinned_names(),
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),
@@ -178,7 +179,9 @@ pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
             name: port.name.clone(),
             service_port: *service_port,
             explicit: port.service_port.is_some(),
-            tcp: port.protocols().any(|protocol| protocol == "tcp"),
+            served_by_agents: crate::ingress::is_served_by_agents(spec, port),
+            route: Option::clone(&port.route),
+            tcp: port.has_tcp(),
             http: checked.contains(service_port),
             addresses: serving.filter_map(|task| address(jobs, name, task, position)).collect(),
         });
@@ -190,5 +193,12 @@ pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
                 start_timeout_ms: (rules.min == 0).then_some(rules.start_timeout.0.as_millis() as u64),
             },
         );
-    ServiceEndpoints { name: name.clone(), scaling, labels: spec.labels.clone(), ports, tasks }
+    ServiceEndpoints {
+        name: name.clone(),
+        scaling,
+        version: version.number,
+        labels: spec.labels.clone(),
+        ports,
+        tasks,
+    }
 }

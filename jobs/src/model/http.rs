@@ -69,7 +69,7 @@ pub fn respond(
             return response;
         }
         let errand = lock(&mailbox.0).take().expect("a waiting handler must have sent an errand");
-        let deliver = errand.run(jobs, policy);
+        let deliver = errand.run(jobs, policy, None);
         deliver();
     }
 }

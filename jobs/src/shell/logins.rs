@@ -29,6 +29,9 @@ const SCHEDULER_PATHS: [&str; 10] = [
     jobs::PLAN,
 ];
 
+/// The only paths of the scheduler that accept the token of the ingress.
+const INGRESS_PATHS: [&str; 2] = [jobs::ENDPOINTS, api::ingress::REPORT];
+
 /// The lists that a token may read if it may submit jobs. Workflow tools check their account, and poll for results.
 const WORKFLOW_PATHS: [&str; 3] = [api::usage::JOBS, api::teams::LIST, api::teams::USERS];
 
@@ -62,6 +65,7 @@ pub(super) struct TokenHolder {
     pub(super) task_id: TaskId,
     submitter: Option<String>,
     may_submit: bool,
+    is_ingress: bool,
 }
 
 /// The tokens of the active tasks.
@@ -89,6 +93,7 @@ impl HolderIndex {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
             may_submit: jobs.may_submit_jobs(version),
+            is_ingress: version.spec.ingress.is_some(),
         };
         self.by_hash.insert(*hash, holder);
         self.hashes.insert(record_key.to_owned(), *hash);
@@ -130,7 +135,8 @@ impl JobLogins {
     pub fn log_in(&self, authorization: &str, path: &[String]) -> Result<Identity, JobLoginError> {
         let holder = self.holder(authorization)?;
         let is_for = |known: &str| path.iter().eq(known.split('/').skip(1));
-        if SCHEDULER_PATHS.into_iter().any(is_for) {
+        let paths = if holder.is_ingress { &INGRESS_PATHS[..] } else { &SCHEDULER_PATHS[..] };
+        if paths.iter().copied().any(is_for) {
             return Ok(Identity::verified(access::login::JOB_ROLE, holder.submitter));
         }
         if is_for(api::masters::STATUS) || (holder.may_submit && WORKFLOW_PATHS.into_iter().any(is_for)) {

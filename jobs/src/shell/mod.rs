@@ -5,6 +5,7 @@
 //! without jobs writes nothing and has no framework.
 
 mod actor;
+mod certificates;
 mod controller;
 mod logins;
 mod requests;
@@ -113,6 +114,9 @@ pub struct JobsService {
     /// The start of the last completed attempt to read the changes of the cluster.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
+    /// Absent until the present term has reviewed the certificates.
+    certificates: watch::Sender<Option<Arc<api::ingress::CertificateBundle>>>,
+    certificates_wanted: Notify,
     uploads: OnceLock<Arc<Uploads>>,
     logins: JobLogins,
     contact: watch::Sender<MasterContact>,
@@ -157,6 +161,8 @@ impl JobsService {
             watches: RequestSlots::new(MAX_WATCHES),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
+            certificates: watch::Sender::default(),
+            certificates_wanted: Notify::new(),
             uploads: OnceLock::new(),
         });
         let destination = service.destination.subscribe();
@@ -294,6 +300,7 @@ impl JobsService {
             ended = follow_policy => ended,
             ended = follow_contact => ended,
             ended = self.follow_secrets(&guard.shell) => ended,
+            ended = self.manage_certificates(&guard.shell) => ended,
             ended = do_chores(queue, &store, storage, &guard.shell) => ended,
         }
     }

@@ -260,6 +260,11 @@ impl Scheduler for JobsService {
         Some(self.logins.holder(authorization).ok()?.task_id)
     }
 
+    fn certificates(&self) -> Option<Arc<api::ingress::CertificateBundle>> {
+        self.certificates_wanted.notify_one();
+        self.certificates.borrow().clone()
+    }
+
     fn uploads(&self) -> Option<Arc<Uploads>> {
         self.uploads.get().cloned()
     }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use crate::core::{Input, Jobs, MasterContact, Output};
+use crate::core::{CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output};
 use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
 
 pub(super) enum ServerInput {
@@ -23,6 +23,13 @@ pub(super) enum ServerInput {
     Contact(MasterContact),
     /// A secret was set or removed.
     Secrets(Arc<crate::core::SecretIndex>),
+    /// Asks for the certificates that the routes need.
+    ListCertificates(oneshot::Sender<CertificateNeeds>),
+    /// The result of a review of the certificates.
+    Certificates {
+        conditions: BTreeMap<String, CertificateCondition>,
+        authority: Option<String>,
+    },
     /// A request of Meseta's own API.
     Native(Errand),
     /// A request for the adapter at a position of [`JobsConfig::adapters`].
@@ -45,6 +52,7 @@ pub(super) struct JobsServer {
     pub(super) jobs: Jobs,
     pub(super) holders: Arc<Mutex<HolderIndex>>,
     policy: SharedPolicy,
+    courier: Arc<crate::delivery::Courier>,
     address: SocketAddr,
     adapters: Vec<Box<dyn Adapter>>,
     watchers: Vec<WaitingWatch>,
@@ -62,6 +70,7 @@ impl JobsServer {
             holders: Arc::new(Mutex::new(HolderIndex::of(&jobs))),
             jobs,
             policy: config.policy.clone(),
+            courier: config.courier.clone(),
             address,
             adapters: config.adapters.iter().map(|factory| (factory.create)()).collect(),
             watchers: Vec::new(),
@@ -78,7 +87,7 @@ impl JobsServer {
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
-        let delivery = errand.run(self.jobs.at(now), &self.policy.current());
+        let delivery = errand.run(self.jobs.at(now), &self.policy.current(), Some(self.courier.clone()));
         if responds_at_once {
             delivery();
         } else {
@@ -122,13 +131,22 @@ impl Machine for JobsServer {
             ServerInput::PolicyChanged => self.jobs.at(now).set_policy(&self.policy.current()),
             ServerInput::Contact(contact) => self.jobs.issuer.contact = contact,
             ServerInput::Secrets(secrets) => self.jobs.at(now).set_secrets(secrets),
+            // An error means that the term is ending.
+            ServerInput::ListCertificates(manager) => {
+                drop(manager.send(self.jobs.at(now).certificate_needs()))
+            }
+            ServerInput::Certificates { conditions, authority } => {
+                self.jobs.ingress.certificates = conditions;
+                self.jobs.ingress.authority = authority;
+            }
             ServerInput::Native(mut errand) => {
                 errand.resolve_watch(self.jobs.at(now), &self.policy.current());
                 self.attend(errand, now, now, out);
             }
             ServerInput::Adapted { adapter, request, client } => {
                 let policy = self.policy.current();
-                let caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));
+                let mut caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));
+                caller.courier = Some(self.courier.clone());
                 let response = self.adapters[adapter].respond(caller, &request, self.address);
                 // An error means that the client has left.
                 self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out);

@@ -177,6 +177,23 @@ impl GroupHandle {
         self.secrets.reveal(name, owner)
     }
 
+    /// Returns the encrypted secrets, unless the cluster is open and can have none.
+    pub fn sealed_secrets(&self) -> Option<Arc<registry::Secrets>> {
+        self.secrets.sealed()
+    }
+
+    /// Stores a secret that the leader has created itself, or removes it.
+    pub async fn write_secret(&self, id: &registry::SecretId, value: Option<&str>) -> ReplicaResponse {
+        let name = id.key();
+        let at = protocol::UnixTime(self.node.clock().now().time_of_day().as_nanos());
+        let change = match value.map(|value| self.secrets.seal(&name, value.as_bytes())) {
+            Some(Ok(value)) => AccessChange::SetSecret { name, value, principals: None, at },
+            Some(Err(error)) => return ReplicaResponse::Rejected(error.to_string()),
+            None => AccessChange::RemoveSecret { name },
+        };
+        self.request(MembersRequest::ChangeAccess(change)).await
+    }
+
     /// Sends an operator's request to the replica.
     ///
     /// # Cancel safety

@@ -9,8 +9,8 @@ use clap::Args;
 use cli::connection::ConnectionArgs;
 use cli::output::print;
 use client::Client;
-use jobs::discovery::balancer::{self, BalancerSettings};
 use jobs::discovery::name_server::{self, DnsSettings, Domain};
+use jobs::ingress::balancer::{self, BalancerSettings};
 
 use crate::flags::parsers::{duration, ip_address, port};
 use crate::process;
@@ -97,24 +97,30 @@ fn resolver(text: &str) -> Result<SocketAddr> {
     address.ok().context("expected IP addresses")
 }
 
-/// Run HAProxy as a load balancer for services.
+/// Run one copy of the ingress in the foreground.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Load balancer")]
 pub struct BalancerFlags {
-    /// IP address for the service ports.
+    /// IP address for all ports.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0", value_parser = ip_address)]
     bind: IpAddr,
-    /// Port for virtual hosts, opened if a service has one.
-    #[arg(long, value_name = "PORT", default_value = "80", value_parser = port)]
-    http_port: u16,
-    /// Serve only services whose HAPROXY_GROUP label matches (default: all services with HAPROXY_ labels or a
-    /// service_port).
+    /// Port for routes over HTTP, opened if a service has one (default: 80, or 8080 without root).
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    http_port: Option<u16>,
+    /// Port for routes over HTTPS, opened if a service has one (default: 443, or 8443 without root).
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    https_port: Option<u16>,
+    /// Run as a task of 'meseta ingress start', with the login and the ports of that job.
+    #[arg(long, hide = true, conflicts_with_all = ["http_port", "https_port"])]
+    as_job: bool,
+    /// Serve only services whose HAPROXY_GROUP label matches (default: all services with a route, HAPROXY_ labels
+    /// or a service_port).
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     group: Vec<String>,
     /// HAProxy 2.5 or later.
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     haproxy: String,
-    /// Print the current configuration and exit.
+    /// Print the current configuration without its TLS ports, and exit.
     #[arg(long)]
     print: bool,
     #[command(flatten)]
@@ -130,12 +136,20 @@ impl BalancerFlags {
     /// The services cannot be read at the start, or HAProxy is not installed.
     pub fn run(self) -> Result<ExitCode> {
         self.log.start("lb")?;
-        let client = self.source.connect()?;
+        let client = if self.as_job {
+            let client = Client::of_enclosing_job()
+                .context("--as_job is only for the tasks of 'meseta ingress start'")?;
+            client.with_leader_timeout(Duration::MAX)
+        } else {
+            self.source.connect()?
+        };
         let settings = BalancerSettings {
             bind: self.bind,
             http_port: self.http_port,
+            https_port: self.https_port,
+            is_job: self.as_job,
             groups: self.group.into_iter().filter(|group| !group.is_empty()).collect(),
-            haproxy: balancer::locate(self.haproxy),
+            haproxy: self.haproxy,
             child_arguments: vec!["lb".to_owned(), BECOME_HAPROXY.to_owned()],
         };
         if self.print {
@@ -145,7 +159,15 @@ impl BalancerFlags {
             return Ok(ExitCode::SUCCESS);
         }
         process::raise_open_file_limit();
-        serve_until_signal(async { Ok(balancer::serve(settings, client).await?) })
+        process::block_on_as_client(async {
+            let mut signals = TerminationSignals::listen()?;
+            let stop = async {
+                let signal = signals.next().await;
+                tracing::info!(signal, "shutting down");
+            };
+            balancer::serve(settings, client, stop).await?;
+            Ok(ExitCode::SUCCESS)
+        })
     }
 }
 

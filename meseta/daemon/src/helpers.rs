@@ -35,7 +35,7 @@ pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
         journal::COMMAND => inspect_journal(arguments),
         "lb" => match arguments {
             [mode, program] if mode == BECOME_HAPROXY => {
-                Err(jobs::discovery::balancer::become_haproxy(&program.to_string_lossy()).into())
+                Err(jobs::ingress::process::become_haproxy(&program.to_string_lossy()).into())
             }
             _ => return None,
         },

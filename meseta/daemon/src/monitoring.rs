@@ -6,8 +6,10 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use api::cluster::ClusterQuery;
 use clap::Args;
+use futures_util::future::LocalBoxFuture;
 use jobs::delivery::{AllowedTarget, Courier, MailError, Mailer, SecretReader};
 use jobs::discovery::prometheus::DaemonDirectory;
+use jobs::ingress::certificates::{SecretVault, VaultEntry, VaultFailure};
 use libactor::Node;
 use master::GroupHandle;
 use protocol::Owner;
@@ -118,6 +120,34 @@ impl std::fmt::Debug for OwnMaster {
 impl SecretReader for OwnMaster {
     fn read(&self, name: &str, owner: &Owner) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
         Ok(self.handle.secret(name, owner)?.into())
+    }
+
+    fn vault(&self) -> Option<&dyn SecretVault> {
+        self.handle.sealed_secrets()?;
+        Some(self)
+    }
+}
+
+impl SecretVault for OwnMaster {
+    fn list(&self, prefix: &str) -> Vec<VaultEntry> {
+        let secrets = self.handle.sealed_secrets().unwrap_or_default();
+        let matching = secrets.iter().filter(|(id, _)| id.name().starts_with(prefix));
+        matching.map(|(id, _)| VaultEntry { name: id.name().to_owned(), team: id.team }).collect()
+    }
+
+    fn write(
+        &self,
+        entry: VaultEntry,
+        value: Option<String>,
+    ) -> LocalBoxFuture<'_, Result<(), VaultFailure>> {
+        Box::pin(async move {
+            let id = registry::SecretId::new(entry.team, &entry.name).ok_or("the name has a colon")?;
+            match self.handle.write_secret(&id, value.as_deref()).await {
+                ReplicaResponse::Done => Ok(()),
+                ReplicaResponse::Rejected(reason) => Err(reason.into()),
+                _ => Err("this master no longer leads".into()),
+            }
+        })
     }
 }
 

@@ -29,6 +29,8 @@ pub struct IngressCopy {
     pub name: String,
     /// The host on which the copy runs.
     pub host: String,
+    /// The version of the ingress's job whose settings the copy has tried to apply; zero if the copy is no task.
+    pub version: u64,
     /// The port on which the copy accepts HTTP, if that is open.
     pub http_port: Option<u16>,
     /// The port on which the copy accepts HTTPS, if that is open.
@@ -83,6 +85,8 @@ pub struct ServedPort {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct IngressInstructions {
+    /// The version of the ingress's job.
+    pub version: u64,
     /// The port for HTTP, if the administrator has chosen one.
     pub http_port: Option<u16>,
     /// The port for HTTPS, if the administrator has chosen one.

@@ -165,8 +165,11 @@ impl Client {
             EndpointsQuery { all_teams: true, limit: Some(MAX_PAGE), ..EndpointsQuery::default() };
         let mut all = Vec::new();
         loop {
-            let page: Vec<ServiceEndpoints> =
-                self.ask_scheduler(&Request::get(jobs::ENDPOINTS).with_query(&query))?;
+            let page: Vec<ServiceEndpoints> = self.ask_scheduler(
+                &Request::get(jobs::ENDPOINTS)
+                    .with_query(&query)
+                    .with_timeout(crate::ingress::BALANCER_TIMEOUT),
+            )?;
             query.after = page.get(MAX_PAGE - 1).map(|last| last.name.clone());
             all.extend(page);
             if query.after.is_none() {

@@ -39,6 +39,7 @@ mod error;
 #[cfg(test)]
 mod fake;
 mod http;
+mod ingress;
 mod job_rows;
 mod jobs;
 mod leader;

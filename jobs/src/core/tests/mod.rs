@@ -18,6 +18,7 @@ mod golden;
 mod gpus;
 mod history;
 mod idleness;
+mod ingress;
 mod lifecycle;
 mod named_volumes;
 mod placement;

@@ -104,6 +104,11 @@ impl SecretValues {
         }
     }
 
+    /// Returns the stored secrets, unless the cluster is open.
+    pub(crate) fn sealed(&self) -> Option<Arc<Secrets>> {
+        self.keys.get().map(|_| self.stored.borrow().clone())
+    }
+
     /// Returns the keys that decrypt. The first one encrypts.
     fn sealing_keys(&self) -> Option<Vec<SealingKey>> {
         Some(match self.keys.get()? {

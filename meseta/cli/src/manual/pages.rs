@@ -61,6 +61,7 @@ pub const SECTIONS: &[Section] = &[
         entry("notify", ["notify add chat slack:secret:slack-url --team=ml", "notify test chat@ml"]),
         entry("usage", ["usage --by=team,month --since=365d -o csv", "usage --tasks --job=train"]),
         entry("simulate", ["simulate --add_nodes=8 --weight=ml=2", "simulate trace.swf.gz"]),
+        entry("ingress", ["ingress start --acme_email=ops@example.com", "ingress authority > ca.pem"]),
         entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
         entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
     ] },

@@ -19,6 +19,7 @@ mod events;
 mod exec;
 mod flags;
 mod follower;
+mod ingress;
 mod job;
 mod kill;
 mod logs;
@@ -71,6 +72,9 @@ pub enum TaskCommand {
     /// Send a team's events to webhooks and email addresses
     #[command(subcommand)]
     Notify(notify::NotifyVerb),
+    /// Serve the routes of services over HTTPS
+    #[command(subcommand)]
+    Ingress(ingress::IngressVerb),
     /// List tasks, newest first
     Ps(ps::PsArgs),
     /// List, describe or kill tasks, and read their files
@@ -133,6 +137,7 @@ impl TaskCommand {
             Self::Queue(view) => view.show_queue(),
             Self::Events(arguments) => arguments.run(),
             Self::Notify(verb) => verb.run(),
+            Self::Ingress(verb) => verb.run(),
             Self::Ps(arguments) => arguments.run(),
             Self::Task(verb) => verb.run(),
             Self::Logs(arguments) | Self::Job(JobVerb::Logs(arguments)) => arguments.run(),

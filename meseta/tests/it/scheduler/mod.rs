@@ -6,6 +6,7 @@ mod downloads;
 mod events;
 mod faults;
 mod gpus;
+mod ingress;
 mod job_files;
 mod lost_masters;
 mod numbers;

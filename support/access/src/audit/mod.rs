@@ -184,7 +184,7 @@ impl AuditLog {
                 path[..],
                 ["login", "device", ..]
                     | ["meseta", "v1", "jobs", "renew" | "parse" | "plan"]
-                    | ["meseta", "v1", "jobs", "uploads", ..]
+                    | ["meseta", "v1", "jobs", "uploads" | "ingress", ..]
             );
         let key =
             || format!("{} {} {:?} {object:?}", exchange.identity, shortened(exchange.path), exchange.call);

@@ -16,7 +16,7 @@ use protocol::notation::Span;
 
 pub use self::show::job_listing;
 pub(super) use self::show::{headline, plan_text};
-use self::wait::wait_until_stopped;
+pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{wait_for_all, wait_for_status};
 use super::scheduler::SchedulerArgs;
 use crate::exit::usage;

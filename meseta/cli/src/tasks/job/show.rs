@@ -190,7 +190,10 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend((job.summary.number > 0).then(|| format!("number: {}", job.summary.number)));
     notes.extend(job.spec.title.iter().map(|title| single_line(&format!("title: {title}"))));
     notes.extend(job.spec.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))));
-    notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
+    let ports = job.spec.ports.iter().zip(&job.service_ports);
+    let published = ports.filter(|(port, _)| port.route.is_none() || port.service_port.is_some());
+    notes.extend(published.map(|(_, number)| format!("service port: {number}")));
+    notes.extend(job.addresses.iter().map(crate::tasks::ingress::address_line));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
     notes.extend(job.scaling.iter().flat_map(scaling_lines));
     notes.extend(job.spec.class.map(|class| format!("class: {class}")));

@@ -10,6 +10,7 @@ use client::Client;
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress, single_line};
+use crate::tasks::ingress::{address_line, await_addresses};
 use crate::tasks::scheduler::JobWatch;
 
 /// Time without progress after which the reason is printed.
@@ -73,6 +74,15 @@ pub(in crate::tasks) fn wait_for_all(
     for name in names {
         let JobOutcome { job, exit_status } = wait_for(client, name)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
+        if job.kind == JobKind::Service && exit_status == 0 {
+            for line in await_addresses(client, &[job.name])?.iter().map(address_line) {
+                if format.is_table() {
+                    print(&(line + "\n"));
+                } else {
+                    print_progress("wait", &line);
+                }
+            }
+        }
         highest = highest.max(exit_status);
     }
     Ok(highest.into())
@@ -141,7 +151,7 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
 }
 
 /// Waits until a stopped or removed job has no task left.
-pub(super) fn wait_until_stopped(client: &Client, name: &JobId) -> anyhow::Result<()> {
+pub(in crate::tasks) fn wait_until_stopped(client: &Client, name: &JobId) -> anyhow::Result<()> {
     let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL);
     let mut progress = Progress::transient();
     loop {

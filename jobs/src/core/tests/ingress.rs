@@ -1,0 +1,119 @@
+//! Routes, the reports of the ingress, and the streams of stopping instances.
+
+use std::net::SocketAddr;
+
+use api::ingress::{IngressCopy, IngressReport, ServedPort, ServedService};
+
+use super::*;
+
+fn routed(command: &str, route: &str) -> String {
+    format!("command='{command}';ports=[{{route={{hosts=['a.example'],{route}}}}}]")
+}
+
+fn report(name: &str, host: &str, http_port: Option<u16>) -> IngressReport {
+    let problem = http_port.is_none().then(|| "cannot listen".to_owned());
+    let ports = vec![ServedPort { is_reachable: true, ..ServedPort::default() }];
+    IngressReport {
+        copy: IngressCopy {
+            name: name.to_owned(),
+            host: host.to_owned(),
+            http_port,
+            problem,
+            ..IngressCopy::default()
+        },
+        services: [(id("web"), ServedService { version: 1, ports })].into(),
+        ..IngressReport::default()
+    }
+}
+
+#[test]
+fn routes_and_labels_that_cannot_be_served_are_invalid() {
+    for (lines, expected) in [
+        ("ports=[{route={hosts=['*.example']}}]", "no host name"),
+        ("ports=[{route={hosts=['10.0.0.1']}}]", "IP address"),
+        ("ports=[{route={hosts=['a'],paths=['/a }']}}]", "must start with"),
+        ("ports=[{route={hosts=['a'],certificate='none',hsts=true}}]", "needs a certificate"),
+        ("ports=[{route={hosts=['a']},protocol='udp'}]", "needs a TCP port"),
+        ("ports=[{route={hosts=['a']}}];labels.HAPROXY_0_VHOST='b'", "replace each other"),
+        ("ports=[{}];labels.HAPROXY_0_BACKEND_HEAD='x'", "not supported"),
+        ("ports=[{}];labels.HAPROXY_1_VHOST='a'", "names no TCP port"),
+        ("ports=[{}];labels.HAPROXY_0_REDIRECT_TO_HTTPS='true'", "needs a host name"),
+    ] {
+        let file = format!("name='a';type='service';command='x';{lines}").replace(';', "\n");
+        let error = JobSpec::parse(&file).unwrap_err().to_string();
+        assert!(error.contains(expected), "{lines}: {error}");
+    }
+    let left_out = submission(
+        "a",
+        "service",
+        "command='x';ports=[{}];labels={HAPROXY_0_AUTH='x',MESETA_INGRESS='false'}",
+    );
+    assert!(!left_out.spec.is_routed(0));
+}
+
+#[test]
+fn routes_that_conflict_with_other_jobs_are_rejected() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("ingress", "service", "command='x';ingress={}", 1);
+    cluster.submit("web", "service", &routed("x", "paths=['/api'],certificate='cluster'"), 1);
+    for (lines, expected) in [
+        (routed("x", "paths=['/api/']"), "a.example/api belongs to a port of 'web'"),
+        (routed("x", "certificate='secret:site'"), "another certificate"),
+        (routed("x", "certificate='acme'"), "no ACME server"),
+        ("command='x';ports=[{service_port=443}]".to_owned(), "the ingress need the port 443"),
+    ] {
+        let refusal = cluster.try_submit("other", "service", &lines).unwrap_err().to_string();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    cluster.submit("other", "service", &routed("x", "paths=['/']"), 1);
+    cluster.submit("web", "service", &routed("x", "paths=['/v2']"), 9);
+    assert_eq!(cluster.launched.len(), 3, "a new route must restart no task");
+}
+
+#[test]
+fn address_works_only_while_every_host_serves_it() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", &routed("x", "certificate='none'"), 5);
+    for (report, expected) in [
+        (report("first", "one", Some(8080)), "http://a.example:8080 works"),
+        (report("standby", "one", None), "http://a.example:8080 works"),
+        (
+            report("third", "two", None),
+            "http://a.example:8080 does not work: the ingress on two cannot listen",
+        ),
+    ] {
+        cluster.jobs.at(cluster.now).ingress_reported(report).unwrap();
+        assert_eq!(cluster.jobs.addresses(&id("web"))[0].to_string(), expected);
+    }
+    cluster.run(11);
+    assert!(cluster.jobs.at(cluster.now).addresses(&id("web"))[0].message.contains("no ingress runs"));
+}
+
+#[test]
+fn replaced_instance_finishes_its_streams_within_a_limit() {
+    for (more, stream_seconds, expected) in
+        [("", 20, 20..24), ("update.deadline='15s'", 99, 40..50), ("single=true", 99, 0..5)]
+    {
+        let cluster = &mut ModelCluster::new(1);
+        let file = |command| format!("{};{more}", routed(command, "drain_timeout='40s'"));
+        cluster.submit("web", "service", &file("v1"), 5);
+        let old = cluster.first_task();
+        let task = cluster.jobs.tables.tasks.edit(&cluster.jobs.task_keys[&old]);
+        task.ip = "10.0.0.1".to_owned();
+        let address = SocketAddr::from(([10, 0, 0, 1], task.ports[0]));
+        cluster.submit("web", "service", &file("v2"), 0);
+        let ended_at = (0..99).find(|second| {
+            let in_use = (*second < stream_seconds).then_some(address).into_iter().collect();
+            cluster
+                .jobs
+                .at(cluster.now)
+                .ingress_reported(IngressReport { in_use, ..IngressReport::default() })
+                .unwrap();
+            cluster.run(1);
+            !cluster.running.contains_key(&old)
+        });
+        assert!(expected.contains(&ended_at.unwrap()), "{more}: {ended_at:?}");
+        cluster.run(10);
+        assert_eq!(cluster.census(command), "v2");
+    }
+}

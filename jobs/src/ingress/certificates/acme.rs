@@ -1,0 +1,172 @@
+//! Orders certificates with the HTTP challenge of ACME (RFC 8555).
+//!
+//! The answer to a challenge is its token with the thumbprint of the account. So every copy of the ingress can answer
+//! without knowing the order.
+
+use api::job_file::AcmeSpec;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full};
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient, Identifier,
+    Key, NewOrder, Order, OrderStatus, RetryPolicy,
+};
+use net_client::blocking::{HttpOptions, Timeouts, system_tls};
+use rcgen::KeyPair;
+use ring::digest::{SHA256, digest};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use tokio::sync::{Mutex, oneshot};
+use ureq::http::{Method, Request, Response};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::material::{SiteCertificate, SiteCertificateError};
+use crate::ingress::limits::{ACME_REQUEST_TIMEOUT, ORDER_TIMEOUT};
+
+/// The reason why an order has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OrderFailure {
+    #[error("the request to the ACME server has failed: {0}")]
+    Server(#[from] Error),
+    #[error(
+        "the ACME server cannot verify the host name; make sure that it leads to port 80 of the ingress ({0})"
+    )]
+    Unverified(String),
+    #[error("the ACME server has not completed the order in time")]
+    Timeout,
+    #[error("the ACME server has sent an unusable certificate: {0}")]
+    Unusable(#[from] SiteCertificateError),
+}
+
+fn other(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::Other(Box::new(error))
+}
+
+/// Sends each request on a thread of its own, with the proxies and authorities that downloads use too.
+struct AcmeTransport(ureq::Agent);
+
+impl AcmeTransport {
+    fn new(settings: &AcmeSpec) -> Result<Self, Error> {
+        let tls = match &settings.trusted_roots {
+            Some(text) => {
+                let sections = pem::parse_many(text).map_err(other)?;
+                let roots =
+                    sections.iter().map(|section| Certificate::from_der(section.contents()).to_owned());
+                TlsConfig::builder().root_certs(RootCerts::from(roots.collect::<Vec<_>>())).build()
+            }
+            None => system_tls().map_err(other)?,
+        };
+        let timeouts = Timeouts::Total { connect: ACME_REQUEST_TIMEOUT, total: ACME_REQUEST_TIMEOUT };
+        Ok(Self(HttpOptions { uses_proxies: true, tls: Some(tls), ..HttpOptions::new(timeouts) }.agent()))
+    }
+}
+
+fn exchange(agent: &ureq::Agent, request: Request<Vec<u8>>) -> Result<Response<Full<Bytes>>, ureq::Error> {
+    let response =
+        if request.method() == Method::POST { agent.run(request) } else { agent.run(request.map(drop)) };
+    let (head, mut body) = response?.into_parts();
+    Ok(Response::from_parts(head, Full::from(body.read_to_vec()?)))
+}
+
+impl HttpClient for AcmeTransport {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let agent = self.0.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let request = Request::from_parts(head, body.to_bytes().to_vec());
+            let (sender, response) = oneshot::channel();
+            // An error of the sender means that the order was cancelled.
+            let send = move || drop(sender.send(exchange(&agent, request)));
+            std::thread::Builder::new().name("acme".to_owned()).spawn(send).map_err(other)?;
+            Ok(BytesResponse::from(response.await.map_err(other)?.map_err(other)?))
+        })
+    }
+}
+
+/// The cluster's account at one server.
+pub(super) struct AcmeAccount {
+    pub(super) settings: AcmeSpec,
+    key: KeyPair,
+    session: Mutex<Option<Account>>,
+}
+
+impl AcmeAccount {
+    pub(super) fn new(settings: AcmeSpec, key: &str) -> Result<Self, rcgen::Error> {
+        Ok(Self { settings, key: KeyPair::from_pem(key)?, session: Mutex::new(None) })
+    }
+
+    /// Returns the hash of the public key, as in RFC 7638. The library reveals it only after a request to the server.
+    pub(super) fn thumbprint(&self) -> String {
+        let point = &self.key.public_key_raw()[1..];
+        let x = BASE64_URL_SAFE_NO_PAD.encode(&point[..point.len() / 2]);
+        let y = BASE64_URL_SAFE_NO_PAD.encode(&point[point.len() / 2..]);
+        let key = format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#);
+        BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, key.as_bytes()))
+    }
+
+    /// Finds the account of the key, or creates it.
+    async fn log_in(&self) -> Result<Account, Error> {
+        let mut session = self.session.lock().await;
+        if let Some(account) = &*session {
+            return Ok(account.clone());
+        }
+        let der = PrivatePkcs8KeyDer::from(self.key.serialize_der());
+        let key = Key::from_pkcs8_der(der.clone_key())?;
+        let builder = Account::builder_with_http(Box::new(AcmeTransport::new(&self.settings)?));
+        let (account, _) = builder.create_from_key((key, der.into()), self.settings.server.clone()).await?;
+        if let Some(email) = &self.settings.email {
+            account.update_contacts(&[&format!("mailto:{email}")]).await?;
+        }
+        Ok(session.insert(account).clone())
+    }
+
+    /// Obtains a certificate with a new key.
+    pub(super) async fn order(&self, host: &str) -> Result<SiteCertificate, OrderFailure> {
+        let result = tokio::time::timeout(ORDER_TIMEOUT, self.complete_order(host)).await;
+        let result = result.unwrap_or(Err(OrderFailure::Timeout));
+        if matches!(result, Err(OrderFailure::Server(_))) {
+            // The server may have lost the account.
+            *self.session.lock().await = None;
+        }
+        result
+    }
+
+    async fn complete_order(&self, host: &str) -> Result<SiteCertificate, OrderFailure> {
+        let account = self.log_in().await?;
+        let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await?;
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization?;
+            if authorization.status == AuthorizationStatus::Pending {
+                let challenge = authorization.challenge(ChallengeType::Http01);
+                challenge.ok_or(Error::Str("it offers no HTTP challenge"))?.set_ready().await?;
+            }
+        }
+        let polling = RetryPolicy::new().backoff(1.5).timeout(ORDER_TIMEOUT);
+        let status = order.poll_ready(&polling).await;
+        if order.state().status == OrderStatus::Invalid {
+            return Err(OrderFailure::Unverified(reason_of_rejection(&mut order).await?));
+        }
+        status?;
+        let key = order.finalize().await?;
+        let chain = order.poll_certificate(&polling).await?;
+        let certificate = SiteCertificate::parse(format!("{chain}\n{key}").as_bytes())?;
+        certificate.check_host(host)?;
+        Ok(certificate)
+    }
+}
+
+async fn reason_of_rejection(order: &mut Order) -> Result<String, Error> {
+    let mut reasons = Vec::new();
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        let challenges = &authorization.refresh().await?.challenges;
+        reasons.extend(challenges.iter().filter_map(|challenge| challenge.error.as_ref()?.detail.clone()));
+    }
+    Ok(reasons.join("; "))
+}

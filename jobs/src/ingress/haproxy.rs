@@ -1,0 +1,192 @@
+//! HAProxy's configuration as a plain function.
+//!
+//! Every user who submits jobs chooses host names and paths. [`api::job_file::PortBalancing`] has validated them, so
+//! none can add words or lines of its own.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::limits::{KEEP_ALIVE, SPARE_SLOTS};
+use super::routing::{BackendPool, Routing};
+
+/// Streams may be idle for HAProxy's longest timeout. TCP's probes detect the peers that have vanished.
+const DEFAULTS: &str = "defaults
+  retries 10
+  option redispatch 1
+  default-server check inter 2s downinter 500ms rise 1 observe layer4 error-limit 1 on-error mark-down tcp-ut 60s
+  option tcpka
+  clitcpka-idle 60s
+  clitcpka-intvl 10s
+  srvtcpka-idle 10s
+  srvtcpka-intvl 5s
+  timeout connect 2s
+  timeout client 24d
+  timeout server 24d
+  timeout client-fin 1m
+  timeout http-request 15s";
+/// The option lets a previous process answer one more request on an idle connection, rather than race with it.
+const HTTP_FRONTEND: &str = "  mode http\n  option idle-close-on-response";
+/// With a final slash in the variable, one comparison matches `/api` and `/api/users`, but not `/apis`.
+const SITE_VARIABLES: &str = "  http-request set-var(txn.host) req.hdr(host),field(1,:),rtrim(.),lower
+  http-request set-var(txn.path) path,concat(/)";
+const HTTP_BACKEND: &str = "  mode http
+  option forwardfor
+  option abortonclose
+  retry-on conn-failure empty-response
+  http-request disable-l7-retry unless METH_GET";
+const UNKNOWN_SITE: &str = "
+backend unknown
+  mode http
+  http-request return status 404 content-type text/plain string \"No service has a route for this host name and path.\\n\"";
+/// The headers with which a client could pretend to have passed another proxy.
+const PROXY_HEADERS: [&str; 6] = [
+    "Forwarded",
+    "X-Forwarded-For",
+    "X-Forwarded-Host",
+    "X-Forwarded-Port",
+    "X-Forwarded-Proto",
+    "X-Real-IP",
+];
+
+/// A port with the rest of its line `bind`.
+#[derive(Clone, Debug)]
+pub(super) struct BoundPort {
+    pub(super) number: u16,
+    pub(super) socket: String,
+}
+
+/// The parts of the configuration that do not come from jobs.
+#[derive(Debug, Default)]
+pub(super) struct Frontends {
+    pub(super) http: Option<BoundPort>,
+    pub(super) https: Option<BoundPort>,
+    /// The rest of the line `bind` for each service port that is open.
+    pub(super) own: BTreeMap<u16, String>,
+    pub(super) acme_hosts: BTreeSet<String>,
+    pub(super) thumbprint: Option<String>,
+}
+
+/// Whether a configuration lists the instances.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ServerLines {
+    Included,
+    /// The text then changes only if HAProxy needs a reload.
+    Omitted,
+}
+
+/// Returns the number of servers in a new backend. The spare ones get addresses through the runtime API.
+pub(super) fn slot_count(instances: usize) -> usize {
+    instances + instances.max(SPARE_SLOTS)
+}
+
+/// Returns all sections except `global`.
+pub(super) fn configuration(routing: &Routing<'_>, frontends: &Frontends, servers: ServerLines) -> String {
+    let mut lines = vec![DEFAULTS.to_owned(), format!("  timeout http-keep-alive {}s", KEEP_ALIVE.as_secs())];
+    if frontends.http.is_some() || frontends.https.is_some() {
+        add_sites(&mut lines, routing, frontends);
+    }
+    for (number, socket) in &frontends.own {
+        let Some(pool) = routing.owner_of(*number) else { continue };
+        lines.push(format!("\nfrontend port_{number}\n  bind {socket}\n  default_backend {}", pool.name));
+        lines.extend(pool.is_http().then(|| HTTP_FRONTEND.to_owned()));
+    }
+    for pool in &routing.pools {
+        lines.push(format!("\nbackend {}\n  balance {}", pool.name, pool.rules.algorithm));
+        if pool.is_http() || frontends.http.as_ref().is_some_and(|http| pool.own_port == Some(http.number)) {
+            add_http_rules(&mut lines, pool, frontends);
+        }
+        if servers == ServerLines::Included {
+            add_servers(&mut lines, pool);
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
+/// Adds the frontend that chooses a backend by the host name and the path.
+fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &Frontends) {
+    lines.push("\nfrontend sites".to_owned());
+    lines.extend(frontends.http.iter().chain(&frontends.https).map(|port| format!("  bind {}", port.socket)));
+    lines.extend([HTTP_FRONTEND, SITE_VARIABLES].map(str::to_owned));
+    if let Some(thumbprint) = frontends.thumbprint.as_ref().filter(|_| !frontends.acme_hosts.is_empty()) {
+        lines.extend(
+            frontends.acme_hosts.iter().map(|host| format!("  acl acme var(txn.host) -m str {host}")),
+        );
+        lines.push(format!(
+            "  http-request return status 200 content-type text/plain lf-string %[path,field(4,/)].{thumbprint} \
+             if {{ path_reg '^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$' }} acme"
+        ));
+    }
+    let mut by_path: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for BackendPool { name, rules, .. } in
+        routing.pools.iter().filter(|pool| !pool.rules.route.hosts.is_empty())
+    {
+        lines.extend(
+            rules.route.host_names().iter().map(|host| format!("  acl {name} var(txn.host) -m str {host}")),
+        );
+        let mut paths = rules.route.paths.clone();
+        if !rules.is_labeled || paths.is_empty() {
+            paths = rules.route.path_prefixes().iter().map(|path| format!("{path}/")).collect();
+        }
+        for path in paths {
+            by_path.entry(path).or_default().push(name);
+        }
+    }
+    // A path sorts after every start of it.
+    for (path, names) in by_path.iter().rev() {
+        let rule = |name| format!("  use_backend {name} if {name} {{ var(txn.path) -m beg {path} }}");
+        // While a route passes from one job to another, a job with instances has precedence.
+        lines.extend(names.iter().map(|name| format!("{} {{ nbsrv({name}) gt 0 }}", rule(name))));
+        lines.extend(names.iter().map(rule));
+    }
+    let sharing = frontends.http.as_ref().and_then(|http| routing.owner_of(http.number));
+    if let Some(pool) = sharing.filter(|pool| !pool.rules.secures_service_port()) {
+        lines.push(format!("  use_backend {} unless {{ ssl_fc }}", pool.name));
+    }
+    lines.extend(["  default_backend unknown", UNKNOWN_SITE].map(str::to_owned));
+}
+
+fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &Frontends) {
+    let rules = &pool.rules;
+    let route = &rules.route;
+    lines.push(HTTP_BACKEND.to_owned());
+    // A request on a reused connection can race with the server's idle timeout, and a POST cannot be repeated.
+    lines.push(
+        if route.http2 { "  default-server proto h2" } else { "  option http-server-close" }.to_owned(),
+    );
+    if route.redirects() {
+        let other_port = frontends.https.as_ref().filter(|https| https.number != api::ingress::HTTPS_PORT);
+        let suffix = other_port.map(|https| format!(":{}", https.number)).unwrap_or_default();
+        let code = if rules.is_labeled { 301 } else { 308 };
+        lines.push(format!(
+            "  http-request redirect code {code} prefix https://%[var(txn.host)]{suffix} if !{{ ssl_fc }} {{ var(txn.host) -m found }}"
+        ));
+    }
+    // Plain HTTP may come from a proxy that has terminated TLS, so its headers remain.
+    lines.extend(PROXY_HEADERS.map(|header| format!("  http-request del-header {header} if {{ ssl_fc }}")));
+    lines.push("  http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)] unless { req.hdr(x-forwarded-proto) -m found }".to_owned());
+    if route.strip_path {
+        let mut paths = Vec::from_iter(route.path_prefixes());
+        paths.sort_by_key(|path| Reverse(path.len()));
+        lines.push(format!(
+            "  http-request replace-path '^({})(/|$)(.*)' '/\\3'",
+            paths.join("|").replace('.', "[.]")
+        ));
+    }
+    if route.hsts {
+        lines.push(
+            "  http-response set-header Strict-Transport-Security max-age=15768000 if { ssl_fc }".to_owned(),
+        );
+    }
+    if rules.is_sticky {
+        lines.push(
+            "  cookie meseta_server insert indirect nocache dynamic\n  dynamic-cookie-key meseta".to_owned(),
+        );
+    }
+}
+
+fn add_servers(lines: &mut Vec<String>, pool: &BackendPool<'_>) {
+    let addresses = &pool.port.addresses;
+    lines.extend(addresses.iter().enumerate().map(|(slot, address)| format!("  server s{slot} {address}")));
+    let count = addresses.len();
+    lines.push(format!("  server-template s {count}-{} 127.0.0.1:1 disabled", slot_count(count) - 1));
+}

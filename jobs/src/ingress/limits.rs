@@ -1,0 +1,56 @@
+//! Bounds and intervals of the ingress.
+
+use std::time::Duration;
+
+/// Interval in which a copy reads the tasks of services. Must be well below the shutdown delay of services.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// Interval in which a copy reports to the leader.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(700);
+/// Time after which the leader forgets a silent copy.
+pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
+/// Maximum number of copies whose reports the leader holds.
+pub(crate) const MAX_COPIES: usize = 1000;
+/// Number of a job's addresses after which its further host names are not listed.
+pub(crate) const MAX_ADDRESSES: usize = 1024;
+/// Interval in which the scheduler checks whether a stopping instance has finished its streams.
+pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time for which a client's connection stays open between two requests.
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(30);
+/// Maximum number of previous processes of HAProxy that still have connections.
+pub(crate) const MAX_DRAINING: usize = 128;
+/// Maximum number of client connections of one process.
+pub(crate) const MAX_CONNECTIONS: u64 = 30_000;
+/// Maximum number of threads of one process.
+pub(crate) const MAX_THREADS: usize = 8;
+/// Minimum number of further instances that a backend can get without a reload.
+pub(crate) const SPARE_SLOTS: usize = 8;
+/// Length of a socket's queue, which holds the connections that arrive during a reload.
+pub(crate) const BACKLOG: u32 = 4096;
+/// Time for HAProxy to start, or to answer a command.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time before a failed reload is repeated.
+pub(crate) const RELOAD_PAUSE: Duration = Duration::from_secs(2);
+
+/// Minimum time between two reviews of all certificates.
+pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval in which the leader removes the stored certificates that have expired.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// Validity of a certificate from the cluster's authority.
+pub(crate) const SITE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
+/// Validity of the cluster's authority for routes.
+pub(crate) const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 86_400);
+/// Maximum number of concurrent ACME orders. Each team has at most one.
+pub(crate) const MAX_ORDERS: usize = 8;
+/// Maximum number of a team's orders within [`ORDER_WINDOW`]. All teams share the rate limits of one account.
+pub(crate) const MAX_TEAM_ORDERS: usize = 30;
+/// Time for which an order counts against its team.
+pub(crate) const ORDER_WINDOW: Duration = Duration::from_secs(3600);
+/// Time for a whole order.
+pub(crate) const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
+/// Time for one request to the ACME server.
+pub(crate) const ACME_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// Minimum time between two orders for a name. It grows fourfold with each failure.
+pub(crate) const ORDER_DELAY: Duration = Duration::from_secs(5);
+/// Maximum time between two orders for a name that needs a certificate.
+pub(crate) const MAX_ORDER_DELAY: Duration = Duration::from_secs(3600);

@@ -1,0 +1,37 @@
+//! The ingress: HAProxy for the routes and service ports of all teams. `docs/internals/ingress.md` has the design.
+//!
+//! | module | runs in | content |
+//! |---|---|---|
+//! | [`balancer`] | each copy | the exchange with the leader |
+//! | `routing`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
+//! | `proxy`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
+//! | [`process`] | each copy | one HAProxy with its runtime API |
+//! | [`certificates`] | the leader | ACME, the authority for routes, and certificates from secrets |
+
+pub mod balancer;
+pub mod certificates;
+mod haproxy;
+mod key_files;
+pub(crate) mod limits;
+pub mod process;
+mod proxy;
+mod routing;
+mod sockets;
+#[cfg(test)]
+mod tests;
+
+use api::job_file::{JobSpec, PortSpec};
+
+/// The reason why a route gets no certificate from ACME.
+pub(crate) const NO_ACME: &str = "the ingress has no ACME server; an administrator can set one with 'meseta ingress \
+                                  start --acme_email=ADDRESS', or you can remove 'certificate' from the route";
+
+/// Returns the name under which copies receive the certificate of a service port.
+pub(crate) fn port_certificate_name(port: u16) -> String {
+    format!(":{port}")
+}
+
+/// Reports whether the kernels of the agents forward a service port.
+pub(crate) fn is_served_by_agents(spec: &JobSpec, port: &PortSpec) -> bool {
+    port.service_port.is_some() && spec.joins_cluster_network()
+}

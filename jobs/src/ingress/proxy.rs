@@ -1,0 +1,250 @@
+//! Brings the processes of HAProxy to the state that the leader describes.
+//!
+//! Only a change of routes, ports or certificates needs a reload, which starts another process. The previous
+//! process continues for as long as it has connections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use api::ingress::{HTTP_PORT, HTTPS_PORT, IngressInstructions, IngressReport, ServedPort, ServedService};
+use api::jobs::ServiceEndpoints;
+use libactor::Time;
+
+use super::balancer::BalancerSettings;
+use super::haproxy::{BoundPort, Frontends, ServerLines, configuration};
+use super::key_files::KeyFiles;
+use super::limits::{MAX_DRAINING, RELOAD_PAUSE};
+use super::process::{ProxyError, ProxyProcess};
+use super::routing::{BackendPool, Routing};
+use super::sockets::{PortUse, ProxySockets};
+
+/// The ports after an attempt to open all of them.
+#[derive(Default)]
+struct OpenedPorts {
+    frontends: Frontends,
+    /// The reason why the port for HTTP or for HTTPS is closed.
+    shared_problem: Option<String>,
+    /// The reasons why service ports are closed.
+    own_problems: BTreeMap<u16, String>,
+}
+
+/// The processes of HAProxy with their sockets and certificates.
+pub(super) struct Haproxy<'a> {
+    settings: &'a BalancerSettings,
+    sockets: ProxySockets,
+    keys: KeyFiles,
+    /// The process that accepts connections.
+    active: Option<ProxyProcess>,
+    /// The configuration of that process, without its servers.
+    layout: String,
+    draining: Vec<ProxyProcess>,
+    next_reload: Time,
+    warnings: BTreeSet<String>,
+    /// The state after the last update.
+    pub(super) report: IngressReport,
+}
+
+impl<'a> Haproxy<'a> {
+    pub(super) fn new(settings: &'a BalancerSettings, report: IngressReport) -> io::Result<Self> {
+        Ok(Self {
+            settings,
+            sockets: ProxySockets::new(settings.bind),
+            keys: KeyFiles::new()?,
+            active: None,
+            layout: String::new(),
+            draining: Vec::new(),
+            next_reload: Time::default(),
+            warnings: BTreeSet::new(),
+            report,
+        })
+    }
+
+    /// Applies the services and the instructions, and updates the report.
+    pub(super) async fn update(
+        &mut self,
+        services: &[ServiceEndpoints],
+        instructions: &IngressInstructions,
+        now: Time,
+    ) {
+        let routing = Routing::new(services, &self.settings.groups);
+        if let Err(error) = self.follow_instances(&routing).await {
+            tracing::warn!(%error, "HAProxy has failed; starting it again");
+            self.active = None;
+        }
+        if now >= self.next_reload {
+            let mut warnings = routing.warnings.clone();
+            match self.configure(&routing, instructions, now).await {
+                Ok(ports) => {
+                    // A new process has not checked its instances yet.
+                    if self.active.as_ref().is_none_or(|active| !active.rows.is_empty()) {
+                        self.describe(services, &routing, &ports);
+                        self.report.copy.version = instructions.version;
+                    }
+                    warnings.extend(ports.own_problems.into_values());
+                }
+                Err(error) => {
+                    self.fail(&error, now);
+                    self.report.copy.version = instructions.version;
+                    if let ProxyError::Rejected(output) = error {
+                        warnings.insert(output);
+                    }
+                }
+            }
+            warnings.extend(self.report.copy.problem.clone());
+            for warning in warnings.difference(&self.warnings) {
+                tracing::warn!("{warning}");
+            }
+            self.warnings = warnings;
+        }
+        self.drain(now).await;
+    }
+
+    async fn follow_instances(&mut self, routing: &Routing<'_>) -> io::Result<()> {
+        let Some(active) = &mut self.active else { return Ok(()) };
+        if !active.set_instances(routing).await? {
+            self.layout.clear();
+        }
+        active.read_statistics().await
+    }
+
+    /// Reloads if the configuration has changed, or HAProxy has ended.
+    async fn configure(
+        &mut self,
+        routing: &Routing<'_>,
+        instructions: &IngressInstructions,
+        now: Time,
+    ) -> Result<OpenedPorts, ProxyError> {
+        if let Some(bundle) = &instructions.certificates {
+            self.keys.update(&self.settings.haproxy, bundle)?;
+        }
+        let ports = self.open_ports(routing, instructions);
+        let layout = configuration(routing, &ports.frontends, ServerLines::Omitted);
+        if self.sockets.is_empty() {
+            self.retire(now);
+        } else if self.active.is_none() || layout != self.layout {
+            let sections = configuration(routing, &ports.frontends, ServerLines::Included);
+            let process = ProxyProcess::start(self.settings, &sections, routing).await?;
+            self.retire(now);
+            self.active = Some(process);
+            self.layout = layout;
+        }
+        Ok(ports)
+    }
+
+    fn fail(&mut self, error: &ProxyError, now: Time) {
+        self.next_reload = now + RELOAD_PAUSE;
+        self.report.copy.problem = Some(error.to_string());
+        if self.active.is_none() {
+            // Clients try another host after a refusal, but not while they wait in a queue.
+            self.sockets.close_unused();
+            self.report.services.clear();
+            self.report.copy.http_port = None;
+            self.report.copy.https_port = None;
+        }
+    }
+
+    fn open_ports(&mut self, routing: &Routing<'_>, instructions: &IngressInstructions) -> OpenedPorts {
+        let mut ports = OpenedPorts::default();
+        let frontends = &mut ports.frontends;
+        if let Some(bundle) = &instructions.certificates {
+            frontends.acme_hosts.clone_from(&bundle.acme_hosts);
+            frontends.thumbprint.clone_from(&bundle.thumbprint);
+        }
+        if self.settings.is_job || routing.has_hosts() {
+            let https = self.sockets.open_or(instructions.https_port, HTTPS_PORT, PortUse::Sites);
+            // The tasks of two agents on one host must not get one port each.
+            let opens_http = https.is_ok() || !self.settings.is_job;
+            let http = opens_http
+                .then(|| self.sockets.open_or(instructions.http_port, HTTP_PORT, PortUse::Plain))
+                .transpose();
+            let error = https.as_ref().err().or(http.as_ref().err());
+            ports.shared_problem = error.map(|error| {
+                format!("{error}; free that port, or choose others with --http_port and --https_port")
+            });
+            frontends.http = http.ok().flatten();
+            frontends.https =
+                https.ok().map(|port| BoundPort { socket: port.socket + &self.keys.for_sites(), ..port });
+        }
+        for number in routing.own_ports() {
+            let has_tls = routing.owner_of(number).is_some_and(|pool| pool.rules.secures_service_port());
+            if frontends.http.as_ref().is_some_and(|http| http.number == number) {
+                if has_tls {
+                    ports.own_problems.insert(number, format!("uses the port {number} for plain HTTP"));
+                }
+                continue;
+            }
+            let tls = if has_tls { self.keys.for_port(number) } else { String::new() };
+            match self.sockets.open(number, PortUse::Plain) {
+                Ok(port) => frontends.own.insert(number, port.socket + &tls),
+                Err(error) => ports.own_problems.insert(number, error.to_string()),
+            };
+        }
+        self.sockets.close_unused();
+        ports
+    }
+
+    fn describe(&mut self, services: &[ServiceEndpoints], routing: &Routing<'_>, ports: &OpenedPorts) {
+        let report = &mut self.report;
+        report.copy.http_port = ports.frontends.http.as_ref().map(|port| port.number);
+        report.copy.https_port = ports.frontends.https.as_ref().map(|port| port.number);
+        report.copy.problem.clone_from(&ports.shared_problem);
+        report.revision = self.keys.revision;
+        report.secured = self.keys.names();
+        report.rejected = self.keys.rejected.keys().cloned().collect();
+        report.services.clear();
+        for service in services.iter().filter(|service| !service.ports.is_empty()) {
+            report
+                .services
+                .insert(service.name.clone(), ServedService { version: service.version, ports: Vec::new() });
+        }
+        let mut taken = BTreeSet::new();
+        for BackendPool { name, service, rules, own_port, .. } in &routing.pools {
+            let problem = own_port.and_then(|number| {
+                if taken.insert(number) {
+                    ports.own_problems.get(&number).cloned()
+                } else {
+                    Some(format!("uses the port {number} for another service"))
+                }
+            });
+            let is_reachable = self.active.as_ref().is_some_and(|active| active.reaches(name));
+            report.services.entry(service.name.clone()).or_default().ports.push(ServedPort {
+                index: rules.index,
+                is_reachable,
+                problem,
+            });
+        }
+    }
+
+    fn retire(&mut self, now: Time) {
+        if let Some(mut process) = self.active.take() {
+            process.retire(now);
+            self.draining.push(process);
+        }
+    }
+
+    /// Closes all ports. The open connections continue.
+    pub(super) fn stop_accepting(&mut self, now: Time) {
+        self.sockets.close_unused();
+        self.retire(now);
+    }
+
+    /// Follows the previous processes, and returns the number of their streams.
+    pub(super) async fn drain(&mut self, now: Time) -> u64 {
+        for mut process in std::mem::take(&mut self.draining) {
+            if process.drain().await {
+                self.draining.push(process);
+            }
+        }
+        if self.draining.len() > MAX_DRAINING {
+            // The sort is stable, so that many reloads do not displace an old stream by equally busy new processes.
+            self.draining.sort_by_key(|process| std::cmp::Reverse(process.streams()));
+            self.draining.truncate(MAX_DRAINING);
+            tracing::warn!(
+                "too many previous processes of HAProxy have connections; killed the least busy one"
+            );
+        }
+        let processes = self.active.iter().chain(&self.draining);
+        self.report.in_use = processes.flat_map(|process| process.instances_in_use(now)).collect();
+        self.draining.iter().map(ProxyProcess::streams).sum()
+    }
+}

@@ -1,0 +1,92 @@
+//! The ports that one load balancer serves.
+
+use std::collections::BTreeSet;
+
+use api::job_file::PortBalancing;
+use api::jobs::{ServiceEndpoints, ServicePort};
+
+/// A port of a service, which becomes one backend of HAProxy.
+#[derive(Debug)]
+pub(super) struct BackendPool<'a> {
+    /// The name of the backend.
+    pub(super) name: String,
+    pub(super) service: &'a ServiceEndpoints,
+    pub(super) port: &'a ServicePort,
+    pub(super) rules: PortBalancing,
+    /// The port that leads only to this pool. A route alone opens none, because clients could avoid TLS there.
+    pub(super) own_port: Option<u16>,
+}
+
+impl BackendPool<'_> {
+    pub(super) fn is_http(&self) -> bool {
+        self.rules.is_http.unwrap_or(self.port.http)
+    }
+}
+
+/// The pools of all services.
+#[derive(Debug, Default)]
+pub(super) struct Routing<'a> {
+    pub(super) pools: Vec<BackendPool<'a>>,
+    /// The reasons why ports of stored jobs are not served.
+    pub(super) warnings: BTreeSet<String>,
+}
+
+impl<'a> Routing<'a> {
+    /// Selects the ports with one of these groups. Without groups, it selects those with a route, with labels, or with
+    /// an explicit service port.
+    pub(super) fn new(services: &'a [ServiceEndpoints], groups: &[String]) -> Self {
+        let mut routing = Self::default();
+        for service in services {
+            for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.tcp) {
+                match PortBalancing::read(&service.labels, index, port.route.as_deref()) {
+                    Ok(rules) => routing.consider(service, port, rules, groups),
+                    Err(error) => {
+                        routing
+                            .warnings
+                            .insert(format!("{}: port {index} is not served: {error}", service.name));
+                    }
+                }
+            }
+        }
+        routing
+    }
+
+    fn consider(
+        &mut self,
+        service: &'a ServiceEndpoints,
+        port: &'a ServicePort,
+        rules: PortBalancing,
+        groups: &[String],
+    ) {
+        let is_open = (port.explicit || rules.is_labeled) && !port.served_by_agents;
+        let is_in_group =
+            groups.is_empty() || rules.groups.iter().any(|own| own == "*" || groups.contains(own));
+        if !rules.is_enabled || !is_in_group || !(is_open || rules.is_requested()) {
+            return;
+        }
+        // The names of different jobs must remain different, also in HAProxy's smaller alphabet.
+        let name = format!(
+            "{}:{:x}:{}",
+            service.name.base().replace('/', ":"),
+            crate::launch::stable_hash(&service.name),
+            rules.index
+        );
+        let own_port = rules.port.or(is_open.then_some(port.service_port));
+        self.pools.push(BackendPool { name, service, port, rules, own_port });
+    }
+
+    /// Reports whether any port is served by its host names.
+    pub(super) fn has_hosts(&self) -> bool {
+        self.pools.iter().any(|pool| !pool.rules.route.hosts.is_empty())
+    }
+
+    /// Returns the pool that gets the connections to a port.
+    pub(super) fn owner_of(&self, port: u16) -> Option<&BackendPool<'a>> {
+        self.pools.iter().find(|pool| pool.own_port == Some(port))
+    }
+
+    /// Returns the ports that lead to single pools.
+    pub(super) fn own_ports(&self) -> BTreeSet<u16> {
+        self.pools.iter().filter_map(|pool| pool.own_port).collect()
+    }
+}

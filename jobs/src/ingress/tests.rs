@@ -1,0 +1,72 @@
+use std::net::SocketAddr;
+
+use api::jobs::ServiceEndpoints;
+use serde_json::{Value, json};
+
+use super::haproxy::{BoundPort, Frontends, ServerLines, configuration};
+use super::process::{BackendSlots, locate_in};
+use super::routing::Routing;
+
+fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
+    let port = json!({ "service_port": 10_000, "explicit": false, "tcp": true, "http": false, "route": route, "addresses": ["10.0.0.1:31000"] });
+    serde_json::from_value(json!({ "name": name, "labels": labels, "ports": [port], "tasks": {} })).unwrap()
+}
+
+fn text_for(services: &[ServiceEndpoints], groups: &[String]) -> String {
+    let routing = Routing::new(services, groups);
+    let frontends = Frontends {
+        http: Some(BoundPort { number: 80, socket: ":80".to_owned() }),
+        own: routing.own_ports().into_iter().map(|port| (port, format!(":{port}"))).collect(),
+        ..Frontends::default()
+    };
+    configuration(&routing, &frontends, ServerLines::Included)
+}
+
+#[test]
+fn labels_select_ports_and_cannot_inject_configuration() {
+    for (label, value, group, expected) in [
+        ("GROUP", "outer", "outer", Some("server s0 10.0.0.1:31000")),
+        ("GROUP", "inner", "outer", None),
+        ("OTHER", "", "", None),
+        ("0_PORT", "81", "", Some("bind :81")),
+        ("0_VHOST", "a.example,B.example.", "", Some("-m str b.example\n")),
+        ("0_VHOST", "a\n  lua-load /x", "", None),
+        ("0_VHOST", "-f", "", None),
+        ("0_PATH", "/$HOME", "", None),
+        ("0_BALANCE", "source\nprogram x", "", None),
+        ("0_VHOST", ".", "", None),
+        ("0_AUTH", "realm:user:hash", "", None),
+    ] {
+        let labels = json!({ format!("HAPROXY_{label}"): value });
+        let groups: Vec<_> = group.split_terminator(',').map(str::to_owned).collect();
+        let text = text_for(&[service("shop/web", &labels, &Value::Null)], &groups);
+        assert!(expected.map_or(!text.contains("shop"), |line| text.contains(line)), "{label}: {text}");
+    }
+}
+
+#[test]
+fn longest_path_comes_first_and_a_route_opens_no_service_port() {
+    let routed = |name, path| service(name, &json!({}), &json!({ "hosts": ["a.example"], "paths": [path] }));
+    let text = text_for(&[routed("a", "/"), routed("b", "/api/v2/"), routed("c", "/api")], &[]);
+    let positions = ["beg /api/v2/ }", "beg /api/ }", "beg / }"].map(|rule| text.find(rule).unwrap());
+    assert!(positions.is_sorted() && !text.contains(":10000"), "{text}");
+}
+
+#[test]
+fn instances_are_replaced_without_a_reload_and_without_a_gap() {
+    let address = |port| SocketAddr::from(([10, 0, 0, 1], port));
+    let mut slots = BackendSlots::new(&[address(0)]);
+    for port in 1..100 {
+        let commands = slots.assign("web", &[address(port)]);
+        assert!(commands[1].ends_with("ready") && commands[2].ends_with("maint"), "{commands:?}");
+        assert_eq!(slots.enabled(), [address(port)].into());
+    }
+}
+
+#[test]
+fn balancer_searches_system_directories_after_the_path() {
+    let locate = |program: &str, path: &str| locate_in(program.into(), path.as_ref(), &["/bin"]);
+    assert_eq!(locate("sh", "/nowhere"), "/bin/sh");
+    assert_eq!(locate("sh", "/bin"), "sh");
+    assert_eq!(locate("./sh", "/nowhere"), "./sh");
+}

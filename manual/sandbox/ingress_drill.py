@@ -1,0 +1,224 @@
+"""Drills of the ingress with real HAProxy, WebSockets, gRPC and pebble. Run them in the sandbox of run.sh."""
+
+import asyncio
+import http.client
+import http.server
+import json
+import os
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import grpc
+import websockets
+
+OFFSET = 0 if os.getuid() == 0 else 8000
+HTTP = 80 + OFFSET
+HTTPS = 443 + OFFSET
+
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(f"{os.environ['VERSION']} {self.path} {self.headers['X-Forwarded-Proto']}".encode())
+
+
+async def serve():
+    """Runs one instance, with a port for each protocol."""
+    version = os.environ["VERSION"]
+
+    async def talk(peer):
+        async for _ in peer:
+            await peer.send(version)
+
+    method = grpc.stream_stream_rpc_method_handler(lambda requests, _: (version.encode() for _ in requests))
+    server = grpc.server(ThreadPoolExecutor(), [grpc.method_handlers_generic_handler("Echo", {"Talk": method})])
+    server.add_insecure_port(f"0.0.0.0:{os.environ['PORT2']}")
+    server.start()
+    await websockets.serve(talk, "0.0.0.0", int(os.environ["PORT1"]), ping_interval=None)
+    await asyncio.to_thread(http.server.ThreadingHTTPServer(("", int(os.environ["PORT0"])), Echo).serve_forever)
+
+
+def shell(command, expected="", succeeds=True):
+    result = subprocess.run(command, shell=True, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    print(f"$ {command}\n{result.stdout}", end="", flush=True)
+    assert (result.returncode == 0) == succeeds and expected in result.stdout, expected
+    return result.stdout
+
+
+def until(condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline, shell("meseta ingress status; meseta status web; meseta logs ingress")
+        time.sleep(0.3)
+
+
+def status():
+    return subprocess.check_output(["meseta", "status", "web"], text=True)
+
+
+def write_job(version, routes, **fields):
+    job = {
+        "name": "web",
+        "type": "service",
+        "command": [sys.executable, __file__, "serve"],
+        "env": {"VERSION": version},
+        "ports": [{"route": route} for route in routes] + [{}] * (3 - len(routes)),
+        "readiness": {"interval": "500ms"},
+    }
+    Path("web.json").write_text(json.dumps(job | fields))
+
+
+def connect(host, roots, port=HTTPS):
+    plain = socket.create_connection(("127.0.0.1", port), timeout=30)
+    return ssl.create_default_context(cafile=roots).wrap_socket(plain, server_hostname=host)
+
+
+def post(host, roots, path="/", port=HTTPS):
+    connection = http.client.HTTPConnection(host)
+    connection.sock = connect(host, roots, port)
+    connection.request("POST", path, headers={"X-Forwarded-Proto": "forged"})
+    response = connection.getresponse()
+    return f"{response.status} {response.read().decode()}"
+
+
+def serial(host, roots):
+    return connect(host, roots).getpeercert()["serialNumber"]
+
+
+@contextmanager
+def load(host, roots):
+    """Sends requests that HAProxy may not repeat, and fails if one of them does."""
+    done = threading.Event()
+
+    def send():
+        count = 0
+        while not done.wait(0.02):
+            response = post(host, roots)
+            assert response.startswith("200"), response
+            count += 1
+        return count
+
+    sender = ThreadPoolExecutor().submit(send)
+    try:
+        yield
+    finally:
+        done.set()
+    print(sender.result(), "requests have succeeded")
+
+
+def self_signed(name, host):
+    shell(
+        f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -addext subjectAltName=DNS:{host} "
+        f"-addext basicConstraints=CA:FALSE -config /dev/null -keyout {name}.key -out {name}.crt 2>/dev/null"
+    )
+
+
+async def streams():
+    routes = [
+        {"hosts": ["web.test"], "paths": ["/", "/api"], "strip_path": True, "drain_timeout": "10m"},
+        {"hosts": ["web.test"], "paths": ["/socket"]},
+        {"hosts": ["localhost"], "http2": True},
+    ]
+    write_job("v1", routes)
+    shell("meseta local start && meseta submit web.json --wait", "no ingress runs")
+    shell("meseta ingress start && meseta ingress authority > ca.pem", "/socket works")
+    assert post("web.test", "ca.pem", "/api/users?a=1") == "200 v1 /users?a=1 https"
+    assert post("web.test", "ca.pem", "/apis") == "200 v1 /apis https"
+    shell(f"curl -si -H Host:web.test localhost:{HTTP}/a?b", f"https://web.test:{HTTPS}/a?b")
+    shell(f"curl -si -H Host:other.test localhost:{HTTP}", "404")
+    context = ssl.create_default_context(cafile="ca.pem")
+    peer = await websockets.connect(
+        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, ping_interval=None
+    )
+    channel = grpc.aio.secure_channel(f"localhost:{HTTPS}", grpc.ssl_channel_credentials(Path("ca.pem").read_bytes()))
+    call = channel.stream_stream("/Echo/Talk")()
+
+    async def expect_old_instance():
+        await peer.send("ping")
+        await call.write(b"ping")
+        assert await peer.recv() == "v1" and await call.read() == b"v1"
+
+    await expect_old_instance()
+    with load("web.test", "ca.pem"):
+        for number in range(5):
+            routes[1]["hosts"].append(f"reload{number}.test")
+            write_job("v1", routes)
+            shell("meseta submit web.json --wait")
+        write_job("v2", routes, instances=2)
+        shell("meseta submit web.json")
+        until(lambda: "v2" in post("web.test", "ca.pem"))
+        # The streams stay idle for longer than a connection between two requests may.
+        await asyncio.sleep(35)
+        await expect_old_instance()
+        await peer.close()
+        await call.done_writing()
+        assert await call.code() == grpc.StatusCode.OK
+        shell("meseta wait web && meseta scale web 1 --wait")
+        assert await channel.unary_unary("/Echo/Talk")(b"ping") == b"v2"
+    until(lambda: subprocess.check_output(["pgrep", "-cx", "haproxy"]) == b"1\n")
+    shell("meseta ingress stop && meseta status web", "no ingress runs")
+
+
+async def secrets():
+    shell("meseta local start && meseta ingress start")
+    labels = {"VHOST": "web.test", "SSL_CERT": "/etc/ssl/site.pem", "REDIRECT_TO_HTTPS": "true", "USE_HSTS": "true"}
+    write_job("v1", [], labels={f"HAPROXY_0_{name}": value for name, value in labels.items()})
+    shell("meseta plan web.json", "There is no secret 'site.pem'", succeeds=False)
+    for name, host in [("other", "other.test"), ("first", "web.test"), ("second", "web.test")]:
+        self_signed(name, host)
+    store = "cat {0}.crt {0}.key | meseta secret set site.pem".format
+    shell(f"{store('other')} && meseta submit web.json", "does not list web.test", succeeds=False)
+    shell(f"{store('first')} && meseta submit web.json --wait", "https://web.test works")
+    shell("cat first.crt second.crt > ca.pem")
+    shell("curl -si -H Host:web.test localhost", "301")
+    shell("curl -sid '' --cacert ca.pem --resolve web.test:443:127.0.0.1 https://web.test", "strict-transport")
+    assert post("web.test", "ca.pem", port=10000).startswith("200")
+    first = serial("web.test", "ca.pem")
+    with load("web.test", "ca.pem"):
+        shell(store("other"))
+        until(lambda: "cannot be renewed" in status())
+        broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+        Path("broken.crt").write_text(broken)
+        shell("cat second.crt broken.crt second.key | meseta secret set site.pem")
+        until(lambda: "HAProxy rejects" in status())
+        shell(store("second"))
+        until(lambda: serial("web.test", "ca.pem") != first)
+
+
+async def acme():
+    self_signed("pebble", "localhost")
+    settings = {
+        "listenAddress": "127.0.0.1:14000",
+        "managementListenAddress": "127.0.0.1:15000",
+        "certificate": "pebble.crt",
+        "privateKey": "pebble.key",
+        "httpPort": HTTP,
+        "certificateValidityPeriod": 45,
+    }
+    Path("pebble.json").write_text(json.dumps({"pebble": settings}))
+    shell("pebble-challtestsrv -defaultIPv6 '' > dns.log 2>&1 &")
+    shell("PEBBLE_VA_NOSLEEP=1 pebble -config pebble.json -dnsserver 127.0.0.1:8053 > pebble.log 2>&1 &")
+    curl = "curl -sk --retry 20 --retry-connrefused"
+    shell(f"{curl} https://localhost:15000/roots/0 > ca.pem")
+    shell(f"""{curl} -d '{{"host": "elsewhere.test", "addresses": ["192.0.2.1"]}}' localhost:8055/add-a""")
+    flags = "--acme_server=https://localhost:14000/dir --acme_roots=pebble.crt --acme_email=ops@example.com"
+    shell(f"meseta local start && meseta ingress start {flags}")
+    write_job("v1", [{"hosts": ["web.test", "elsewhere.test"]}])
+    output = shell("meseta submit web.json --wait", "https://web.test works (certificate from ACME")
+    assert "cannot verify the host name" in output
+    shell("meseta secret list", "/web.test")
+    first = serial("web.test", "ca.pem")
+    with load("web.test", "ca.pem"):
+        until(lambda: serial("web.test", "ca.pem") != first)
+    assert Path("pebble.log").read_text().count("Issued certificate") == 2
+
+
+asyncio.run({drill.__name__: drill for drill in [serve, streams, secrets, acme]}[sys.argv[1]]())
