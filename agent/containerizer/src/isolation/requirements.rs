@@ -1,7 +1,7 @@
 //! Rejects containers that request a feature which no enabled isolator provides. They would otherwise run
 //! without something that they rely on.
 
-use protocol::resource_limits::Limit;
+use protocol::Limit;
 use protocol::wire::v1::linux_info::IpcMode;
 
 use super::error::IsolationError;

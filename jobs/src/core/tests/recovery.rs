@@ -244,6 +244,21 @@ fn idle_volumes_return_to_their_instances_and_to_no_other_team() {
 }
 
 #[test]
+fn named_volume_is_found_after_the_loss_of_all_records() {
+    let cluster = &mut ModelCluster::new(2);
+    let file = "command='db';volumes=[{path='data',name='data'}]";
+    cluster.submit("shop/db", "service", file, 5);
+    cluster.jobs.stop(&id("shop/db"));
+    cluster.run(5);
+    let before = cluster.agents.clone();
+    cluster.restore(BTreeMap::new());
+    cluster.confirm();
+    cluster.submit("shop/db", "service", file, 5);
+    assert_eq!(cluster.running.len(), 1);
+    assert_eq!(cluster.agents, before);
+}
+
+#[test]
 fn user_can_stop_a_job_during_the_hold() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("sim", "batch", "command='work';array='0-3%2'", 2);
