@@ -275,7 +275,7 @@ pub(crate) const TRAFFIC_LIFETIME: Duration = Duration::from_secs(5);
 /// Time for which a silent copy of the ingress keeps services from scaling down. It counts as removed afterwards.
 pub(crate) const TRAFFIC_SOURCE_MEMORY: Duration = Duration::from_secs(120);
 /// Maximum number of copies of the ingress whose traffic counts for a service.
-pub(crate) const MAX_TRAFFIC_SOURCES: usize = 10_000;
+pub(crate) const MAX_TRAFFIC_SOURCES: usize = 2 * crate::ingress::limits::MAX_COPIES;
 /// Maximum number of groups of tasks in the demand for agents.
 pub(crate) const MAX_AGENT_NEEDS: usize = 1000;
 

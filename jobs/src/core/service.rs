@@ -89,7 +89,7 @@ impl Jobs {
         if let Some(roster) = self.rosters.get(name) {
             return roster.len() as u32;
         }
-        self.current(name).spec.size()
+        (*self.tables.jobs[name].scaled_to).unwrap_or_else(|| self.current(name).spec.size())
     }
 
     /// Returns the last working version, if its tasks differ from those of the current one.

@@ -95,6 +95,7 @@ pub(super) fn configuration(routing: &Routing<'_>, frontends: &Frontends, server
         if pool.is_http() || frontends.http.as_ref().is_some_and(|http| pool.own_port == Some(http.number)) {
             add_http_rules(&mut lines, pool, frontends);
         }
+        add_waiting_room(&mut lines, pool);
         if servers == ServerLines::Included {
             add_servers(&mut lines, pool);
         }
@@ -182,6 +183,16 @@ fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &F
             "  cookie meseta_server insert indirect nocache dynamic\n  dynamic-cookie-key meseta".to_owned(),
         );
     }
+}
+
+fn add_waiting_room(lines: &mut Vec<String>, pool: &BackendPool<'_>) {
+    let Some(address) = pool.waiting_room.filter(|_| pool.start_timeout().is_some()) else { return };
+    // An upload can stall for the whole wait, so it has no timeout for unacknowledged data.
+    let mut server = format!("  server wait {address} backup no-check observe none pool-max-conn 0 tcp-ut 0");
+    if pool.rules.is_sticky {
+        server += " cookie wait\n  ignore-persist if { req.cook(meseta_server) -m str wait }";
+    }
+    lines.push(server);
 }
 
 fn add_servers(lines: &mut Vec<String>, pool: &BackendPool<'_>) {

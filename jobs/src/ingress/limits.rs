@@ -32,6 +32,21 @@ pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time before a failed reload is repeated.
 pub(crate) const RELOAD_PAUSE: Duration = Duration::from_secs(2);
 
+/// Time over which a copy averages the requests of a service.
+pub(crate) const TRAFFIC_WINDOW: Duration = Duration::from_secs(10);
+/// Maximum number of connections that wait for sleeping services at one copy.
+pub(crate) const MAX_WAITING: usize = 1024;
+/// Maximum number of these connections for one port.
+pub(crate) const MAX_WAITING_PER_PORT: usize = 256;
+/// Maximum number of connections of one waiting room, including those that are being served or refused.
+pub(crate) const MAX_ROOM_CONNECTIONS: usize = 2048;
+/// Number of bytes after which a waiting connection is no longer read.
+pub(crate) const MAX_EARLY_BYTES: usize = 16 << 10;
+/// Interval in which a waiting connection tries to reach an instance.
+pub(crate) const ROOM_RETRY: Duration = Duration::from_millis(100);
+/// Time for a waiting room to connect to an instance, or to deliver a refusal.
+pub(crate) const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Minimum time between two reviews of all certificates.
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval in which the leader removes the stored certificates that have expired.

@@ -6,6 +6,7 @@
 //! | `routing`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
 //! | `proxy`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
 //! | [`process`] | each copy | one HAProxy with its runtime API |
+//! | `traffic`, `waiting_room` | each copy | the load for the autoscaler, and the requests for sleeping services |
 //! | [`certificates`] | the leader | ACME, the authority for routes, and certificates from secrets |
 
 pub mod balancer;
@@ -19,6 +20,8 @@ mod routing;
 mod sockets;
 #[cfg(test)]
 mod tests;
+mod traffic;
+mod waiting_room;
 
 use api::job_file::{JobSpec, PortSpec};
 

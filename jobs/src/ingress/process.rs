@@ -138,6 +138,8 @@ pub(super) struct StatRow {
     pub(super) server: String,
     /// The open connections of a frontend, or the open streams of a backend or a server.
     pub(super) open: u64,
+    /// Number of such connections or streams since the start of the process.
+    pub(super) total: u64,
     /// Whether a server is enabled, and has not failed its checks.
     pub(super) is_up: bool,
 }
@@ -148,6 +150,7 @@ impl StatRow {
         let columns: Vec<&str> = line.split(',').collect();
         Some(Self {
             open: columns.get(4)?.parse().ok()?,
+            total: columns.get(7)?.parse().ok()?,
             is_up: columns.get(17)?.starts_with("UP"),
             proxy: columns[0].to_owned(),
             server: columns[1].to_owned(),
@@ -229,6 +232,8 @@ pub(super) struct ProxyProcess {
     backends: BTreeMap<String, BackendSlots>,
     /// The result of the last [`Self::read_statistics`].
     pub(super) rows: Vec<StatRow>,
+    /// The total of each backend at the last sample of the traffic.
+    pub(super) counted: BTreeMap<String, u64>,
     retired_at: Option<Time>,
 }
 
@@ -272,8 +277,15 @@ impl ProxyProcess {
             .iter()
             .map(|pool| (pool.name.clone(), BackendSlots::new(&pool.port.addresses)))
             .collect();
-        let mut process =
-            Self { child, api, _connector: connector, backends, rows: Vec::new(), retired_at: None };
+        let mut process = Self {
+            child,
+            api,
+            _connector: connector,
+            backends,
+            rows: Vec::new(),
+            counted: BTreeMap::new(),
+            retired_at: None,
+        };
         process.execute("prompt").await?;
         tracing::info!(pid = process.child.id(), backends = routing.pools.len(), "HAProxy reloaded");
         Ok(process)

@@ -17,6 +17,8 @@ use super::limits::{MAX_DRAINING, RELOAD_PAUSE};
 use super::process::{ProxyError, ProxyProcess};
 use super::routing::{BackendPool, Routing};
 use super::sockets::{PortUse, ProxySockets};
+use super::traffic::TrafficMeter;
+use super::waiting_room::WaitingRooms;
 
 /// The ports after an attempt to open all of them.
 #[derive(Default)]
@@ -33,6 +35,8 @@ pub(super) struct Haproxy<'a> {
     settings: &'a BalancerSettings,
     sockets: ProxySockets,
     keys: KeyFiles,
+    rooms: WaitingRooms,
+    traffic: TrafficMeter,
     /// The process that accepts connections.
     active: Option<ProxyProcess>,
     /// The configuration of that process, without its servers.
@@ -50,6 +54,8 @@ impl<'a> Haproxy<'a> {
             settings,
             sockets: ProxySockets::new(settings.bind),
             keys: KeyFiles::new()?,
+            rooms: WaitingRooms::new(),
+            traffic: TrafficMeter::default(),
             active: None,
             layout: String::new(),
             draining: Vec::new(),
@@ -66,7 +72,8 @@ impl<'a> Haproxy<'a> {
         instructions: &IngressInstructions,
         now: Time,
     ) {
-        let routing = Routing::new(services, &self.settings.groups);
+        let mut routing = Routing::new(services, &self.settings.groups);
+        self.rooms.update(&mut routing);
         if let Err(error) = self.follow_instances(&routing).await {
             tracing::warn!(%error, "HAProxy has failed; starting it again");
             self.active = None;
@@ -97,6 +104,8 @@ impl<'a> Haproxy<'a> {
             self.warnings = warnings;
         }
         self.drain(now).await;
+        let processes = self.active.iter_mut().chain(&mut self.draining);
+        self.report.traffic = self.traffic.measure(&routing, processes, &self.rooms, now);
     }
 
     async fn follow_instances(&mut self, routing: &Routing<'_>) -> io::Result<()> {
@@ -245,6 +254,7 @@ impl<'a> Haproxy<'a> {
         }
         let processes = self.active.iter().chain(&self.draining);
         self.report.in_use = processes.flat_map(|process| process.instances_in_use(now)).collect();
+        self.report.in_use.extend(self.rooms.instances_in_use());
         self.draining.iter().map(ProxyProcess::streams).sum()
     }
 }

@@ -1,6 +1,8 @@
 //! The ports that one load balancer serves.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use api::job_file::PortBalancing;
 use api::jobs::{ServiceEndpoints, ServicePort};
@@ -15,9 +17,16 @@ pub(super) struct BackendPool<'a> {
     pub(super) rules: PortBalancing,
     /// The port that leads only to this pool. A route alone opens none, because clients could avoid TLS there.
     pub(super) own_port: Option<u16>,
+    /// The server that holds requests while the service sleeps.
+    pub(super) waiting_room: Option<SocketAddr>,
 }
 
 impl BackendPool<'_> {
+    /// Returns the time for which a request waits for an instance, if the service may sleep.
+    pub(super) fn start_timeout(&self) -> Option<Duration> {
+        self.service.scaling?.start_timeout_ms.map(Duration::from_millis)
+    }
+
     pub(super) fn is_http(&self) -> bool {
         self.rules.is_http.unwrap_or(self.port.http)
     }
@@ -72,7 +81,7 @@ impl<'a> Routing<'a> {
             rules.index
         );
         let own_port = rules.port.or(is_open.then_some(port.service_port));
-        self.pools.push(BackendPool { name, service, port, rules, own_port });
+        self.pools.push(BackendPool { name, service, port, rules, own_port, waiting_room: None });
     }
 
     /// Reports whether any port is served by its host names.

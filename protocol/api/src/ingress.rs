@@ -51,6 +51,8 @@ pub struct IngressReport {
     /// The instances that can still get requests from this copy, or have open streams.
     #[schema(value_type = Vec<String>)]
     pub in_use: BTreeSet<SocketAddr>,
+    /// The recent requests of the services that scale by them.
+    pub traffic: Vec<crate::scaling::ServiceTraffic>,
     /// The revision of the certificates that the copy has received.
     pub revision: Option<u64>,
     /// The names for which the copy presents a certificate.

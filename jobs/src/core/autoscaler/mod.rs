@@ -58,6 +58,13 @@ impl Jobs {
         self.scaled_size(name) == Some(0)
     }
 
+    /// Reports whether a service can scale to zero at present.
+    pub(super) fn may_sleep(&self, name: &JobId) -> bool {
+        let job = &self.tables.jobs[name];
+        let rules = self.current(name).spec.autoscale.as_deref();
+        job.is_active() && job.rollout.is_none() && rules.is_some_and(|rules| rules.min == 0)
+    }
+
     /// Returns the number of instances with which a new version starts, if it scales by its load.
     pub(super) fn inherited_size(&self, version: &JobVersion) -> Option<u32> {
         let rules = version.spec.autoscale.as_deref()?;

@@ -101,6 +101,7 @@ impl Jobs {
         if let Some((_, task)) = task {
             report.copy.host.clone_from(&task.host);
         }
+        self.traffic_reported(&name, &std::mem::take(&mut report.traffic));
         self.ingress.reports.insert(name, ReceivedReport { report, at: self.reading, is_of_task });
         Ok(())
     }
@@ -131,12 +132,13 @@ impl Jobs {
 
     /// Reports whether the kill of a stopping instance must wait for its requests and streams. It never waits if
     /// no other instance serves, because that would prolong an outage.
+    /// A service that goes to sleep is the exception: a request may have reached its last instance meanwhile.
     pub(super) fn finishes_streams(&mut self, key: &TaskKey) -> bool {
         let task = &self.tables.tasks[key];
         let may_wait = task.ready_since.is_some()
             && task.preempted_at.is_none()
             && self.is_used_by_ingress(task)
-            && self.tasks(&key.job).any(Instance::is_serving);
+            && (self.tasks(&key.job).any(Instance::is_serving) || self.may_sleep(&key.job));
         if !may_wait {
             return false;
         }

@@ -213,6 +213,23 @@ fn sleeping_service_is_ready_for_others_and_wakes_for_a_request_or_an_update() {
 }
 
 #[test]
+fn request_that_races_with_the_last_stop_is_finished() {
+    let cluster = &mut start(1, BY_REQUESTS);
+    let task = cluster.jobs.tasks(&id("web")).next().unwrap().clone();
+    while size(cluster) > 0 {
+        serve(cluster, &["a"], &requests(0), 1);
+    }
+    cluster.pulls_hang = true;
+    let in_use = [std::net::SocketAddr::new(task.ip.parse().unwrap(), task.ports[0])].into();
+    let report = api::ingress::IngressReport { in_use, traffic: vec![requests(1)], ..Default::default() };
+    for _ in 0..10 {
+        cluster.jobs.at(cluster.now).ingress_reported(report.clone()).unwrap();
+        cluster.run(1);
+    }
+    assert!(cluster.running.contains_key(&task.id));
+}
+
+#[test]
 fn tables_that_cannot_work_are_refused() {
     for (lines, part) in [
         ("autoscale={min=0,max=1}", "route"),
