@@ -23,6 +23,8 @@ pub(crate) enum LaunchFailure {
     Secret(#[from] MissingSecret),
     #[error(transparent)]
     Setup(#[from] crate::command::setup::SetupError),
+    #[error(transparent)]
+    Files(#[from] crate::command::config_files::TaskFilesError),
     #[error("invalid environment variable '{}'", .0.escape_debug())]
     Variable(String),
     #[error("user '{0}' does not exist")]

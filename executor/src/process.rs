@@ -193,6 +193,25 @@ pub(crate) fn send_named_signal(group: i32, name: &str) {
     }
 }
 
+/// Sends a signal to one process, whose children may not expect it.
+pub(crate) fn signal_process(pid: i32, name: &str) {
+    if let Err(error) =
+        name.parse().and_then(|signal: Signal| nix::sys::signal::kill(Pid::from_raw(pid), signal))
+    {
+        tracing::warn!(pid, name, %error, "cannot signal a process");
+    }
+}
+
+/// Creates a file in memory that ends with this process.
+pub(crate) fn anonymous_file() -> std::io::Result<File> {
+    Ok(nix::sys::memfd::memfd_create("file", nix::sys::memfd::MFdFlags::MFD_CLOEXEC)?.into())
+}
+
+/// Reports whether other processes of the same user can open this one's files in `/proc`.
+pub(crate) fn shares_descriptors() -> bool {
+    nix::sys::prctl::get_dumpable() == Ok(true)
+}
+
 fn signal_group(group: i32, signal: Signal) {
     match killpg(Pid::from_raw(group), signal) {
         Ok(()) | Err(Errno::ESRCH) => {}

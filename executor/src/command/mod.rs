@@ -20,6 +20,7 @@
 //! check (`check_status`).
 
 mod client_input;
+pub(crate) mod config_files;
 mod credential_mask;
 mod docker;
 pub(crate) mod launch;

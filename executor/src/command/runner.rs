@@ -15,6 +15,7 @@ use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tokio::sync::{Notify, mpsc};
 
+use super::config_files::WrittenFiles;
 use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
 use super::setup::CommandPlace;
 use crate::ExecutorDriver;
@@ -71,6 +72,7 @@ struct Termination {
 struct RunningTask {
     info: Arc<TaskInfo>,
     process: LaunchedProcess,
+    files: WrittenFiles,
     countdown: Countdown,
     termination: Option<Termination>,
     checker: Option<Checker>,
@@ -98,7 +100,9 @@ impl Runner {
     pub(super) async fn run(mut self) {
         let Some(mut info) = self.wait_for_launch().await else { return };
         let mut place = CommandPlace::default();
-        let prepared = place.prepare(&mut info, &self.context);
+        let mut files = WrittenFiles::default();
+        let prepared =
+            files.prepare(&mut info, &self.context).and_then(|()| place.prepare(&mut info, &self.context));
         let info = Arc::new(info);
         self.serving.follow(&info, &self.clock);
         let checks = TaskChecks::from_task(&info);
@@ -126,6 +130,7 @@ impl Runner {
                 let task = RunningTask {
                     info,
                     process,
+                    files,
                     countdown,
                     termination: None,
                     checker,
@@ -279,7 +284,11 @@ impl Runner {
                     self.driver.send_framework_message(message);
                 }
                 None => {
-                    if let Some(order) = ServerOrder::from_message(&message) {
+                    if let Ok(order) = serde_json::from_slice(&message) {
+                        let receipt = task.files.rewrite(order, task.process.pid);
+                        let json = serde_json::to_vec(&receipt).expect("a receipt must be valid JSON");
+                        self.driver.send_framework_message(bytes::Bytes::from(json));
+                    } else if let Some(order) = ServerOrder::from_message(&message) {
                         task.signal(order);
                     }
                 }

@@ -114,7 +114,7 @@ impl CommandPlace {
 }
 
 /// Reports whether this process has the user and the file system of a command.
-fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> Result<bool, LaunchFailure> {
+pub(super) fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> Result<bool, LaunchFailure> {
     Ok(match (&context.runtime, &command.user) {
         (TaskRuntime::Host, Some(user)) => process::identity(user)?.is_none(),
         (TaskRuntime::Host, None) | (TaskRuntime::Image(_), _) => true,
@@ -122,7 +122,7 @@ fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> Result<bool,
     })
 }
 
-fn sandbox_of(context: &LaunchContext) -> PathBuf {
+pub(super) fn sandbox_of(context: &LaunchContext) -> PathBuf {
     let variable = context.environment.iter().rfind(|(name, _)| name == "MESOS_SANDBOX");
     context.sandbox.clone().or_else(|| variable.map(|(_, path)| path.into())).unwrap_or_default()
 }

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 use super::client::{AgentClient, NOT_FOUND, RejectedCall};
 use super::group::{MemberEvent, StopSignal};
 use crate::checks::{Checker, ProbeResult, ProbeTarget, RunningProbe, TaskChecks, Timeout, command_result};
+use crate::command::config_files::TaskFilesError;
 use crate::error::LaunchFailure;
 
 #[derive(Clone)]
@@ -100,7 +101,10 @@ impl TaskContainer {
         environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));
         environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
         command.environment.0.splice(..0, environment);
-        let fields = task.details();
+        let mut fields = task.details();
+        if let Some(files) = task.files.as_deref() {
+            fill_files(files, &command, fields.container.get_or_insert_default())?;
+        }
         let launch_container = Some(call::LaunchContainer {
             container_id: (&self.id).into(),
             command: Some(convert::command_to_wire(&command)),
@@ -202,6 +206,22 @@ impl ProbeTarget for TaskContainer {
             }
         })
     }
+}
+
+/// Renders the configuration files of a task into the empty secrets that its container has for them.
+fn fill_files(
+    files: &protocol::task_files::TaskFiles,
+    command: &CommandInfo,
+    container: &mut wire::v1::ContainerInfo,
+) -> Result<(), TaskFilesError> {
+    for volume in &mut container.volumes {
+        if let Some(file) = files.files.iter().find(|file| file.path == volume.container_path)
+            && let Some(secret) = volume.source.as_mut().and_then(|source| source.secret.as_mut())
+        {
+            secret.value.get_or_insert_default().data = files.render(file, &command.environment.0)?.into();
+        }
+    }
+    Ok(())
 }
 
 fn of_type(kind: Type) -> Call {

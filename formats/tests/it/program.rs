@@ -60,6 +60,12 @@ fn shared_types(list: &mut FormatRecorder) {
     list.json::<protocol::output::OutputPart>("part of a task's output");
     list.json::<protocol::volumes::BorrowedVolume>("label of a borrowed volume");
     list.json::<protocol::setup::TaskSetup>("setup of a command");
+    list.json::<protocol::directory::NetworkDirectory>("directory");
+    list.json::<protocol::directory::DirectoryUpdate>("directory: update");
+    list.json::<protocol::directory::DirectoryReceipt>("directory: receipt");
+    list.json::<protocol::directory::ServiceMembership>("directory: membership");
+    list.json::<protocol::task_files::FilesOrder>("files: order");
+    list.json::<protocol::task_files::FilesReceipt>("files: receipt");
     list.json::<TaskRuntime>("input of the command executor");
     list.json::<ProxyRequest>("input of the proxy for Docker");
     list.json::<ProxyReport>("report of the proxy for Docker");

@@ -40,6 +40,7 @@ mod shape;
 #[cfg(test)]
 mod tests;
 mod v2;
+mod virtual_ips;
 
 use std::net::SocketAddr;
 
@@ -153,7 +154,8 @@ impl<'a> ApiCall<'a> {
         origin: JobOrigin,
         default_user: DefaultUser<'_>,
     ) -> Result<Submission, Refusal> {
-        let spec = JobSpec { team: Some(self.team.clone()), ..spec_from(file)? };
+        let mut spec = JobSpec { team: Some(self.team.clone()), ..spec_from(file)? };
+        virtual_ips::adapt(&mut spec, &origin)?;
         self.caller.submission(spec, origin, default_user)
     }
 

@@ -89,6 +89,10 @@ pub struct ModelCluster {
     /// The end of every launch on a broken agent.
     pub(crate) launch_failure: Option<LaunchFailure>,
     pub(crate) witnesses: recovery::Witnesses,
+    /// The agents that cannot join the network `cluster`.
+    pub(crate) without_network: BTreeSet<AgentId>,
+    /// The messages for executors and agents, which tests answer.
+    pub(crate) messages: Vec<Call>,
     /// If present, it gets every input and output of the machine.
     pub(crate) observer: Option<Observer>,
 }
@@ -179,6 +183,8 @@ impl ModelCluster {
             max_running: 0,
             launch_failure: None,
             witnesses: recovery::Witnesses::default(),
+            without_network: BTreeSet::new(),
+            messages: Vec::new(),
             observer: None,
         };
         cluster.run(1);
@@ -252,6 +258,7 @@ impl ModelCluster {
             unavailability: self.windows.get(id).copied(),
             draining: self.draining.contains(id),
             deactivated: self.draining.contains(id),
+            network: (!self.without_network.contains(id)).then(Default::default),
             ..Capacity::idle(self.agents[id].clone().into(), format!("10.0.0.{}:5051", &id.as_str()[1..]))
         }
     }
@@ -365,7 +372,7 @@ impl ModelCluster {
     }
 
     /// Passes an event of the present framework to the machine.
-    fn notify(&mut self, callback: Callback) {
+    pub(crate) fn notify(&mut self, callback: Callback) {
         self.inputs.push_back(Input::Driver(self.framework_id(), callback));
     }
 
@@ -429,6 +436,7 @@ impl ModelCluster {
                     }
                 }
             }
+            Call::Message { .. } => self.messages.push(call),
             Call::Request { requests } => self.reserved = requests,
             Call::Accept { offer_ids, operations, .. } => {
                 self.accept(&DirectOffer::from_id(&offer_ids[0]).unwrap(), &operations);

@@ -115,7 +115,7 @@ pub struct EmbeddedSchedulerFlags {
     /// Partition for the batch jobs that name none (default: all agents).
     #[arg(long, value_name = "NAME")]
     default_partition: Option<String>,
-    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/11).
+    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
     #[arg(long, value_name = "CIDR")]
     cluster_network: Option<ClusterRange>,
     #[command(flatten)]
@@ -363,7 +363,7 @@ pub struct SchedulerFlags {
     /// Partition for the batch jobs that name none (default: all agents).
     #[arg(long, value_name = "NAME")]
     default_partition: Option<String>,
-    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/11).
+    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
     #[arg(long, value_name = "CIDR")]
     cluster_network: Option<ClusterRange>,
     #[command(flatten)]

@@ -143,7 +143,7 @@ impl Client {
     /// # Errors
     /// The client may not deploy in the team, there is no such secret, or jobs use it and `force` is not set.
     pub fn remove_secret(&self, secret: &SecretName, force: bool) -> Result<(), ClientError> {
-        let path = format!("{}{}", secrets::REMOVE, if force { "?force=true" } else { "" });
-        self.send(&Request::post(&path, secret)).map(drop)
+        self.send(&Request::post(secrets::REMOVE, secret).with_query(&secrets::SecretRemoval { force }))
+            .map(drop)
     }
 }

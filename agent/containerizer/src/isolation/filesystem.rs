@@ -217,7 +217,9 @@ fn persistent_volume_mount(
 fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
     let target = mount_point(&volume.container_path, container)?;
     if let Some(content) = secret_content(volume)? {
-        return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
+        // An empty, writable secret is the place of a configuration file.
+        let read_only = volume.mode() == volume::Mode::Ro || !content.0.is_empty();
+        return Ok(Mount { target, read_only, content: Some(content), ..Mount::default() });
     }
     if let Some(path) = parent_paths::requested(volume).filter(|path| !container.has_volume_at(path)) {
         let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();

@@ -161,6 +161,10 @@ pub(super) fn open_sources(
     let mut copies = Vec::with_capacity(plan.mounts.len());
     for (index, request) in plan.mounts.iter().enumerate() {
         copies.push(match &request.content {
+            Some(_) if !request.read_only => {
+                let failed = |source| MountError::Secret { path: request.target.clone(), source };
+                Some(secret_file::create_writable(reader, sandbox).map_err(failed)?)
+            }
             Some(content) => {
                 let failed = |source| MountError::Secret { path: request.target.clone(), source };
                 let mode = if plan.tuning.public_secrets { 0o444 } else { 0o400 };

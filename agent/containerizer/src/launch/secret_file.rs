@@ -29,7 +29,11 @@ pub(super) fn create(
     mount(Some("secret"), sandbox, Some("ramfs"), flags, None::<&str>)?;
     let file = write(content, mode, user, sandbox);
     umount2(sandbox, MntFlags::MNT_DETACH)?;
-    file
+    let copy = file?;
+    let attributes =
+        syscalls::MOUNT_READ_ONLY | syscalls::MOUNT_NOSUID | syscalls::MOUNT_NODEV | syscalls::MOUNT_NOEXEC;
+    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
+    Ok(copy)
 }
 
 fn write(content: &[u8], mode: u32, user: Option<&Account>, directory: &Path) -> io::Result<OwnedFd> {
@@ -39,9 +43,20 @@ fn write(content: &[u8], mode: u32, user: Option<&Account>, directory: &Path) ->
     if let Some(user) = user {
         user.chown(&file)?;
     }
-    let copy = syscalls::clone_mount(file.as_fd())?;
-    let attributes =
-        syscalls::MOUNT_READ_ONLY | syscalls::MOUNT_NOSUID | syscalls::MOUNT_NODEV | syscalls::MOUNT_NOEXEC;
-    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
-    Ok(copy)
+    syscalls::clone_mount(file.as_fd())
+}
+
+/// Creates an empty file of this user, which the executor fills with a configuration file. It needs a `tmpfs`, because a
+/// `ramfs` has no limit.
+pub(super) fn create_writable(user: Option<&Account>, sandbox: &Path) -> io::Result<OwnedFd> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    let mount_with = |option: &str| {
+        let options = format!("size={}{option}", protocol::task_files::MAX_RENDERED_BYTES);
+        mount(Some("secret"), sandbox, Some("tmpfs"), flags, Some(options.as_str()))
+    };
+    // Linux has this option since 6.4, and not in user namespaces.
+    mount_with(",noswap").or_else(|_| mount_with(""))?;
+    let file = write(&[], 0o600, user, sandbox);
+    umount2(sandbox, MntFlags::MNT_DETACH)?;
+    file
 }

@@ -128,15 +128,22 @@ fn post_and_put_warn_of_an_app_that_no_agent_can_run() {
 }
 
 #[test]
-fn virtual_ips_are_reported_as_ignored() {
+fn virtual_ips_and_their_clients_use_the_network_of_the_cluster() {
     let mut client = ApiClient::new();
-    let port = json!({ "labels": { "VIP_0": "/db:5432", "other": "x" } });
-    client.expect(201, "POST /v2/apps", json!({ "id": "db", "cmd": "x", "portDefinitions": [port] }));
-    assert_eq!(client.ignored, "/portDefinitions(0)/labels/VIP_0");
-    let mut pod = pod();
-    pod["containers"][1]["endpoints"][0]["labels"] = port["labels"].clone();
-    client.expect(201, "POST /v2/pods", pod);
-    assert_eq!(client.ignored, "/containers(1)/endpoints(0)/labels/VIP_0");
+    let app = |id: &str, vip: &str| json!({ "id": id, "cmd": "x", "portDefinitions": [{ "labels": { "VIP_0": vip } }] });
+    client.expect(201, "POST /v2/apps", app("db", "/shop/db:5432"));
+    assert_eq!(client.ignored, "");
+    client.expect(422, "POST /v2/apps", app("bad", "/db"));
+    let vip = "shopdb.marathon.l4lb.thisdcos.directory:5432";
+    client.expect(201, "POST /v2/apps", json!({ "id": "web", "cmd": format!("x {vip}") }));
+    let networks = json!([{ "mode": "container", "name": "dcos" }]);
+    client.expect(201, "POST /v2/apps", json!({ "id": "api", "cmd": "x", "networks": networks }));
+    let jobs = &client.cluster.jobs;
+    assert!(jobs.reach_of(&"db".into()).unwrap().vips.contains(vip));
+    assert_eq!(
+        ["db", "web", "api"].map(|name| jobs.current(&name.into()).spec.joins_cluster_network()),
+        [false, true, true]
+    );
 }
 
 #[test]

@@ -281,18 +281,6 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
 }
 
 impl ApiCall<'_> {
-    /// Reports the labels of ports that request a virtual IP of DC/OS: neither the address nor its name will
-    /// exist.
-    pub(super) fn report_virtual_ips(&mut self, ports: &Value, path: &str) {
-        for (index, port) in items(ports).iter().enumerate() {
-            for (label, _) in
-                fields(&port["labels"]).filter(|(label, _)| label.to_ascii_uppercase().starts_with("VIP"))
-            {
-                self.ignored.push(format!("{path}({index})/labels/{label:.64}"));
-            }
-        }
-    }
-
     /// Converts a [modernized](modernize) app whose ID is relative to a group. `path` is its place in the
     /// body.
     pub(super) fn read_app(
@@ -316,8 +304,6 @@ impl ApiCall<'_> {
         if app.pointer_mut(unused).is_some_and(|ports| !items(&ports.take()).is_empty()) {
             self.ignored.push(format!("{path}{unused}"));
         }
-        self.report_virtual_ips(&app["portDefinitions"], &format!("{path}/portDefinitions"));
-        self.report_virtual_ips(&app["container"]["portMappings"], &format!("{path}/container/portMappings"));
         if network.is_none() && app["portDefinitions"].is_null() {
             app["portDefinitions"] =
                 json!([{ "port": 0, "protocol": "tcp", "name": "default", "labels": {} }]);

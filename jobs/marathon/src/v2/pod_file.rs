@@ -100,9 +100,6 @@ impl ApiCall<'_> {
         check_persistent_mounts(&pod)?;
         let containers = items(&pod["containers"]);
         let scheduling = &pod["scheduling"];
-        for (index, container) in containers.iter().enumerate() {
-            self.report_virtual_ips(&container["endpoints"], &format!("/containers({index})/endpoints"));
-        }
         let (first, others) =
             containers.split_first().ok_or_else(|| Fault::invalid("/containers", "must not be empty"))?;
         let constraints = items(&scheduling["placement"]["constraints"])

@@ -10,7 +10,9 @@ use crate::core::{JobVersion, Jobs, Refusal};
 use crate::limits::MAX_TEAM_NETWORK_ENTRIES;
 
 /// The ports of hosts that no service may take over, with their uses.
-const PROTECTED_PORTS: [(u16, &str); 3] = [(22, "SSH"), (4789, "VXLAN"), (51820, "WireGuard")];
+const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (4799, "VXLAN")];
+/// Distance between the port of an agent and that of its WireGuard device.
+const WIREGUARD_OFFSET: u16 = 10_000;
 
 fn address_count(spec: &JobSpec) -> usize {
     1 + spec.ports.iter().flat_map(PortSpec::vips).count()
@@ -71,10 +73,10 @@ impl Jobs {
         let range = self.cluster_range();
         for label in spec.ports.iter().flat_map(PortSpec::vips) {
             if let VipHost::Address(address) = label.host
-                && range.0.contains(&address)
+                && (range.0.contains(&address) || self.is_host_address(address))
             {
                 return Err(Refusal::Invalid(format!(
-                    "the VIP {address} is in the network {range}; choose another address, or a name"
+                    "the VIP {address} belongs to a host or to the network {range}; choose another address, or a name"
                 )));
             }
         }
@@ -97,6 +99,12 @@ impl Jobs {
         Ok(())
     }
 
+    fn is_host_address(&self, address: std::net::Ipv4Addr) -> bool {
+        let prefix = format!("{address}:");
+        let agents = self.agent_ids().filter_map(|id| self.agent(id)).map(|agent| agent.address.as_str());
+        agents.chain(self.issuer.contact.masters.split(',')).any(|own| own.starts_with(&prefix))
+    }
+
     /// Returns the purpose for which some host needs a port.
     fn use_of_host_port(&self, port: u16) -> Option<String> {
         if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
@@ -109,7 +117,8 @@ impl Jobs {
         let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
         let mut agents = self.agent_ids().filter_map(|id| self.agent(id));
         let agent = agents.find(|agent| {
-            agent.info.port == port || agent.info.resources.ranges("ports").contains(&wanted)
+            [agent.info.port, agent.info.port.wrapping_add(WIREGUARD_OFFSET)].contains(&port)
+                || agent.info.resources.ranges("ports").contains(&wanted)
         })?;
         Some(format!("the agent {} or its tasks", agent.info.hostname))
     }

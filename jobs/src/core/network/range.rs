@@ -16,7 +16,7 @@ const SUBNET_PREFIX: u8 = 24;
 /// Number of addresses in a subnet.
 const SUBNET_SIZE: u32 = 1 << (32 - SUBNET_PREFIX);
 /// The first of this many equal parts of the range has the virtual addresses.
-const PARTS: u32 = 32;
+const PARTS: u32 = 16;
 
 /// The addresses of the network `cluster`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +24,12 @@ pub struct ClusterRange(pub(super) Ipv4Net);
 
 /// Error for a value that is no [`ClusterRange`].
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("expected an IPv4 network with a prefix of 8 to 19 bits, such as {}", ClusterRange::default())]
+#[error("expected an IPv4 network with a prefix of 8 to 20 bits, such as {}", ClusterRange::default())]
 pub struct InvalidClusterRange;
 
 impl Default for ClusterRange {
     fn default() -> Self {
-        Self(Ipv4Net::new_assert(Ipv4Addr::new(10, 192, 0, 0), 11))
+        Self(Ipv4Net::new_assert(Ipv4Addr::new(10, 192, 0, 0), 12))
     }
 }
 
@@ -38,7 +38,7 @@ impl TryFrom<Ipv4Net> for ClusterRange {
 
     fn try_from(range: Ipv4Net) -> Result<Self, InvalidClusterRange> {
         let is_unicast = (1..224).contains(&range.addr().octets()[0]) && !range.addr().is_loopback();
-        let is_valid = is_unicast && (8..=19).contains(&range.prefix_len()) && range == range.trunc();
+        let is_valid = is_unicast && (8..=20).contains(&range.prefix_len()) && range == range.trunc();
         is_valid.then_some(Self(range)).ok_or(InvalidClusterRange)
     }
 }
@@ -86,7 +86,7 @@ impl ClusterRange {
 
     /// Returns all subnets, in the order in which an agent prefers them.
     pub(super) fn subnets_for(self, agent: &str) -> impl Iterator<Item = Ipv4Net> + use<> {
-        let start = move |number| self.at(self.part_size() + number * SUBNET_SIZE);
+        let start = move |number: u32| self.at(self.part_size() + number * SUBNET_SIZE);
         rotation(self.subnet_count(), agent)
             .map(move |number: u32| Ipv4Net::new_assert(start(number), SUBNET_PREFIX))
     }

@@ -63,7 +63,9 @@ impl Jobs {
     pub(in crate::core) fn virtual_address(&self, key: &JobId) -> Option<Ipv4Addr> {
         let range = self.cluster_range();
         let stored = self.tables.addresses.get(key).copied().filter(|address| range.0.contains(address));
-        stored.or_else(|| range.addresses_for(key).find(|address| !self.network.taken.contains(address)))
+        // Two clusters on one host must choose different addresses for the same name.
+        let seed = format!("{key} {}", self.issuer.contact.masters);
+        stored.or_else(|| range.addresses_for(&seed).find(|address| !self.network.taken.contains(address)))
     }
 
     fn lease_address(&mut self, key: &JobId) -> Option<Ipv4Addr> {

@@ -17,6 +17,7 @@ mod container;
 mod cp;
 mod events;
 mod exec;
+mod file_sources;
 mod flags;
 mod follower;
 mod ingress;

@@ -20,6 +20,7 @@ pub use self::environment::{
 };
 pub use self::files::{JobText, ParsedJob, TemplateQuery};
 pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, ShareList, ShareReport};
+pub use self::reach::ServiceReach;
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;
 pub use self::signals::{SignalScope, TaskSignal};

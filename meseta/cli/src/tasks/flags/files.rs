@@ -55,7 +55,10 @@ impl<'a> JobFile<'a> {
             return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
         }
         match JobSpec::parse_incomplete(&text) {
-            Ok(spec) => Ok(Self { path, text, spec }),
+            Ok(mut spec) => {
+                crate::tasks::file_sources::read_file_sources(&mut spec, path.parent().unwrap_or(path))?;
+                Ok(Self { path, text, spec })
+            }
             Err(error) => Err(FaultyJobFile { path: shown.to_string(), text, error }.into()),
         }
     }

@@ -131,7 +131,7 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
         Listing::new(&["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "MESSAGE"], &["EXIT", "ENDED"]);
     for task in tasks {
         let is_unready = task.state == TaskState::Running && task.healthy == Some(false);
-        let ports: Vec<String> = task.ports.iter().map(u16::to_string).collect();
+        let ports: Vec<String> = task.ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
         let cells = [
             task.id.to_string(),
             task.version.to_string(),
@@ -200,6 +200,27 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend(job.spec.time_limit.as_ref().map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
+}
+
+/// Returns the ports, names and virtual addresses of a service.
+fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (port, number) in job.spec.ports.iter().zip(&job.service_ports) {
+        if !job.spec.joins_cluster_network() {
+            lines.push(format!("service port: {number}"));
+        } else if port.service_port.is_some() {
+            let place = if *port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
+            lines.push(format!("service port: {number} on {place}"));
+        }
+    }
+    if let Some(reach) = &job.network {
+        if let Some(address) = &reach.virtual_address {
+            lines.push(format!("names: {}", reach.names.join(", ")));
+            lines.push(format!("virtual address: {address}"));
+        }
+        lines.extend(reach.vips.iter().map(|vip| format!("VIP: {vip}")));
+    }
+    lines
 }
 
 pub(super) fn versions(client: &Client, name: &JobId) -> anyhow::Result<Listing> {

@@ -1,0 +1,140 @@
+//! Writes the configuration files of a task, and rewrites them while it runs.
+//!
+//! The task chooses all paths. That is safe only because this process has exactly the rights of the task.
+
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, Write as _};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{PermissionsExt, fchown, symlink};
+use std::path::{Path, PathBuf};
+
+use protocol::TaskInfo;
+use protocol::task_files::{ConfiguredFile, FileBody, FilesOrder, FilesReceipt, RenderError, TaskFiles};
+
+use super::launch::LaunchContext;
+use super::setup::{has_rights_of, sandbox_of};
+use crate::error::LaunchFailure;
+use crate::process;
+
+/// The reason why a task lacks its configuration files.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TaskFilesError {
+    #[error(
+        "this agent runs the task in Docker or another runtime, where it cannot have 'files'; use volumes"
+    )]
+    OtherRights,
+    #[error("files with secrets need the isolator 'filesystem/linux' on an agent that runs as root")]
+    NoMounts,
+    #[error(transparent)]
+    Render(#[from] RenderError),
+    #[error("cannot write the file '{path}': {source}")]
+    Write { path: String, source: io::Error },
+}
+
+/// The files that a task has now. It has no `Debug`, because the contents are secret.
+#[derive(Default)]
+pub(super) struct WrittenFiles {
+    description: TaskFiles,
+    /// The last contents that were written completely.
+    contents: Vec<Vec<u8>>,
+    sandbox: PathBuf,
+    env: Vec<(String, String)>,
+    /// The files in memory to which links in the sandbox lead.
+    anonymous: Vec<File>,
+}
+
+impl WrittenFiles {
+    /// Writes the files of a task that is about to start.
+    pub(super) fn prepare(
+        &mut self,
+        task: &mut TaskInfo,
+        context: &LaunchContext,
+    ) -> Result<(), LaunchFailure> {
+        let Some(files) = task.files.take() else { return Ok(()) };
+        let command = task.command.as_ref().ok_or(LaunchFailure::NoCommand)?;
+        if !has_rights_of(command, context)? {
+            return Err(TaskFilesError::OtherRights.into());
+        }
+        self.sandbox = sandbox_of(context);
+        self.env.clone_from(&command.environment.0);
+        self.env.push(("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned()));
+        self.write_all(*files)?;
+        Ok(())
+    }
+
+    /// Carries out an order for the task whose command has this process ID.
+    pub(super) fn rewrite(&mut self, order: FilesOrder, pid: i32) -> FilesReceipt {
+        let mut files = TaskFiles { are_mounted: self.description.are_mounted, ..order.files };
+        for (name, value) in files.secrets.iter_mut().filter(|(_, value)| value.is_none()) {
+            *value = self.description.secrets.get(name).cloned().flatten();
+        }
+        // Only the paths of the launch have passed its checks, and have mounts.
+        files.files.retain(|file| self.description.files.iter().any(|old| old.path == file.path));
+        let result = self.write_all(files);
+        if let Some(signal) = order.signal.filter(|_| matches!(result, Ok(true))) {
+            process::signal_process(pid, &signal);
+        }
+        FilesReceipt { files_digest: order.digest, failure: result.err().map(|error| error.to_string()) }
+    }
+
+    /// Renders all files before it writes the first one. Returns whether any has changed.
+    fn write_all(&mut self, files: TaskFiles) -> Result<bool, TaskFilesError> {
+        let contents =
+            files.files.iter().map(|file| files.render(file, &self.env)).collect::<Result<Vec<_>, _>>()?;
+        let old = std::mem::take(&mut self.contents);
+        for (index, file) in
+            files.files.iter().enumerate().filter(|(index, _)| old.get(*index) != contents.get(*index))
+        {
+            let path = self.sandbox.join(&file.path);
+            let failed = |source| TaskFilesError::Write { path: file.path.clone(), source };
+            let is_secret = !files.secrets.is_empty() && !matches!(file.body, FileBody::Literal(_));
+            if !files.are_mounted {
+                if is_secret && !process::shares_descriptors() {
+                    return Err(TaskFilesError::NoMounts);
+                }
+                self.create(&path, is_secret).map_err(failed)?;
+            }
+            write(&path, file, &contents[index]).map_err(failed)?;
+        }
+        self.description = files;
+        self.contents = contents;
+        Ok(self.contents != old)
+    }
+
+    /// Creates a file on an agent that cannot mount. Secrets must stay out of the sandbox, whose files outlast the task.
+    fn create(&mut self, path: &Path, is_secret: bool) -> io::Result<()> {
+        fs::create_dir_all(path.parent().unwrap_or(path))?;
+        let target = fs::read_link(path).ok();
+        if self.anonymous.iter().any(|file| target == Some(descriptor_path(file))) {
+            return Ok(());
+        }
+        if path.symlink_metadata().is_ok() {
+            fs::remove_file(path)?;
+        }
+        if !is_secret {
+            return File::create_new(path).map(drop);
+        }
+        // A descriptor for writing would keep the task from executing the file.
+        let writable = process::anonymous_file()?;
+        let file = File::open(descriptor_path(&writable))?;
+        symlink(descriptor_path(&file), path)?;
+        self.anonymous.push(file);
+        Ok(())
+    }
+}
+
+fn descriptor_path(file: &File) -> PathBuf {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
+}
+
+/// Replaces the content in place, because the file may be a mount point.
+fn write(path: &Path, description: &ConfiguredFile, content: &[u8]) -> io::Result<()> {
+    fs::set_permissions(path, Permissions::from_mode(description.mode | 0o200))?;
+    let mut file = process::open_at_once(OpenOptions::new().write(true), path)?;
+    file.write_all(content)?;
+    file.set_len(content.len() as u64)?;
+    file.set_permissions(Permissions::from_mode(description.mode))?;
+    fchown(&file, description.uid, description.gid).map_err(|error| {
+        io::Error::new(error.kind(), format!("{error}; only root in an image can choose 'uid' and 'gid'"))
+    })
+}

@@ -1,0 +1,107 @@
+//! Changes of secrets, addresses and files.
+
+use std::sync::Arc;
+
+use protocol::TeamName;
+use protocol::messages::Call;
+use protocol::task_files::{FilesOrder, FilesReceipt};
+
+use super::*;
+use crate::core::SecretIndex;
+
+fn rotate(cluster: &mut ModelCluster, stamp: u64) {
+    let mut index = SecretIndex::default();
+    index.insert(TeamName::default(), "db", stamp, Default::default());
+    cluster.jobs.at(cluster.now).set_secrets(Arc::new(index));
+    cluster.run(60);
+}
+
+fn with_template(text: &str) -> String {
+    format!("command='x';files=[{{path='f',template=true,content=\"{{{{ {text} }}}}\"}}]")
+}
+
+fn answer_last_order(cluster: &mut ModelCluster, failure: Option<String>) -> FilesOrder {
+    let Some(Call::Message { agent_id, data, .. }) = cluster.messages.pop() else { panic!("no order") };
+    cluster.messages.clear();
+    let order: FilesOrder = serde_json::from_slice(&data).unwrap();
+    let data = serde_json::to_vec(&FilesReceipt { files_digest: order.digest, failure }).unwrap().into();
+    cluster.notify(Callback::Message { executor_id: order.task_id.as_str().into(), agent_id, data });
+    cluster.run(30);
+    assert!(cluster.messages.is_empty());
+    order
+}
+
+#[test]
+fn new_value_of_a_secret_updates_its_services_once_despite_failovers() {
+    for file in [
+        "command='x';secrets.A='db'",
+        "command='x';volumes=[{path='a',secret='db'}]",
+        &with_template("secret('db')"),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        rotate(cluster, 1);
+        cluster.submit("calm", "service", &format!("{file};on_change='ignore'"), 30);
+        cluster.submit("web", "service", file, 30);
+        cluster.min_serving = 2;
+        for stamp in [1, 2, 1, 2] {
+            cluster.fail_over();
+            rotate(cluster, stamp);
+        }
+        assert_eq!([cluster.launched.len(), cluster.min_serving], [3, 2]);
+        assert_eq!(cluster.jobs.current(&id("web")).note, "the secret 'db' changed");
+        assert_eq!(cluster.jobs.secret_users(&TeamName::default(), "db").count(), 2);
+    }
+}
+
+#[test]
+fn failed_rotation_stays_visible_and_is_not_repeated() {
+    let cluster = &mut ModelCluster::new(1);
+    rotate(cluster, 1);
+    cluster.submit(
+        "web",
+        "service",
+        "command='x';secrets.A='db';update={deadline=30,auto_rollback=true}",
+        30,
+    );
+    cluster.pulls_hang = true;
+    rotate(cluster, 2);
+    cluster.run(100);
+    assert_eq!(cluster.launched.len(), 2);
+    assert!(cluster.jobs.tables.jobs["web"].update_failure.is_some());
+    assert!(cluster.jobs.inputs_warning(&id("web")).unwrap().contains("before the secret 'db' changed"));
+}
+
+#[test]
+fn running_tasks_get_new_addresses_and_texts_until_they_answer() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("shop/api", "service", "command='x';ports=[{}]", 30);
+    let proxy = |text| format!("{};on_change='SIGHUP'", with_template(text));
+    cluster.submit("shop/lb", "service", &proxy("instances('api')"), 30);
+    answer_last_order(cluster, None);
+    cluster.submit("shop/api", "service", "command='x';ports=[{}];instances=2", 2);
+    assert_eq!(answer_last_order(cluster, None).files.instances["api"].len(), 2);
+    cluster.submit("shop/lb", "service", &proxy("1 / 0"), 2);
+    cluster.messages.clear();
+    cluster.run(11);
+    answer_last_order(cluster, Some("broken".to_owned()));
+    assert!(cluster.jobs.tables.jobs["shop/lb"].update_failure.as_ref().unwrap().contains("broken"));
+    assert_eq!(cluster.launched.len(), 3);
+}
+
+#[test]
+fn new_addresses_update_a_service_unless_that_would_never_end() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("api", "service", "command='x'", 30);
+    cluster.submit("lb", "service", &with_template("instances('api')"), 2);
+    cluster.submit("api", "service", "command='x';instances=2", 60);
+    assert_eq!(cluster.jobs.current(&id("lb")).note, "the addresses of 'api' changed");
+    for (text, expected) in [
+        ("instances('lb')", "each update would cause another"),
+        ("instances('lb@other')", "its team does not have"),
+        ("env.PORT", "lacks env.PORT"),
+        ("var.level", "lacks var.level"),
+    ] {
+        let refusal = cluster.try_submit("api", "service", &with_template(text)).unwrap_err().to_string();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+}

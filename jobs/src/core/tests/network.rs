@@ -1,0 +1,139 @@
+//! The directory of the network `cluster`.
+
+use std::collections::BTreeMap;
+
+use protocol::AgentId;
+use protocol::directory::{
+    DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, LabeledTarget, NetworkDirectory, ServiceMembership,
+};
+use protocol::messages::Call;
+
+use super::*;
+
+const DB: &str = "command='x';network='cluster';ports=[{container_port=5432}]";
+
+/// The directories of the agents.
+#[derive(Default)]
+struct AgentDirectories {
+    contents: BTreeMap<AgentId, NetworkDirectory>,
+    digests: BTreeMap<AgentId, u64>,
+    /// Number of updates with a whole directory.
+    whole: usize,
+}
+
+impl AgentDirectories {
+    /// Answers the scheduler until it is silent, and returns the directory of the first agent.
+    fn exchange(&mut self, cluster: &mut ModelCluster) -> NetworkDirectory {
+        while !cluster.messages.is_empty() {
+            let Call::Message { agent_id, executor_id, data } = cluster.messages.remove(0) else { continue };
+            if executor_id.as_str() != DIRECTORY_EXECUTOR {
+                continue;
+            }
+            let update: DirectoryUpdate = serde_json::from_slice(&data).unwrap();
+            self.whole += usize::from(update.base.is_none());
+            let fits = update.base.is_none() || update.base == self.digests.get(&agent_id).copied();
+            let data = serde_json::to_vec(&DirectoryReceipt { digest: fits.then_some(update.digest) })
+                .unwrap()
+                .into();
+            if fits {
+                self.digests.insert(agent_id.clone(), update.digest);
+                update.apply(self.contents.entry(agent_id.clone()).or_default());
+            }
+            cluster.notify(Callback::Message { executor_id, agent_id, data });
+            cluster.settle();
+        }
+        self.contents[&AgentId::from("a0")].clone()
+    }
+}
+
+#[test]
+fn cluster_without_users_of_the_network_stores_and_sends_nothing() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("web", "service", "command='x';ports=[{}]", 5);
+    assert!(cluster.messages.is_empty() && cluster.jobs.tables.subnets.is_empty());
+}
+
+#[test]
+fn directory_survives_a_failover_and_lost_messages() {
+    let cluster = &mut ModelCluster::new(2);
+    let mut agents = AgentDirectories::default();
+    cluster.submit("shop/db", "service", DB, 1);
+    let first = agents.exchange(cluster);
+    assert_eq!(first.hosts.len(), 2);
+    assert_eq!(first.services["shop/db"].full_name, "db.shop.default.meseta.internal");
+    agents.whole = 0;
+    cluster.fail_over();
+    cluster.run(1);
+    assert_eq!(agents.exchange(cluster), first);
+    cluster.submit("shop/db", "service", &format!("{DB};discovery.aliases=['PG']"), 1);
+    assert_eq!(agents.exchange(cluster).services["shop/db"].names, ["db", "pg"]);
+    cluster.run(5);
+    assert_eq!([agents.whole, cluster.messages.len(), cluster.launched.len()], [0, 0, 1]);
+    cluster.jobs.at(cluster.now).stop(&id("shop/db"));
+    cluster.run(5);
+    cluster.messages.clear();
+    cluster.run(1);
+    assert!(agents.exchange(cluster).services.is_empty());
+    assert!(cluster.jobs.tables.addresses.is_empty());
+}
+
+#[test]
+fn instances_need_capable_agents_but_no_host_ports() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.without_network = cluster.agents.keys().cloned().collect();
+    cluster.submit("shop/db", "service", &format!("{DB};instances=2"), 2);
+    cluster.assert_explains("shop/db", "runs as root");
+    cluster.without_network.pop_last();
+    cluster.run(2);
+    assert_eq!(cluster.hosts(), "a1 a1");
+    let task = &cluster.launched[1];
+    assert_eq!(variable(task, "PORT"), "5432");
+    let network = task.details().container.unwrap().network_infos.remove(0);
+    assert!(task.resources.ranges("ports").is_empty() && network.port_mappings.is_empty());
+    assert_eq!(ServiceMembership::of(&network).unwrap().service.as_deref(), Some("shop/db"));
+}
+
+#[test]
+fn absent_agent_retains_its_subnet_while_it_has_tasks() {
+    let cluster = &mut ModelCluster::new(3);
+    cluster.submit("db", "service", &format!("{DB};single=true;constraints=['hostname == a1']"), 2);
+    cluster.agents.pop_last();
+    cluster.partition("a1", |cluster| {
+        cluster.run(130);
+        cluster.messages.clear();
+        cluster.run(1);
+        assert_eq!(AgentDirectories::default().exchange(cluster).hosts.len(), 2);
+        assert_eq!(cluster.jobs.tables.subnets.len(), 3);
+        cluster.run(3700);
+        assert_eq!(cluster.jobs.tables.subnets.len(), 2);
+    });
+}
+
+#[test]
+fn services_cannot_capture_the_ports_and_addresses_of_hosts() {
+    let cluster = &mut ModelCluster::new(1);
+    for field in ["service_port=22", "service_port=5051", "service_port=31005", "labels.VIP_0='10.0.0.0:80'"]
+    {
+        let file = format!("command='x';network='cluster';ports=[{{container_port=80,{field}}}]");
+        assert!(cluster.try_submit("web", "service", &file).is_err(), "{field}");
+    }
+    cluster.submit("shop/db", "service", DB, 1);
+    assert!(cluster.try_submit("db.shop", "service", DB).unwrap_err().to_string().contains("same name"));
+}
+
+#[test]
+fn services_in_any_network_share_a_named_vip() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "service", "command='x';ports=[{host_port=31000,labels.VIP_0='/web:80'}]", 2);
+    cluster.submit(
+        "b",
+        "service",
+        "command='x';network='cluster';ports=[{container_port=81,labels.VIP_0='web:80'}]",
+        2,
+    );
+    let directory = AgentDirectories::default().exchange(cluster);
+    let ports: Vec<_> = directory.services.values().flat_map(|service| &service.virtual_ports).collect();
+    assert_eq!(ports[0].address, ports[1].address);
+    assert_eq!(ports[0].target, LabeledTarget::HostPorts(vec!["10.0.0.0:31000".parse().unwrap()]));
+    assert_eq!(ports[1].target, LabeledTarget::ContainerPort(81));
+}

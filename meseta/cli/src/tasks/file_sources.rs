@@ -1,0 +1,25 @@
+//! Reads the local files that the entries of a job's `files` name.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use api::job_file::JobSpec;
+use api::job_file::limits::MAX_SPEC_BYTES;
+
+use crate::exit::usage;
+
+/// Replaces each `source`, which is relative to a directory, by its `content`.
+pub(crate) fn read_file_sources(spec: &mut JobSpec, directory: &Path) -> anyhow::Result<()> {
+    for file in spec.files.iter_mut().filter(|file| file.content.is_none()) {
+        let Some(source) = file.source.take() else { continue };
+        let path = directory.join(source);
+        // A longer text makes the job too large, which its validation reports.
+        let text = File::open(&path).and_then(|own| io::read_to_string(own.take(MAX_SPEC_BYTES as u64)));
+        let failed = |error| {
+            usage(format!("cannot read {} as the text of the file '{}': {error}", path.display(), file.path))
+        };
+        file.content = Some(text.map_err(failed)?);
+    }
+    Ok(())
+}
