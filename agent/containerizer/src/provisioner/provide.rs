@@ -79,13 +79,7 @@ impl Provisioner {
             let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
             let name = docker.image.clone();
             let report = reporter(&name);
-            let policy = if docker.force_pull_image() {
-                PullPolicy::Always
-            } else if spec.team.is_default() {
-                PullPolicy::IfMissing
-            } else {
-                PullPolicy::UnlessLocal
-            };
+            let policy = pull_policy(docker.force_pull_image(), spec);
             let pull = move || {
                 daemon
                     .pull(&docker.image, policy, &logins, report)
@@ -420,6 +414,16 @@ impl Provisioner {
             }
         }
         Ok(())
+    }
+}
+
+fn pull_policy(is_forced: bool, spec: &ContainerSpec) -> PullPolicy {
+    if is_forced {
+        PullPolicy::Always
+    } else if spec.team.is_default() {
+        PullPolicy::IfMissing
+    } else {
+        PullPolicy::UnlessLocal
     }
 }
 

@@ -150,6 +150,7 @@ impl Seeder<'_> {
     }
 
     /// Opens a directory as the container would see it. Returns `None` if the image has none at the path.
+    #[expect(clippy::disallowed_methods, reason = "the kernel confines the path to the image")]
     fn open_in_image(&mut self, path: &str) -> io::Result<Option<TaskDir>> {
         let image = self.image.take().map_or_else(|| self.mount_image(), Ok)?;
         let image = &*self.image.insert(image);
