@@ -154,7 +154,10 @@ impl ExecutorHost {
             self.timers.set(Timer::TaskStarted(task_id.clone()), started_at);
             return self.timers.set(Timer::TaskCompleted(task_id), started_at + duration);
         }
+        let command = info.command.as_ref().map(|own| &own.command);
+        let always_fails = matches!(command, Some(Command::Shell(text)) if text == "exit 1");
         let (final_state, max_millis) = match self.random.below(100) {
+            _ if always_fails => (TaskState::Failed, 2_000),
             0..40 => (TaskState::Finished, 2_000),
             40..65 => (TaskState::Finished, 120_000),
             65..80 => (TaskState::Failed, 30_000),

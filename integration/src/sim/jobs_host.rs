@@ -48,6 +48,8 @@ pub struct JobsWorld {
     pub notified: BTreeSet<JobId>,
     /// The requests for single array tasks, and the rows of ended ones.
     pub parts: super::job_parts::JobParts,
+    /// The load and the secret of a service, which are reported once a second.
+    pub services: Option<Rc<RefCell<super::service_inputs::ServiceInputs>>>,
     /// The teams whose people send requests once a second.
     pub teams: Option<Rc<RefCell<TeamsWorld>>>,
 }
@@ -264,6 +266,9 @@ impl JobsHost {
                     master::core::OperatorRequest::ConfirmRecovery(Default::default()),
                 ),
             );
+        }
+        if let Some(inputs) = &self.world.borrow().services {
+            inputs.borrow_mut().act(jobs.at(now), self.world.borrow().terms);
         }
         if let Some(teams) = &self.world.borrow().teams {
             use_jobs(jobs.at(now), &mut teams.borrow_mut(), &mut self.random);

@@ -54,6 +54,7 @@ pub mod replica;
 mod resource_changes;
 mod scheduler_actions;
 pub mod scheduler_http;
+mod service_inputs;
 pub mod teams;
 mod workload;
 

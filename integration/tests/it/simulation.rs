@@ -162,6 +162,14 @@ fn jobs_converge_to_their_files_after_faults() {
 }
 
 #[test]
+fn services_follow_their_load_agents_and_secrets_after_faults() {
+    for (event, times) in run_with_jobs(SimulatedCluster::with_services) {
+        let is_own = ["decisions of the autoscaler", "rotations", "migrations"].contains(&event);
+        assert!(!is_own || times > 0, "the simulation does not cover: {event}");
+    }
+}
+
+#[test]
 fn nothing_crosses_between_teams_and_honest_work_runs() {
     let counters = run_with_jobs(|seed, keep| SimulatedCluster::with_teams(seed, keep, None));
     for event in ["attacks", "honest tasks", "reservations and volumes"] {

@@ -20,7 +20,7 @@ use crate::sim::history::SharedHistory;
 use crate::sim::invariants::{
     AgentLosses, ConsistentViews, Draining, Failovers, Invariant, JobFiles, Kills, MasterAgreement,
     OfferDemand, OfferUse, OneLeaderPerTerm, QuotaDurability, RegistryDurability, ResourceChanges,
-    ResourceLimits, StatusUpdates, TaskLosses, TaskOutcomes, TaskStates, TeamBorders,
+    ResourceLimits, ServiceKinds, StatusUpdates, TaskLosses, TaskOutcomes, TaskStates, TeamBorders,
 };
 use crate::sim::jobs_host::{self, JobsHost, JobsWorld};
 use crate::sim::leader_finder::MasterAddresses;
@@ -81,6 +81,16 @@ impl SimulatedCluster {
         let mut cluster = Self::for_jobs(seed, keep, SharedHistory::default(), &mut random);
         let files = JobFiles::new(cluster.start, &mut random);
         cluster.add_jobs_scheduler(files.world.clone(), Box::new(files));
+        cluster.plan_faults(seed, &mut random);
+        cluster
+    }
+
+    /// Builds such a cluster for services that scale, run on every agent, migrate, or limit their restarts.
+    pub fn with_services(seed: u64, keep: usize) -> Self {
+        let mut random = Random::new(!seed);
+        let mut cluster = Self::for_jobs(seed, keep, SharedHistory::default(), &mut random);
+        let services = ServiceKinds::new(cluster.start, &mut random);
+        cluster.add_jobs_scheduler(services.world.clone(), Box::new(services));
         cluster.plan_faults(seed, &mut random);
         cluster
     }

@@ -11,11 +11,9 @@ use api::job_file::{JobId, JobKind, JobSpec};
 use jobs::core::{JobResult, Submission};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
-use protocol::messages::{Call, Event, ExecutorCallKind};
-use protocol::{TaskId, TaskState};
 
+use super::launch_log::LaunchLog;
 use super::{Invariant, ensure};
-use crate::sim::history::Excuse;
 use crate::sim::job_parts::PICKED;
 use crate::sim::jobs_host::{self, JobsHost, JobsWorld};
 use crate::sim::{Message, SimulatedCluster};
@@ -35,13 +33,7 @@ pub struct JobFiles {
     pub(in crate::sim) world: Rc<RefCell<JobsWorld>>,
     /// The last file of each job.
     wanted: BTreeMap<JobId, JobSpec>,
-    /// The variables of each launched task.
-    launched: BTreeMap<TaskId, BTreeMap<String, String>>,
-    /// Jobs and indices of the tasks that executors have completed.
-    finished: BTreeSet<(String, String)>,
-    /// Tasks of agents that an operator has marked gone. That promises that they have ended, which the
-    /// simulated one may break.
-    gone: BTreeSet<TaskId>,
+    log: LaunchLog,
 }
 
 impl JobFiles {
@@ -90,16 +82,6 @@ impl JobFiles {
         this
     }
 
-    /// Returns the variables of the running processes of a job.
-    fn processes(&self, cluster: &SimulatedCluster, name: &str) -> Vec<&BTreeMap<String, String>> {
-        let tasks = cluster.executors().flat_map(|(_, executor)| executor.tasks());
-        tasks
-            .filter(|id| !self.gone.contains(*id))
-            .map(|id| &self.launched[id])
-            .filter(|variables| variables["MESETA_JOB"].split(':').next() == Some(name))
-            .collect()
-    }
-
     fn check_notifications(&self, jobs: &jobs::core::Jobs) -> Result<(), String> {
         for (name, job) in jobs.tables().jobs.iter() {
             let is_due =
@@ -114,7 +96,7 @@ impl JobFiles {
 
     fn check_numbers(&self) -> Result<(), String> {
         let mut holders = BTreeMap::new();
-        for variables in self.launched.values() {
+        for variables in self.log.launched.values() {
             let number = &variables["MESETA_JOB_NUMBER"];
             let index = variables.get("MESETA_ARRAY_NUMBER").map(|_| &variables["MESETA_INDEX"]);
             let holder = (&variables["MESETA_JOB"], index);
@@ -124,63 +106,35 @@ impl JobFiles {
     }
 
     fn is_complete(&self, name: &str, size: u32) -> bool {
-        (0..size).all(|index| self.finished.contains(&(name.to_owned(), index.to_string())))
+        let finished = self.log.finished().filter(|variables| variables["MESETA_JOB"] == name);
+        let indices: BTreeSet<&String> = finished.map(|variables| &variables["MESETA_INDEX"]).collect();
+        (0..size).all(|index| indices.contains(&index.to_string()))
     }
 }
 
 impl Invariant for JobFiles {
     fn observe(&mut self, _: Time, event: &SimEvent<'_, Message>) {
         let SimEvent::Sent { message, .. } = event else { return };
-        if let Some(Event::Update(status)) = message.event()
-            && status.state == TaskState::GoneByOperator
-        {
-            self.gone.insert(status.task_id.clone());
-        }
-        if let Some(Call::Accept { operations, .. }) = message.scheduler_call().map(|call| &call.call) {
-            for task in operations.iter().flat_map(|operation| operation.tasks()) {
-                let variables =
-                    task.command.iter().flat_map(|command| command.environment.0.clone()).collect();
-                assert!(
-                    self.launched.insert(task.task_id.clone(), variables).is_none(),
-                    "{} is launched twice",
-                    task.task_id
-                );
-                let mut secrets = task.command.iter().flat_map(|command| &command.secrets);
-                let inherits = secrets.any(|secret| secret.name == "INHERITED");
-                assert_eq!(inherits, task.name == "second", "only the shared job has an environment");
-                assert!(
-                    task.name != "second" || self.is_complete("first", self.wanted["first"].size()),
-                    "a job starts before its dependency"
-                );
-            }
-        }
-        if let Message::Executor(call) | Message::ExecutorHttpCall { call, .. } = message {
-            let updates = match &call.call {
-                ExecutorCallKind::Update(status) => vec![status],
-                ExecutorCallKind::Subscribe { updates, .. } => {
-                    updates.iter().map(|update| &update.status).collect()
-                }
-                _ => Vec::new(),
-            };
-            for variables in updates
-                .iter()
-                .filter(|status| status.state == TaskState::Finished)
-                .map(|status| &self.launched[&status.task_id])
-            {
-                self.finished.insert((variables["MESETA_JOB"].clone(), variables["MESETA_INDEX"].clone()));
-            }
+        for task in self.log.observe(message) {
+            let mut secrets = task.command.iter().flat_map(|command| &command.secrets);
+            let inherits = secrets.any(|secret| secret.name == "INHERITED");
+            assert_eq!(inherits, task.name == "second", "only the shared job has an environment");
+            assert!(
+                task.name != "second" || self.is_complete("first", self.wanted["first"].size()),
+                "a job starts before its dependency"
+            );
         }
     }
 
     fn counters(&self) -> Vec<(&'static str, u64)> {
         vec![
-            ("tasks of jobs", self.launched.len() as u64),
+            ("tasks of jobs", self.log.launched.len() as u64),
             ("starts of the scheduler of jobs", self.world.borrow().terms),
         ]
     }
 
     fn check(&mut self, cluster: &SimulatedCluster) {
-        assert!(self.processes(cluster, "single").len() <= 1, "a single job has two processes");
+        assert!(self.log.processes(cluster, "single").len() <= 1, "a single job has two processes");
         if let Some(jobs) = cluster.sim().host(&jobs_host::address()).and_then(JobsHost::machine)
             && let Some(job) = jobs.tables().jobs.get(FOLLOWED)
         {
@@ -195,19 +149,16 @@ impl Invariant for JobFiles {
             .and_then(JobsHost::machine)
             .ok_or("no scheduler runs")?;
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
-        for id in cluster.executors().flat_map(|(_, executor)| executor.tasks()) {
-            ensure!(!self.gone.contains(id), "{id} still runs, though its agent was marked gone");
-        }
-        let agents = cluster.master().ok_or("no master leads")?.agents();
-        if agents.len() == cluster.agents().count()
-            && agents.iter().all(|agent| agent.pid.is_some() && !agent.active)
-        {
-            cluster.excuse(Excuse::NoAgentForJobs);
+        if !self.log.check_agents(cluster)? {
             return Ok(());
         }
         for (name, spec) in &self.wanted {
-            let versions: Vec<_> =
-                self.processes(cluster, name).iter().map(|variables| variables.get("VERSION")).collect();
+            let versions: Vec<_> = self
+                .log
+                .processes(cluster, name)
+                .iter()
+                .map(|id| self.log.launched[id].get("VERSION"))
+                .collect();
             let size = if spec.kind() == JobKind::Service { spec.size() as usize } else { 0 };
             ensure!(
                 versions == vec![spec.env.get("VERSION"); size],
@@ -232,6 +183,7 @@ impl Invariant for JobFiles {
             jobs::time::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
         };
         let runs: BTreeSet<_> = self
+            .log
             .launched
             .values()
             .filter_map(|variables| Some((time_of(variables)?, &variables["MESETA_JOB"])))

@@ -20,6 +20,7 @@
 //! | `resource_changes.rs` | an agent has exactly the reservations and volumes of its finished operations |
 //! | `quotas.rs` | acknowledged quotas survive their leader, and no offer exceeds a limit |
 //! | `job_files.rs` | what runs is what the job files ask for |
+//! | `service_kinds.rs` | services follow their load, their secrets, the agents, their migrations and their limits for restarts |
 //! | `team_borders.rs` | nothing crosses between teams, and the work of honest teams runs |
 //! | `kills.rs` | a kill that has reached the leader ends its task |
 //!
@@ -38,6 +39,7 @@ mod durability;
 mod failovers;
 mod job_files;
 mod kills;
+mod launch_log;
 mod leadership;
 mod loss_causes;
 mod masters;
@@ -47,6 +49,7 @@ mod quotas;
 mod registry_history;
 mod resource_changes;
 mod resources;
+mod service_kinds;
 mod states;
 mod task_losses;
 mod team_borders;
@@ -73,6 +76,7 @@ pub use quotas::{QuotaDurability, check_quota_limits};
 pub use registry_history::RegistryHistory;
 pub use resource_changes::ResourceChanges;
 pub use resources::ResourceLimits;
+pub use service_kinds::ServiceKinds;
 pub use states::TaskStates;
 pub use task_losses::TaskLosses;
 pub use team_borders::TeamBorders;
