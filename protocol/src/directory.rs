@@ -155,8 +155,6 @@ pub struct ServiceMembership {
     pub service: Option<String>,
     /// The number of the instance.
     pub index: u32,
-    /// The HTTP statuses with which the readiness check passes. Empty for 200 to 399.
-    pub ready_statuses: Vec<u32>,
 }
 
 impl ServiceMembership {

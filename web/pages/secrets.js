@@ -32,14 +32,14 @@ function createAction() {
 function actions({ name, team }) {
   const replace = action('Replace', {
     title: `Replace the value of ${name}`,
-    text: 'Running tasks keep the old value until they restart.',
+    text: 'The services that use the secret are updated with the new value.',
     fields: valueField,
     done: `${name} has a new value.`,
     run: ({ value }) => post(`${API}/secrets/set`, { name, team, value }),
   });
   const remove = action('Remove', {
     title: `Remove the secret ${name}?`,
-    text: 'Running tasks keep its value, but new tasks that need the secret cannot start.',
+    text: 'Its value cannot be recovered. A secret that a job uses is not removed.',
     danger: true,
     done: `${name} is removed.`,
     run: () => post(`${API}/secrets/remove`, { name, team }),

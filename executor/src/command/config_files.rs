@@ -129,7 +129,9 @@ fn descriptor_path(file: &File) -> PathBuf {
 
 /// Replaces the content in place, because the file may be a mount point.
 fn write(path: &Path, description: &ConfiguredFile, content: &[u8]) -> io::Result<()> {
-    fs::set_permissions(path, Permissions::from_mode(description.mode | 0o200))?;
+    // The task may have replaced the path by a link to this program, which opening the file detects.
+    process::open_at_once(OpenOptions::new().read(true), path)?
+        .set_permissions(Permissions::from_mode(description.mode | 0o200))?;
     let mut file = process::open_at_once(OpenOptions::new().write(true), path)?;
     file.write_all(content)?;
     file.set_len(content.len() as u64)?;

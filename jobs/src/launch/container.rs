@@ -194,7 +194,6 @@ impl TaskContext<'_> {
             group: crate::core::group_of(&spec.name).to_owned(),
             service: (spec.kind() == api::job_file::JobKind::Service).then(|| spec.name.to_string()),
             index: self.task.position,
-            ready_statuses: spec.readiness.iter().flat_map(|check| &check.statuses).copied().collect(),
         }
     }
 

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{LocalCluster, Meseta, get, start_agent, start_master_with};
+use crate::support::{LocalCluster, Meseta, get, start_agent, start_master_with, wait_until};
 
 const FIRST: &str = "first-value-of-the-secret-4711";
 const SECOND: &str = "second-value-of-the-secret-4712";
@@ -222,6 +222,41 @@ fn files_get_every_byte_of_a_secret() {
             start_with(&cluster.address, "sha256sum <db", &["--secret_volume=db=db"], "").wait();
         assert_eq!(stdout, [hash(value)], "{stderr:?}");
     }
+}
+
+#[test]
+fn rendered_file_follows_its_secret_and_reaches_no_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(directory.path());
+    let address = &cluster.address;
+    let run = |words: &[&str]| {
+        let (status, stdout, stderr) =
+            Meseta::start(&[words, &[&format!("--master={address}")]].concat()).wait();
+        assert!(status.success(), "{stderr:?}");
+        stdout
+    };
+    let job = directory.path().join("api.toml");
+    let lines = [
+        "name = 'api'",
+        "type = 'service'",
+        "on_change = 'SIGHUP'",
+        "update.min_healthy_time = 0",
+        r#"command = "trap 'sha256sum <etc/a' HUP; sha256sum <etc/a; while :; do sleep 600 & wait; done""#,
+        "files = [{ path = 'etc/a', source = 'a.j2', template = true }]",
+    ];
+    fs::write(&job, lines.join("\n")).unwrap();
+    fs::write(directory.path().join("a.j2"), "{{ env.MESETA_JOB }}={{ secret('db') }}").unwrap();
+    secret(address, &["set", "db"], FIRST);
+    run(&["submit", job.to_str().unwrap(), "--wait"]);
+    let has_read = |value: &str| run(&["logs", "api"]).concat().contains(&hash(format!("api={value}")));
+    wait_until("the task reads its file", || has_read(FIRST));
+    assert!(secret(address, &["set", "db"], FIRST).1.contains("the same as before"));
+    assert!(secret(address, &["set", "db"], SECOND).1.contains("api gets new files"));
+    wait_until("the task reads its file again", || has_read(SECOND));
+    assert_eq!(files_with(directory.path(), &[FIRST, SECOND]), "");
+    assert!(secret(address, &["rm", "db"], "").1.contains("it is used by api;"));
+    assert_eq!(secret(address, &["rm", "db", "--force"], "").0, Some(0));
+    run(&["stop", "api"]);
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl JobFileEntry {
     /// Returns the permission bits, unless the mode is invalid.
     pub fn mode_bits(&self) -> Option<u32> {
         let Some(text) = &self.mode else { return Some(DEFAULT_MODE) };
-        u32::from_str_radix(text, 8).ok().filter(|bits| *bits <= 0o777)
+        u32::from_str_radix(text, 8).ok().filter(|bits| (0o400..=0o777).contains(bits))
     }
 
     fn template_text(&self) -> Option<&str> {
@@ -132,7 +132,7 @@ impl JobFileEntry {
             "files.variables",
             "have no effect without template = true",
         )?;
-        require(self.mode_bits().is_some(), "files.mode", "must be an octal number up to \"777\"")?;
+        require(self.mode_bits().is_some(), "files.mode", "must be an octal number from \"400\" to \"777\"")?;
         require(has_image || self.uid.or(self.gid).is_none(), "files.uid", "and 'gid' need an image")?;
         self.needs().map(drop)
     }

@@ -190,9 +190,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend((job.summary.number > 0).then(|| format!("number: {}", job.summary.number)));
     notes.extend(job.spec.title.iter().map(|title| single_line(&format!("title: {title}"))));
     notes.extend(job.spec.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))));
-    let ports = job.spec.ports.iter().zip(&job.service_ports);
-    let published = ports.filter(|(port, _)| port.route.is_none() || port.service_port.is_some());
-    notes.extend(published.map(|(_, number)| format!("service port: {number}")));
+    notes.extend(network_lines(&job));
     notes.extend(job.addresses.iter().map(crate::tasks::ingress::address_line));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
     notes.extend(job.scaling.iter().flat_map(scaling_lines));
@@ -206,7 +204,8 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
     let mut lines = Vec::new();
     for (port, number) in job.spec.ports.iter().zip(&job.service_ports) {
-        if !job.spec.joins_cluster_network() {
+        let is_member = job.spec.joins_cluster_network();
+        if !is_member && (port.route.is_none() || port.service_port.is_some()) {
             lines.push(format!("service port: {number}"));
         } else if port.service_port.is_some() {
             let place = if *port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
