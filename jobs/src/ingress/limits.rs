@@ -10,6 +10,8 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(700);
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 /// Maximum number of copies whose reports the leader holds.
 pub(crate) const MAX_COPIES: usize = 1000;
+/// Maximum number of a team's addresses. HAProxy compares the requests for other teams with them too.
+pub(crate) const MAX_TEAM_ADDRESSES: usize = 2000;
 /// Number of a job's addresses after which its further host names are not listed.
 pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Interval in which the scheduler checks whether a stopping instance has finished its streams.

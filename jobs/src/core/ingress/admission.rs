@@ -7,6 +7,7 @@ use api::job_file::{CertificateSource, IngressSpec, JobId, JobSpec, PortBalancin
 
 use crate::core::{JobVersion, Jobs, Refusal};
 use crate::ingress::is_served_by_agents;
+use crate::ingress::limits::MAX_TEAM_ADDRESSES;
 
 /// The blue and the green app of one deployment have the same value, and share their routes. Source: marathon-lb.
 const DEPLOYMENT_LABEL: &str = "HAPROXY_DEPLOYMENT_GROUP";
@@ -109,6 +110,10 @@ impl Jobs {
             }
             routes.extend(RoutedPort::all_of(spec, is_new));
         }
+        if !routes.iter().any(|route| route.is_new) {
+            return Ok(());
+        }
+        self.check_address_count(versions)?;
         for name in self.neighbors_of(versions, &routes) {
             routes.extend(RoutedPort::all_of(&self.current(name).spec, false));
         }
@@ -120,6 +125,24 @@ impl Jobs {
             }
         }
         by_host.iter().try_for_each(|(host, routes)| check_host(host, routes))
+    }
+
+    fn check_address_count(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let team = versions[0].spec.name.team();
+        let replaced: BTreeSet<&JobId> = versions.iter().map(|version| &version.spec.name).collect();
+        let others = self
+            .catalog()
+            .services_after(None)
+            .filter(|name| name.team() == team && self.is_active(name) && !replaced.contains(name));
+        let all = versions.iter().chain(others.map(|name| &**self.current(name)));
+        let routes = all.flat_map(|version| version.spec.balanced_ports()).map(|port| port.route);
+        let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
+        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.serves_admin {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the team '{team}' can have at most {MAX_TEAM_ADDRESSES} combinations of a host name and a path; remove some routes"
+        )))
     }
 
     /// Returns the team's other jobs with the host names of some routes. An application is checked as a whole, and
