@@ -138,6 +138,20 @@ fn check_nesting(tags: &[TemplateTag<'_>]) -> Result<(), TemplateError> {
     Ok(())
 }
 
+/// Returns a template in which `rename` has changed the argument of each call of `secret`.
+pub fn rename_template_secrets(text: &str, rename: impl Fn(&mut String)) -> String {
+    let tokens: Vec<_> = tokenize(text, false, syntax()).map_while(Result::ok).collect();
+    let mut renamed = text.to_owned();
+    for call in tokens.windows(3).rev() {
+        if let [(Token::Ident("secret"), _), (Token::ParenOpen, _), (Token::Str(old), span)] = call {
+            let mut name = (*old).to_owned();
+            rename(&mut name);
+            renamed.replace_range(span.start_offset as usize + 1..span.end_offset as usize - 1, &name);
+        }
+    }
+    renamed
+}
+
 impl TemplateNeeds {
     /// Checks a template, and adds its inputs.
     ///

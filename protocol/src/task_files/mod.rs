@@ -14,7 +14,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use inspect::{TemplateError, TemplateNeeds};
+pub use inspect::{TemplateError, TemplateNeeds, rename_template_secrets};
 pub use render::RenderError;
 
 use crate::invalid::Invalid;

@@ -75,3 +75,11 @@ fn rendering_is_bounded_and_its_errors_quote_no_secret() {
         assert!(!render(text).unwrap_err().to_string().contains("hunter"));
     }
 }
+
+#[test]
+fn only_the_arguments_of_calls_are_renamed() {
+    let renamed = rename_template_secrets("ä secret('a') {{ secret( 'a' ) ~ 'a' }}", |name| {
+        name.insert_str(0, "shop/")
+    });
+    assert_eq!(renamed, "ä secret('a') {{ secret( 'shop/a' ) ~ 'a' }}");
+}

@@ -86,6 +86,16 @@ impl JobFileEntry {
         u32::from_str_radix(text, 8).ok().filter(|bits| (0o400..=0o777).contains(bits))
     }
 
+    /// Changes the name of each secret that the file uses.
+    pub fn rename_secrets(&mut self, rename: impl Fn(&mut String)) {
+        if let Some(name) = &mut self.secret {
+            rename(name);
+        }
+        if let Some(text) = self.template_text() {
+            self.content = Some(protocol::task_files::rename_template_secrets(text, rename));
+        }
+    }
+
     fn template_text(&self) -> Option<&str> {
         self.content.as_deref().filter(|_| self.template)
     }
