@@ -167,6 +167,37 @@ async def streams():
     shell("meseta ingress stop && meseta status web", "no ingress runs")
 
 
+async def sleep():
+    routes = [{"hosts": ["web.test"]}, {"hosts": ["web.test"], "paths": ["/socket"]}]
+    routes.append({"hosts": ["localhost"], "http2": True})
+    autoscale = {"min": 0, "max": 2, "requests_per_second": 5, "scale_down_after": "1s"}
+    write_job("v1", routes, autoscale=autoscale)
+    shell("meseta local start && meseta ingress start && meseta submit web.json --wait")
+    shell("meseta ingress authority > ca.pem")
+    until(lambda: "sleeps" in status())
+    shell("meseta plan web.json && meseta submit web.json --wait", "0 to start")
+    context = ssl.create_default_context(cafile="ca.pem")
+    peer = await websockets.connect(
+        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, ping_interval=None, open_timeout=60
+    )
+    # After this reload, only the previous process of HAProxy knows of the stream.
+    routes[1]["hosts"].append("reload.test")
+    write_job("v1", routes, autoscale=autoscale)
+    shell("meseta submit web.json --wait")
+    await asyncio.sleep(20)
+    shell("meseta status web", "1/1 ready")
+    await peer.send("ping")
+    assert await peer.recv() == "v1"
+    await peer.close()
+    until(lambda: "sleeps" in status())
+    with load("web.test", "ca.pem"):
+        until(lambda: "2/2 ready" in status())
+    until(lambda: "sleeps" in status() and "not ready" not in status())
+    channel = grpc.aio.secure_channel(f"localhost:{HTTPS}", grpc.ssl_channel_credentials(Path("ca.pem").read_bytes()))
+    assert await channel.unary_unary("/Echo/Talk")(b"ping") == b"v1"
+    shell("meseta status web", "a request has arrived")
+
+
 async def secrets():
     shell("meseta local start && meseta ingress start")
     labels = {"VHOST": "web.test", "SSL_CERT": "/etc/ssl/site.pem", "REDIRECT_TO_HTTPS": "true", "USE_HSTS": "true"}
@@ -221,4 +252,4 @@ async def acme():
     assert Path("pebble.log").read_text().count("Issued certificate") == 2
 
 
-asyncio.run({drill.__name__: drill for drill in [serve, streams, secrets, acme]}[sys.argv[1]]())
+asyncio.run({drill.__name__: drill for drill in [serve, streams, sleep, secrets, acme]}[sys.argv[1]]())

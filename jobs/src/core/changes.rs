@@ -117,8 +117,14 @@ impl Jobs {
             return Err(Refusal::Unknown(problem));
         };
         let mut submission = Submission::from(&**target);
-        if number.is_none() && !target.spec.single {
-            submission.spec.instances = self.current(name).spec.instances;
+        if number.is_none()
+            && !target.spec.single
+            && !*target.spec.every_agent
+            && target.spec.autoscale.is_none()
+        {
+            // Nothing would wake a service that returns from its sleep to a fixed number.
+            let scaled = self.scaled_size(name).map(|size| size.max(1));
+            submission.spec.instances = scaled.or(self.current(name).spec.instances);
         }
         let version = self.checked(submission)?;
         let is_running_service = self.is_active(name) && version.spec.kind() == JobKind::Service;

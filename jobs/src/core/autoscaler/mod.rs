@@ -87,6 +87,16 @@ impl Jobs {
         self.tasks(name).filter(|task| task.kill_at.is_none() && !self.is_lost(name, task)).count() as u32
     }
 
+    /// Retains the instances that a service has gained since the backup from which it was restored.
+    pub(super) fn adopt_size(&mut self, name: &JobId) {
+        let Some(size) = self.scaled_size(name) else { return };
+        let running = self.staying_instances(name).min(self.current(name).spec.size());
+        if running > size {
+            self.resize(name, running, "these instances were running before the recovery");
+            self.start_autoscaler(name);
+        }
+    }
+
     /// Begins to observe a service, after a failover or with a new version.
     pub(super) fn start_autoscaler(&mut self, name: &JobId) {
         let Some(size) = self.scaled_size(name) else { return };

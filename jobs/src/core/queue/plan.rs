@@ -33,10 +33,11 @@ struct DryRun<'a> {
 
 impl<'a> DryRun<'a> {
     fn new(jobs: &'a Jobs, version: &JobVersion) -> Self {
+        let size = jobs.planned_size(version);
         let mut run = Self::default();
         for (key, task) in jobs.tables.tasks.of(&version.spec.name).filter(|(_, task)| task.kill_at.is_none())
         {
-            if task.template == version.template && run.kept.len() < version.spec.size() as usize {
+            if task.template == version.template && run.kept.len() < size as usize {
                 run.kept.push(task);
                 continue;
             }
@@ -145,6 +146,10 @@ impl<'a> DryRun<'a> {
 }
 
 impl Jobs {
+    fn planned_size(&self, version: &JobVersion) -> u32 {
+        self.inherited_size(version).unwrap_or_else(|| version.spec.size())
+    }
+
     /// Returns what a submission would change, where its tasks would run once the replaced ones have ended, and when
     /// it would start.
     ///
@@ -158,9 +163,10 @@ impl Jobs {
         let mut run = DryRun::new(self, &version);
         let is_running_batch = exists && spec.kind() == JobKind::Batch;
         let done = if is_running_batch { self.tables.jobs[name].tally.done.count() as usize } else { 0 };
-        let start = (spec.size() as usize).saturating_sub(run.kept.len() + done);
+        let size = self.planned_size(&version);
+        let start = (size as usize).saturating_sub(run.kept.len() + done);
         let count = start.min(max_active(spec).saturating_sub(run.kept.len()));
-        let positions = free_positions(spec.size(), run.kept.iter().map(|task| task.position));
+        let positions = free_positions(size, run.kept.iter().map(|task| task.position));
         let demand = self.new_demand(Wanted { version: version.clone(), positions, count }, spec);
 
         let mut wait = if count > 0 { run.place_all(self, &demand) } else { None };

@@ -176,14 +176,16 @@ impl Jobs {
             self.new_ends(name).into_iter().map(|end| (end.entry.position, end)).collect();
         last_ends.retain(|position, _| *position < spec.size() && !running.contains(position));
         let killed = last_ends.values().filter(|end| end.entry.result == WorkResult::Killed).count();
-        if running.is_empty() && killed > 0 && killed == last_ends.len() {
+        // The kills of the autoscaler are no sign that a user has changed the service.
+        let lowest = spec.autoscale.as_deref().map_or(spec.size(), |rules| rules.min) as usize;
+        if lowest > 0 && running.is_empty() && killed > 0 && killed == last_ends.len() {
             return JobFate::Stopped;
         }
         let stored = fingerprint(spec);
         let differs = |work: &Work, position: u32| {
             self.is_newer_version(name, work) && (work.fingerprint != stored || position >= spec.size())
         };
-        let is_changed = (killed > 0 && running.len() < spec.size() as usize)
+        let is_changed = (killed > 0 && running.len() < lowest)
             || self
                 .recovery
                 .survivors(name)

@@ -67,6 +67,7 @@ impl Jobs {
             self.add_results(name, &succeeded, &failed);
         }
         self.adopt_tasks(name, adoptable);
+        self.adopt_size(name);
         if kind == JobKind::Scheduled {
             self.continue_schedule(name, &runs, confirmation);
         } else {

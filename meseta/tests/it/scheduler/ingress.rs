@@ -26,3 +26,9 @@ fn labels_for_tls_use_a_secret_and_follow_its_usable_values() {
 fn certificate_from_acme_is_issued_once_and_renewed_under_load() {
     drill("acme", "root");
 }
+
+#[test]
+#[ignore = "nightly test: needs root, HAProxy, and Python with gRPC and WebSockets"]
+fn sleeping_service_wakes_for_each_protocol_and_loses_no_request() {
+    drill("sleep", "nobody");
+}
