@@ -10,6 +10,7 @@ use crate::edge::sandboxes::RunOwner;
 /// Lists the messages and records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl FormatList) {
     containerizer::formats(list);
+    host_network::formats(list);
     crate::checkpoint::codec::formats(list);
     list.message::<Inspect>("meseta.agent.Inspect");
     list.message::<<Inspect as Request>::Reply>("meseta.agent.Inspect: reply");

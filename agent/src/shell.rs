@@ -10,6 +10,7 @@ use std::sync::Arc;
 use containerizer::host::crash_points;
 use containerizer::sandbox_gc::{Collector, SandboxGcSettings};
 use containerizer::{ContainerEvent, Containerizer};
+use host_network::NetworkKeeper;
 use libactor::detect::{self, Address, Leader};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Counter, Gauge, Identity, Me, Node, PendingRequests, Pid, SpawnError, Time};
@@ -50,6 +51,8 @@ pub struct AgentOptions<C> {
     pub containerizer: C,
     /// Events of the containerizer.
     pub events: mpsc::Receiver<ContainerEvent>,
+    /// Receives the directory of the network `cluster`. Absent if the host cannot join that.
+    pub network: Option<Arc<NetworkKeeper>>,
     /// The open checkpoint, with the records of the previous agent process.
     pub checkpoint: OpenCheckpoint,
     /// The leading master, as reported by [`detect`] or fixed.
@@ -186,6 +189,7 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
         wire: AgentWire::new(&api, &sandboxes, &machine),
         sandbox_gc,
         containerizer: options.containerizer,
+        network: options.network,
         store,
         sources: Some(Sources {
             events: options.events,
@@ -238,6 +242,7 @@ struct AgentEdge<C> {
     wire: Arc<AgentWire>,
     containerizer: C,
     sandbox_gc: Arc<Collector>,
+    network: Option<Arc<NetworkKeeper>>,
     store: Box<dyn Store>,
     sources: Option<Sources>,
     metrics: AgentMetrics,
@@ -384,6 +389,11 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
 
     fn after(&mut self, machine: &Agent, now: Time) {
         self.sandboxes.assign_owners(machine);
+        if let Some(network) = &self.network
+            && let Some(agent_id) = machine.id()
+        {
+            network.follow(agent_id, machine.directory());
+        }
         self.readiness.set_phase(machine.phase());
         self.metrics.update(machine, now);
         self.api.view.publish(|| Arc::new(Snapshot::take(machine, now)));

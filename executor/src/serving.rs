@@ -59,6 +59,11 @@ impl ServingReporter {
         }
     }
 
+    /// Closes the connection, which also removes the name of the instance.
+    pub(crate) fn end(&mut self) {
+        self.0 = None;
+    }
+
     /// Records whether the executor would notice the exit of the task. That of a pod needs the agent for it.
     pub(crate) fn set_observable(&mut self, is_observable: bool) {
         if let Some(task) = &mut self.0 {

@@ -174,6 +174,7 @@ impl TestCluster {
         let agent = shell::start(
             &agent_node,
             AgentOptions {
+                network: None,
                 config,
                 policy: policy.subscribe(),
                 seed: 1,

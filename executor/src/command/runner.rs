@@ -224,7 +224,7 @@ impl Runner {
                 Event::Timer => self.handle_timer(&mut task).await,
             }
         };
-        self.serving.withdraw();
+        self.serving.end();
         // Dropping the checker kills the commands of running checks.
         task.checker = None;
         process::kill_remaining(task.process.pid, &self.scope).await;

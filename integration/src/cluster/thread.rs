@@ -305,6 +305,7 @@ impl ClusterThread {
         let master = agent::shell::detect(&node, masters).map_err(failed)?;
         let access = agent::access::follow(&node, master.clone()).map_err(failed)?;
         let start = agent::shell::AgentOptions {
+            network: None,
             policy: agent::access::policy(access, master.clone()),
             config: AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION),
             seed: self.seed(),

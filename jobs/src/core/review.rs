@@ -7,6 +7,8 @@ use std::time::Duration;
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
+use protocol::messages::Call;
+use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::{KillPolicy, Ranges};
 
 use super::dependencies::begin_of;
@@ -223,6 +225,14 @@ impl Jobs {
         let version = self.version(&key.job, task.version).clone();
         let task = self.tables.tasks.edit(key);
         task.kill_at = Some(self.now + delay);
+        // If this message is lost, the executor withdraws the task together with its SIGTERM.
+        if version.spec.joins_cluster_network() && !delay.is_zero() && self.subscription.reaches(task) {
+            self.held.push(Output::Call(Call::Message {
+                agent_id: task.agent_id.clone(),
+                executor_id: task.id.as_str().into(),
+                data: WITHDRAW_MESSAGE.into(),
+            }));
+        }
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
         self.book_task(key);
         self.touch_task(key);

@@ -24,6 +24,7 @@ use api::allocation::AllocatedNode;
 use api::job_file::{JobId, JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
 use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
+use protocol::serving::SERVING_LABEL;
 use protocol::time_limit::WARNING_LABEL;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
@@ -285,6 +286,10 @@ impl TaskContext<'_> {
         let mut own_labels = self.labels(fields);
         own_labels.insert(JOB_LABEL.to_owned(), job.to_string());
         let readiness = fields.ready.as_ref().or(spec.readiness.as_ref().filter(|_| member.is_own));
+        if member.is_own && spec.joins_cluster_network() {
+            let statuses = spec.readiness.iter().flat_map(|check| &check.statuses).map(ToString::to_string);
+            own_labels.insert(SERVING_LABEL.to_owned(), statuses.collect::<Vec<_>>().join(","));
+        }
         // Without discovery data, DNS servers use the name of the task.
         let is_announced = name != discovery_name || (member.is_own && !spec.ports.is_empty());
         let mut task = convert::task_info(v1::TaskInfo {

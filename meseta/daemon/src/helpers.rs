@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `launch` | agents | sets up a container and runs its executor |
 //! | `fetch` | agents | downloads a URI into a sandbox |
+//! | `network-process` | agents | runs the network `cluster` on the host |
 //! | `inspect-journal` | masters and agents | checks a journal before the daemon opens it |
 //! | `lb become-haproxy` | `meseta lb` | drops its privileges and becomes HAProxy |
 
@@ -32,6 +33,7 @@ pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
         "fetch" => Ok(agent::fetcher::process::main()),
         protocol::steps::SERVER_COMMAND => Ok(steps::serve(arguments)),
         steps::SUPERVISOR_COMMAND => Ok(steps::supervise()),
+        host_network::COMMAND => crate::agent::network::run_process(arguments),
         journal::COMMAND => inspect_journal(arguments),
         "lb" => match arguments {
             [mode, program] if mode == BECOME_HAPROXY => {

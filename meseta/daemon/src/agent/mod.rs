@@ -13,6 +13,7 @@ mod identity;
 mod images;
 mod lineage;
 mod mesos_flags;
+pub(crate) mod network;
 mod oversubscription;
 mod plugins;
 mod recovery;
@@ -35,9 +36,11 @@ use agent::edge::{libprocess, probe};
 use agent::sandbox_gc::SandboxGcSettings;
 use agent::shell::{AgentHandle, AgentOptions};
 use anyhow::{Result, bail};
+use host_network::NetworkKeeper;
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
 use protocol::AgentInfo;
+use protocol::features::HostFeature;
 use tokio::sync::{mpsc, watch};
 use zookeeper::{MasterSource, ZooKeeperUrl};
 
@@ -275,6 +278,7 @@ pub struct PreparedContainerizer {
     sandbox_gc: SandboxGcSettings,
     domain_socket: Option<DomainSocket>,
     uploads: UploadSource,
+    network: Option<Arc<NetworkKeeper>>,
 }
 
 impl PreparedContainerizer {
@@ -282,13 +286,14 @@ impl PreparedContainerizer {
     ///
     /// # Errors
     /// The containerizer can't be set up.
-    pub fn new(config: ProcessConfig) -> Result<Self, ContainerizerError> {
+    pub fn new(mut config: ProcessConfig) -> Result<Self, ContainerizerError> {
+        let network = network::prepare(&mut config);
         let work_dir = config.work_dir.clone();
         let sandbox_gc = config.sandbox_gc;
         let domain_socket = config.domain_socket.clone();
         let uploads = config.fetcher.uploads.clone();
         let (containerizer, events) = ProcessContainerizer::new(config)?;
-        Ok(Self { containerizer, events, work_dir, sandbox_gc, domain_socket, uploads })
+        Ok(Self { containerizer, events, work_dir, sandbox_gc, domain_socket, uploads, network })
     }
 
     /// Adds the isolators and the ports of an agent to the facts for `meseta doctor`.
@@ -318,8 +323,15 @@ pub fn start(
     process: ProcessInfo,
     program: &Program,
 ) -> Result<AgentHandle> {
-    let PreparedContainerizer { containerizer, events, work_dir, sandbox_gc, domain_socket, uploads } =
-        containers;
+    let PreparedContainerizer {
+        containerizer,
+        events,
+        work_dir,
+        sandbox_gc,
+        domain_socket,
+        uploads,
+        network,
+    } = containers;
     uploads.connect(node, cluster.master.clone());
     if let Some(socket) = domain_socket {
         node.serve_unix(socket.listen().map_err(|error| invalid("domain_socket_location", error))?);
@@ -327,8 +339,12 @@ pub fn start(
     let seed = random_seed()?;
     let ProcessInfo { flags, log_file } = process;
     let version = program.version.clone();
+    let missing_features = containerizer.missing_features();
+    let can_join = node.address().is_ipv4() && !missing_features.contains(HostFeature::ClusterNetwork);
+    let identity = network.as_deref().filter(|_| can_join).map(NetworkKeeper::identity);
     let options = AgentOptions {
-        config: AgentConfig { missing_features: containerizer.missing_features(), ..config },
+        config: AgentConfig { missing_features, network: identity, ..config },
+        network,
         seed,
         containerizer,
         events,

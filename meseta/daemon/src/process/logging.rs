@@ -55,7 +55,7 @@ impl LogFlags {
 }
 
 /// Flags for the log, apart from its level.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Logging")]
 pub struct LogOutputFlags {
     /// Log errors only.

@@ -1,0 +1,80 @@
+//! The directory with indexes for lookups.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use protocol::directory::{ListedHost, ListedService, NetworkDirectory};
+use protocol::{AgentId, TeamName};
+
+use super::announcement::{AnnouncedContainer, ServiceTag};
+use super::local::LocalContainer;
+
+/// The names that only the containers of one team can use.
+#[derive(Debug, Default)]
+struct TeamNames {
+    /// The keys of services, by their group and then by their short names.
+    groups: BTreeMap<String, BTreeMap<String, String>>,
+    /// The keys of services by their tags.
+    tags: BTreeMap<ServiceTag, String>,
+    /// The addresses of the names in `VIP_n` labels.
+    labeled: BTreeMap<String, Ipv4Addr>,
+}
+
+/// The directory as one host uses it.
+#[derive(Debug)]
+pub(crate) struct NameCatalog {
+    pub(crate) directory: NetworkDirectory,
+    /// The entry of this host.
+    pub(crate) own: ListedHost,
+    teams: BTreeMap<TeamName, TeamNames>,
+    /// The keys of services by their full names.
+    full_names: BTreeMap<String, String>,
+}
+
+impl NameCatalog {
+    /// Indexes a directory, unless it lacks the agent.
+    pub(crate) fn new(agent_id: &AgentId, directory: NetworkDirectory) -> Option<Self> {
+        let own = directory.hosts.get(agent_id)?.clone();
+        let mut teams = BTreeMap::<TeamName, TeamNames>::new();
+        let mut full_names = BTreeMap::new();
+        for (key, service) in &directory.services {
+            let team = teams.entry(service.team.clone()).or_default();
+            team.labeled.extend(
+                service.virtual_ports.iter().filter_map(|port| Some((port.name.clone()?, port.address))),
+            );
+            let Some((name, aliases)) = service.names.split_first() else { continue };
+            team.tags.insert(ServiceTag::of(key), key.clone());
+            full_names.insert(service.full_name.clone(), key.clone());
+            let group = team.groups.entry(service.group.clone()).or_default();
+            group.insert(name.clone(), key.clone());
+            for alias in aliases {
+                group.entry(alias.clone()).or_insert_with(|| key.clone());
+            }
+        }
+        Some(Self { directory, own, teams, full_names })
+    }
+
+    /// Returns the other hosts. An earlier agent of this host may still be listed, and is not among them.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &ListedHost> {
+        self.directory.hosts.values().filter(|host| host.address != self.own.address)
+    }
+
+    /// Returns the service of which a container is an instance. No container can join another team's service.
+    pub(super) fn service_of(&self, container: &AnnouncedContainer) -> Option<&ListedService> {
+        self.directory.services.get(self.teams.get(&container.team)?.tags.get(&container.service?)?)
+    }
+
+    /// Returns the service that a name means for a container, if the container may reach it.
+    pub(super) fn find(&self, asker: &LocalContainer, name: &str) -> Option<&ListedService> {
+        let by_full_name = self.full_names.get(name).map(|key| &self.directory.services[key]);
+        by_full_name.filter(|service| service.admits(&asker.team)).or_else(|| {
+            let key = self.teams.get(&asker.team)?.groups.get(&asker.membership.group)?.get(name)?;
+            self.directory.services.get(key)
+        })
+    }
+
+    /// Returns the address of a name from a team's `VIP_n` labels.
+    pub(super) fn labeled_address(&self, team: &TeamName, name: &str) -> Option<Ipv4Addr> {
+        self.teams.get(team)?.labeled.get(name).copied()
+    }
+}

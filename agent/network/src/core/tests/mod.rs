@@ -1,0 +1,66 @@
+//! Tests of the machine, and the cluster that they share.
+
+mod exchange;
+mod names;
+mod seals;
+mod simulation;
+mod world;
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use ipnet::Ipv4Net;
+use protocol::AgentId;
+use protocol::directory::{HostIdentity, ListedHost, ListedService, NetworkDirectory, ServiceMembership};
+
+use super::{LocalContainer, NameCatalog};
+
+/// The key of the service whose instances the tests start.
+const DB: &str = "shop/db@alice";
+const DB_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 192, 0, 1);
+
+fn address(host: usize, index: u8) -> Ipv4Addr {
+    Ipv4Addr::new(10, 193, host as u8, index + 2)
+}
+
+fn subnet(host: usize) -> Ipv4Net {
+    Ipv4Net::new(address(host, 0), 24).unwrap().trunc()
+}
+
+fn agent_id(host: usize) -> AgentId {
+    format!("agent-{host}").as_str().into()
+}
+
+fn directory(hosts: usize) -> NetworkDirectory {
+    let listed = |host| ListedHost {
+        address: ([192, 0, 2, host as u8], 5051).into(),
+        subnet: subnet(host),
+        identity: HostIdentity::default(),
+    };
+    let service = ListedService {
+        team: "alice".parse().unwrap(),
+        group: "shop".into(),
+        names: vec!["db".into(), "shop_db".into(), "db.example.com".into()],
+        full_name: "db.shop.alice.meseta.internal".into(),
+        address: DB_ADDRESS,
+        open_to: ["carol".parse().unwrap()].into(),
+        is_public: false,
+        published_ports: Vec::new(),
+        virtual_ports: Vec::new(),
+    };
+    NetworkDirectory {
+        range: "10.192.0.0/12".parse().unwrap(),
+        hosts: (0..hosts).map(|host| (agent_id(host), listed(host))).collect(),
+        services: [(DB.to_owned(), service)].into(),
+    }
+}
+
+fn catalog(host: usize, directory: NetworkDirectory) -> Arc<NameCatalog> {
+    Arc::new(NameCatalog::new(&agent_id(host), directory).unwrap())
+}
+
+fn instance(host: usize, index: u8) -> LocalContainer {
+    let membership =
+        ServiceMembership { group: "shop".into(), service: Some(DB.into()), index: index.into() };
+    LocalContainer { address: address(host, index), team: "alice".parse().unwrap(), membership }
+}

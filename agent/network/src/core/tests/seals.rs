@@ -1,0 +1,53 @@
+//! Announcements as datagrams.
+
+use protocol::serving::Serving;
+
+use super::{DB, address, catalog, directory, subnet};
+use crate::core::HostAnnouncement;
+use crate::core::announcement::{AnnouncedContainer, ClockReading, ContainerPage, ServiceTag};
+use crate::edge::seal::{PeerKeys, public_key};
+use crate::limits::MAX_DATAGRAM_BYTES;
+
+/// Returns the keys of a process that claims to be `host`, and has the private key of `owner`.
+fn keys(host: usize, owner: u8) -> PeerKeys {
+    let mut directory = directory(3);
+    for (number, listed) in (0..).zip(directory.hosts.values_mut()) {
+        listed.identity.public_key = public_key([number; 32]);
+    }
+    PeerKeys::new([owner; 32], &catalog(host, directory))
+}
+
+fn largest_announcement() -> HostAnnouncement {
+    let container = AnnouncedContainer {
+        address: address(0, 0),
+        team: "a".parse().unwrap(),
+        service: Some(ServiceTag::of(DB)),
+        index: u32::MAX,
+        serving: Serving::Ready,
+    };
+    let sent = ClockReading { run: u64::MAX, nanos: u64::MAX };
+    let page = ContainerPage::split(&vec![container; 250]).into_iter().next();
+    let version = Some(u64::MAX);
+    HostAnnouncement { sent, echo: Some(sent), version, acknowledged: version, wants_reply: true, page }
+}
+
+#[test]
+fn only_the_intact_datagram_is_accepted_and_only_by_its_receiver() {
+    let datagram = keys(0, 0).seal(subnet(1), &largest_announcement()).unwrap().bytes;
+    let receiver = keys(1, 1);
+    assert!(datagram.len() <= MAX_DATAGRAM_BYTES);
+    assert!(receiver.open(&datagram).is_some());
+    assert!(keys(2, 2).open(&datagram).is_none());
+    for index in 0..datagram.len() {
+        let mut changed = datagram.clone();
+        changed[index] ^= 2;
+        assert!(receiver.open(&changed).is_none());
+        assert!(receiver.open(&datagram[..index]).is_none());
+    }
+}
+
+#[test]
+fn host_cannot_speak_for_another_one() {
+    let forged = keys(0, 2).seal(subnet(1), &largest_announcement()).unwrap();
+    assert!(keys(1, 1).open(&forged.bytes).is_none());
+}

@@ -1,0 +1,49 @@
+//! The agent's part in the network `cluster`, and the start of its network process.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use agent::containerizer::ProcessConfig;
+use agent::containerizer::host::rootless;
+use anyhow::{Result, bail};
+use host_network::NetworkKeeper;
+
+use crate::process::log_store::STORE;
+use crate::process::logging::{LogFlags, LogOutputFlags};
+use crate::process::signals::{SurvivedSignals, TerminationSignals};
+use crate::process::{self, random_seed};
+
+/// Connects the containerizer to the network, if the agent is root. Without the network, other tasks can still run.
+pub(super) fn prepare(config: &mut ProcessConfig) -> Option<Arc<NetworkKeeper>> {
+    if !nix::unistd::geteuid().is_root() || rootless::is_active() {
+        return None;
+    }
+    let opened = NetworkKeeper::open(config).inspect_err(|error| {
+        tracing::error!(%error, "cannot store the key for the network 'cluster'; repair --work_dir, and restart the agent");
+    });
+    let keeper = Arc::new(opened.ok()?);
+    config.provisioner.networks.cluster = Some(keeper.clone());
+    Some(keeper)
+}
+
+/// Runs the network process. Its log is beside the agent's in the work directory.
+pub(crate) fn run_process(arguments: &[OsString]) -> Result<ExitCode> {
+    let [work_dir] = arguments else { bail!("expected the work directory of an agent") };
+    let work_dir = Path::new(work_dir);
+    let flags = LogFlags { logging_level: "INFO".parse()?, output: LogOutputFlags::default() };
+    let log = flags.start_in(work_dir, "network")?;
+    process::raise_open_file_limit();
+    let result = process::block_on(async {
+        SurvivedSignals::listen(false)?.handle(&log);
+        let mut signals = TerminationSignals::listen()?;
+        host_network::serve(work_dir, random_seed()?, signals.next()).await?;
+        anyhow::Ok(ExitCode::SUCCESS)
+    });
+    if let Err(error) = &result {
+        tracing::error!(%error, "network process failed");
+    }
+    STORE.wait_for_write();
+    result
+}
