@@ -21,6 +21,8 @@ use crate::plan::LaunchSpec;
 use crate::provisioner::docker::daemon::DockerDaemon;
 use crate::provisioner::docker::description::DockerContainer;
 use crate::provisioner::image::store::catalog::StoredImage;
+use crate::provisioner::network::cluster::ClusterAttachment;
+use crate::provisioner::network::cluster::tunnels::TunnelPlan;
 use crate::provisioner::network::container::Attachment;
 use crate::provisioner::plugins::PluginMount;
 
@@ -38,6 +40,8 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<Assignment>("container: GPUs");
     list.json::<DockerDaemon>("container: Docker daemon");
     list.json::<Vec<Attachment>>("container: networks");
+    list.json::<ClusterAttachment>("container: address in the cluster");
+    list.json::<TunnelPlan>("tunnels of an agent");
     list.json::<Vec<PluginMount>>("container: volumes of plug-ins");
     list.json::<SavedDevices>("GPUs of a host");
     list.json::<StoredImage>("stored image");

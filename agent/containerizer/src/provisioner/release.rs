@@ -97,7 +97,8 @@ impl Provisioner {
             }
         }
         // A network that cannot be removed must not keep the volumes mounted.
-        let disconnected = ContainerNetwork { container_id: host_id, directory }.remove();
+        let disconnected =
+            ContainerNetwork { container_id: host_id, directory }.remove(&self.settings().networks);
         let unmounted = self.plugins.unmount_all(directory);
         disconnected?;
         unmounted?;

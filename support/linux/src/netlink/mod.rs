@@ -1,12 +1,14 @@
 //! Netlink requests that read or change the network of the calling thread. Source: `linux/netlink.h`.
 //!
-//! [`route`] has interfaces, addresses and routes, and [`shaping`] limits bandwidth. For the other families,
-//! callers put their messages together with the functions of this module.
+//! [`route`] has interfaces, addresses and routes, [`tunnel`] and [`wireguard`] connect hosts, and [`shaping`] limits
+//! bandwidth. For the other families, callers put their messages together with the functions of this module.
 //!
 //! Replies are parsed with bounds checks: a truncated or invalid one is an error, never a panic.
 
 pub mod route;
 pub mod shaping;
+pub mod tunnel;
+pub mod wireguard;
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -39,6 +41,8 @@ pub enum Family {
     Netfilter,
     /// Lists of sockets.
     SocketDiagnostics,
+    /// The families that modules register, such as WireGuard.
+    Generic,
 }
 
 /// Encodes an attribute, with its padding. The value must be shorter than 64 KiB.
@@ -98,6 +102,11 @@ pub fn query(
     mut visit: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
     let socket = connect(family)?;
+    if messages.len() > BUFFER_BYTES {
+        // A transaction of nftables must be one datagram. Only the host's root may exceed the host's limit.
+        net::sockopt::set_socket_send_buffer_size_force(&socket, messages.len())
+            .or_else(|_| net::sockopt::set_socket_send_buffer_size(&socket, messages.len()))?;
+    }
     net::send(&socket, messages, SendFlags::empty())?;
     let mut buffer = vec![0; BUFFER_BYTES];
     let mut progress = ReplyState::Complete;
@@ -129,6 +138,7 @@ fn connect(family: Family) -> io::Result<OwnedFd> {
         Family::Route => None,
         Family::Netfilter => Some(netlink::NETFILTER),
         Family::SocketDiagnostics => Some(netlink::SOCK_DIAG),
+        Family::Generic => Some(netlink::GENERIC),
     };
     let socket = net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     // After this, only the kernel can send to the socket.

@@ -77,13 +77,22 @@ pub struct InterfaceAddress {
     pub ip: Ipv4Addr,
 }
 
-/// The two ends of a virtual cable between a bridge and another network namespace.
+/// The part of the host that handles the packets of an [`InterfacePair`].
+#[derive(Clone, Copy, Debug)]
+pub enum PairOwner<'a> {
+    /// The existing bridge with this name.
+    Bridge(&'a str),
+    /// The host itself, as the gateway with this address.
+    Router(Ipv4Addr),
+}
+
+/// The two ends of a virtual cable between the host and another network namespace.
 #[derive(Debug)]
 pub struct InterfacePair<'a> {
-    /// Name of the end on the bridge.
+    /// Name of the host's end.
     pub name: &'a str,
-    /// Name of the existing bridge.
-    pub bridge: &'a str,
+    /// The receiver at the host's end.
+    pub owner: PairOwner<'a>,
     /// Name of the other end.
     pub peer: &'a str,
     /// The network namespace of the other end.
@@ -147,6 +156,14 @@ pub fn interfaces_with_addresses() -> io::Result<Vec<Interface>> {
     Ok(all)
 }
 
+/// Returns whether an interface exists, is up, and has a carrier.
+pub fn is_connected(name: &str) -> io::Result<bool> {
+    match Interface::read(link(name, [])) {
+        Err(error) if is_missing(&error) => Ok(false),
+        interface => Ok(interface?.is_connected),
+    }
+}
+
 /// Brings an interface up.
 pub fn set_up(name: &str) -> io::Result<()> {
     request(&RouteNetlinkMessage::NewLink(up(link(name, []))), 0)
@@ -176,14 +193,21 @@ pub(super) fn add_intermediate(name: &str) -> io::Result<()> {
     request(&RouteNetlinkMessage::NewLink(up(link(name, [kind]))), CREATE)
 }
 
-/// Creates a pair of interfaces, and brings the end on the bridge up. Fails if that end exists.
+/// Creates a pair of interfaces, and brings the host's end up. Fails if that end exists.
 pub fn add_pair(pair: &InterfacePair<'_>) -> io::Result<()> {
     let namespace = LinkAttribute::NetNsFd(pair.namespace.as_raw_fd());
     let peer = link(pair.peer, [LinkAttribute::Mtu(pair.mtu), hardware_address(pair.address), namespace]);
     let kind = vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)))];
-    let bridge = LinkAttribute::Controller(index(pair.bridge)?);
-    let port = up(link(pair.name, [LinkAttribute::Mtu(pair.mtu), bridge, LinkAttribute::LinkInfo(kind)]));
+    let owner = match pair.owner {
+        PairOwner::Bridge(name) => LinkAttribute::Controller(index(name)?),
+        // udev would replace a random hardware address, which the other end may have cached by then.
+        PairOwner::Router(gateway) => hardware_address(gateway),
+    };
+    let port = up(link(pair.name, [LinkAttribute::Mtu(pair.mtu), owner, LinkAttribute::LinkInfo(kind)]));
     request(&RouteNetlinkMessage::NewLink(port), CREATE | NLM_F_EXCL)?;
+    if matches!(pair.owner, PairOwner::Router(_)) {
+        return Ok(());
+    }
     // In hairpin mode, a container reaches itself through its mapped ports.
     let hairpin = LinkInfo::PortData(InfoPortData::BridgePort(vec![InfoBridgePort::HairpinMode(true)]));
     request(&RouteNetlinkMessage::NewLink(up(link(pair.name, [LinkAttribute::LinkInfo(vec![hairpin])]))), 0)
@@ -236,7 +260,7 @@ fn route_address(address: IpAddr) -> RouteAddress {
     }
 }
 
-fn unicast_route(family: AddressFamily, scope: RouteScope) -> RouteMessage {
+pub(super) fn unicast_route(family: AddressFamily, scope: RouteScope) -> RouteMessage {
     let mut route = RouteMessage::default();
     route.header.address_family = family;
     route.header.table = RouteHeader::RT_TABLE_MAIN;
@@ -246,7 +270,7 @@ fn unicast_route(family: AddressFamily, scope: RouteScope) -> RouteMessage {
     route
 }
 
-fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+pub(super) fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
     let mut message = LinkMessage::default();
     message.attributes.push(LinkAttribute::IfName(name.to_owned()));
     message.attributes.extend(attributes);
@@ -261,8 +285,12 @@ fn up(mut message: LinkMessage) -> LinkMessage {
 
 /// Derives a hardware address from an IP address, so that the caches of neighbors stay valid when the IP
 /// address is reused.
-fn hardware_address(address: Ipv4Addr) -> LinkAttribute {
-    LinkAttribute::Address([&[0x02, 0x6d][..], &address.octets()].concat())
+pub(super) fn hardware_octets(address: Ipv4Addr) -> Vec<u8> {
+    [&[0x02, 0x6d][..], &address.octets()].concat()
+}
+
+pub(super) fn hardware_address(address: Ipv4Addr) -> LinkAttribute {
+    LinkAttribute::Address(hardware_octets(address))
 }
 
 pub(super) fn index(name: &str) -> io::Result<u32> {
@@ -279,7 +307,7 @@ fn encode(message: &RouteNetlinkMessage, flags: u16) -> Vec<u8> {
     super::message(message.message_type(), flags, &[body])
 }
 
-fn request(message: &RouteNetlinkMessage, flags: u16) -> io::Result<()> {
+pub(super) fn request(message: &RouteNetlinkMessage, flags: u16) -> io::Result<()> {
     super::request(Family::Route, &encode(message, flags))
 }
 
@@ -310,7 +338,7 @@ mod tests {
         let namespace = File::open("/proc/thread-self/ns/net").unwrap();
         let pair = InterfacePair {
             name: "port",
-            bridge: "bridge",
+            owner: PairOwner::Bridge("bridge"),
             peer: "peer",
             namespace: namespace.as_fd(),
             address: Ipv4Addr::new(10, 9, 0, 2),

@@ -8,7 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 
 mod netlink;
-mod sockets;
+pub(crate) mod sockets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -164,7 +164,8 @@ impl Inner {
                 tracing::warn!(?table, %error, "cannot list listening sockets");
                 ListeningSockets::default()
             });
-            let checked = found.ports.into_iter().filter(|(_, port)| self.is_checked(*port, ephemeral));
+            let ports = found.addresses.into_iter().map(|(inode, address)| (inode, address.port()));
+            let checked = ports.filter(|(_, port)| self.is_checked(*port, ephemeral));
             all.extend(
                 checked.map(|(inode, port)| (inode, Socket { protocol: table.protocol_name(), port })),
             );

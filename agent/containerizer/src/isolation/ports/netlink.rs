@@ -3,6 +3,7 @@
 //! Source: Linux `include/uapi/linux/{sock_diag,inet_diag}.h`.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 use linux::netlink::{self, DUMP, Family};
 
@@ -17,6 +18,7 @@ const SOCKET_BYTES: usize = 72;
 const FAMILY: usize = 0;
 const STATE: usize = 1;
 const PORT: usize = 4;
+const ADDRESS: usize = 8;
 const INODE: usize = 68;
 
 /// Returns the listening sockets of a table.
@@ -37,14 +39,18 @@ pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
     Ok(found)
 }
 
-/// Parses a socket. Returns its inode and port if it is listening.
-fn parse_socket(body: &[u8], table: Table) -> io::Result<Option<(u64, u16)>> {
+/// Parses a socket. Returns its inode and address if it is listening.
+fn parse_socket(body: &[u8], table: Table) -> io::Result<Option<(u64, SocketAddr)>> {
     let socket: &[u8; SOCKET_BYTES] =
         body.first_chunk().ok_or_else(|| netlink::invalid("a truncated socket"))?;
     let port = u16::from_be_bytes([socket[PORT], socket[PORT + 1]]);
     let inode = u32::from_ne_bytes([socket[INODE], socket[INODE + 1], socket[INODE + 2], socket[INODE + 3]]);
     let is_listening = socket[FAMILY] == table.family() && socket[STATE] == table.state();
-    Ok(is_listening.then_some((u64::from(inode), port)))
+    let ip = match table {
+        Table::Tcp4 | Table::Udp4 => netlink::field::<4>(socket, ADDRESS).map(IpAddr::from),
+        Table::Tcp6 | Table::Udp6 => netlink::field::<16>(socket, ADDRESS).map(IpAddr::from),
+    };
+    Ok(ip.filter(|_| is_listening).map(|ip| (u64::from(inode), SocketAddr::new(ip, port))))
 }
 
 #[cfg(test)]
@@ -61,7 +67,7 @@ mod tests {
         body.extend([8, 0, 1, 0, 9, 9, 9, 9]);
         assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), None);
         body[STATE] = Table::Tcp4.state();
-        assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), Some((2, 8080)));
+        assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), Some((2, "0.0.0.0:8080".parse().unwrap())));
         assert!((0..SOCKET_BYTES).all(|length| parse_socket(&body[..length], Table::Tcp4).is_err()));
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
+use std::net::{IpAddr, SocketAddr};
 
 use super::netlink;
 
@@ -14,7 +15,7 @@ const MAX_LINE_BYTES: u64 = 4096;
 
 /// A table of sockets in the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Table {
+pub(crate) enum Table {
     Tcp4,
     Tcp6,
     Udp4,
@@ -25,15 +26,15 @@ use Table::{Tcp4, Tcp6, Udp4, Udp6};
 
 /// The listening sockets of a table.
 #[derive(Debug, Default)]
-pub(super) struct ListeningSockets {
-    /// Ports by the inode of their socket.
-    pub(super) ports: BTreeMap<u64, u16>,
+pub(crate) struct ListeningSockets {
+    /// Local addresses by the inode of their socket.
+    pub(crate) addresses: BTreeMap<u64, SocketAddr>,
 }
 
 impl ListeningSockets {
-    pub(super) fn insert(&mut self, socket: Option<(u64, u16)>) {
-        if self.ports.len() < MAX_SOCKETS {
-            self.ports.extend(socket);
+    pub(super) fn insert(&mut self, socket: Option<(u64, SocketAddr)>) {
+        if self.addresses.len() < MAX_SOCKETS {
+            self.addresses.extend(socket);
         }
     }
 }
@@ -87,7 +88,7 @@ impl Table {
 ///
 /// # Errors
 /// Neither netlink nor `/proc/net` is available.
-pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
+pub(crate) fn listening(table: Table) -> io::Result<ListeningSockets> {
     netlink::listening(table).or_else(|error| {
         tracing::debug!(?table, %error, "cannot list sockets by netlink; reading /proc/net instead");
         from_proc(table)
@@ -116,14 +117,24 @@ pub(super) fn from_proc(table: Table) -> io::Result<ListeningSockets> {
     }
 }
 
-/// Parses a line. Returns the inode and port of a socket that is in the given state.
-fn parse_line(line: &str, state: u8) -> Option<(u64, u16)> {
+/// Parses a line. Returns the inode and address of a socket that is in the given state.
+fn parse_line(line: &str, state: u8) -> Option<(u64, SocketAddr)> {
     let mut fields = line.split_ascii_whitespace();
-    let (_, port) = fields.nth(1)?.rsplit_once(':')?;
+    let (ip, port) = fields.nth(1)?.rsplit_once(':')?;
     if u8::from_str_radix(fields.nth(1)?, 16) != Ok(state) {
         return None;
     }
-    Some((fields.nth(5)?.parse().ok()?, u16::from_str_radix(port, 16).ok()?))
+    Some((fields.nth(5)?.parse().ok()?, SocketAddr::new(parse_ip(ip)?, u16::from_str_radix(port, 16).ok()?)))
+}
+
+/// Parses an address, which the kernel prints as words of 32 bits in the byte order of the host.
+fn parse_ip(digits: &str) -> Option<IpAddr> {
+    let mut octets = Vec::new();
+    for word in digits.as_bytes().chunks(8) {
+        octets.extend(u32::from_str_radix(str::from_utf8(word).ok()?, 16).ok()?.to_ne_bytes());
+    }
+    let ipv6 = octets.first_chunk::<16>().copied().map(IpAddr::from);
+    ipv6.or_else(|| octets.first_chunk::<4>().copied().map(IpAddr::from))
 }
 
 #[cfg(test)]
@@ -136,7 +147,7 @@ mod tests {
     #[test]
     fn lines_of_proc_net_are_parsed() {
         let line = "   0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4242 1 0";
-        assert_eq!(parse_line(line, 0x0a), Some((4242, 8080)));
+        assert_eq!(parse_line(line, 0x0a), Some((4242, "127.0.0.1:8080".parse().unwrap())));
         assert_eq!(parse_line(line, 0x07), None);
         assert_eq!(parse_line("", 0x0a), None);
         assert_eq!(parse_line("  sl  local_address rem_address   st tx_queue rx_queue", 0x0a), None);
@@ -177,12 +188,17 @@ mod tests {
             for (source, found) in [("netlink", netlink::listening(table)), ("/proc", from_proc(table))] {
                 let found = found.unwrap_or_else(|error| panic!("{source}, {table:?}: {error}"));
                 // Each port must appear once, with the same inode in both sources.
-                let inodes: Vec<u64> =
-                    found.ports.iter().filter(|(_, one)| **one == port).map(|(inode, _)| *inode).collect();
+                let inodes: Vec<u64> = found
+                    .addresses
+                    .iter()
+                    .filter(|(_, one)| one.port() == port)
+                    .map(|(inode, _)| *inode)
+                    .collect();
                 assert_eq!(inodes.len(), usize::from(listens), "{source}, {table:?}, {port}");
                 assert!(listens || inodes.is_empty(), "{source}, {table:?}, {port}");
             }
-            let same = |found: ListeningSockets| found.ports.into_iter().find(|(_, one)| *one == port);
+            let same =
+                |found: ListeningSockets| found.addresses.into_iter().find(|(_, one)| one.port() == port);
             assert_eq!(
                 same(netlink::listening(table).unwrap()),
                 same(from_proc(table).unwrap()),

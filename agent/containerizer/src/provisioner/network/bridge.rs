@@ -14,14 +14,15 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use linux::netlink::route::{self, InterfacePair};
+use linux::netlink::route::{self, InterfacePair, PairOwner};
 use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, Resources, TeamName};
 
+use super::cluster::layout::{FROM_VXLAN, TO_VXLAN};
 use super::conntrack;
 use super::error::NetworkError;
-use super::nftables::{Chain, IpVersion, Term, replace_table};
+use super::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
@@ -30,7 +31,8 @@ use crate::host::files;
 use crate::host::namespace::in_namespace;
 use crate::provisioner::image::digest::Digest;
 
-const LOOPBACK: AddressRange = AddressRange { address: IpAddr::V4(Ipv4Addr::new(127, 0, 0, 0)), prefix: 8 };
+pub(super) const LOOPBACK: AddressRange =
+    AddressRange { address: IpAddr::V4(Ipv4Addr::new(127, 0, 0, 0)), prefix: 8 };
 const IPV6_LOOPBACK: AddressRange = AddressRange { address: IpAddr::V6(Ipv6Addr::LOCALHOST), prefix: 128 };
 /// The link-local and the multicast addresses of IPv6, which also lead to containers.
 const IPV6_ON_LINK: AddressRange =
@@ -38,10 +40,8 @@ const IPV6_ON_LINK: AddressRange =
 /// The address from which a bridge searches for neighbors. The one that the kernel generates is not usable at once.
 const LINK_LOCAL_GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
-const TCP: u8 = nix::libc::IPPROTO_TCP as u8;
-const UDP: u8 = nix::libc::IPPROTO_UDP as u8;
 /// Start of the names of all bridges. Agents with different subnets have different ones.
-const BRIDGE_PREFIX: &str = "meseta";
+pub(super) const BRIDGE_PREFIX: &str = "meseta";
 /// MTU on a host without a network, in bytes. Source: Ethernet.
 const DEFAULT_MTU: u32 = 1500;
 
@@ -78,6 +78,8 @@ fn set_rules(table: &str, subnet: AddressRange, of_default_team: &str) -> io::Re
         // Mapped ports on 127.0.0.1 need `route_localnet`, with which containers could reach the host's loopback services.
         guards.push(vec![outbound, Term::To(LOOPBACK), Term::Drop]);
         guards.push(vec![outbound, Term::From(LOOPBACK), Term::Drop]);
+        // The tunnels of other hosts trust this host's address, even before the network `cluster` has its rules here.
+        guards.push(vec![outbound, TO_VXLAN, FROM_VXLAN, Term::Drop]);
     } else {
         from_tasks.push([&from_task[..], &unmapped(IPV6_ON_LINK)].concat());
     }
@@ -121,7 +123,7 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
 
 /// Changes a setting of an interface, unless the interface has no IPv6 or was removed.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn set_ipv6_option(interface: &str, option: &str, value: &str) -> io::Result<()> {
+pub(super) fn set_ipv6_option(interface: &str, option: &str, value: &str) -> io::Result<()> {
     match fs::write(format!("{IPV6_SETTINGS}/{interface}/{option}"), value) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         written => written,
@@ -148,7 +150,7 @@ fn enable_ipv6_forwarding() -> io::Result<()> {
 }
 
 /// Returns the largest MTU with which the packets of a container fit through every network of the host, such as a VPN.
-fn host_mtu() -> io::Result<u32> {
+pub(super) fn host_mtu() -> io::Result<u32> {
     let all = route::interfaces_with_addresses()?;
     let outward = all.iter().filter(|link| link.is_connected && !link.name.starts_with(BRIDGE_PREFIX));
     Ok(outward.map(|link| link.mtu.min(u16::MAX.into())).min().unwrap_or(DEFAULT_MTU))
@@ -189,7 +191,7 @@ pub(super) fn add(
         let namespace = namespace.as_fd();
         match route::add_pair(&InterfacePair {
             name: &name,
-            bridge: &bridge,
+            owner: PairOwner::Bridge(&bridge),
             peer: interface,
             namespace,
             address,

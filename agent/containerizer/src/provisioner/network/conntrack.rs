@@ -11,49 +11,71 @@ use std::net::{IpAddr, SocketAddr};
 use linux::netlink::{self, DUMP, Family, attribute, field, find, nested, route};
 use nix::libc;
 
-use super::nftables::IpVersion;
+use super::nftables::{HEADER_BYTES, IpVersion, UDP};
 
 const IPCTNL_MSG_CT_GET: u16 = 1;
 const IPCTNL_MSG_CT_DELETE: u16 = 2;
 const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
 const CTA_ZONE: u16 = 18;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
-const CTA_IP_V4_DST: u16 = 2;
-const CTA_IP_V6_DST: u16 = 4;
 const CTA_PROTO_NUM: u16 = 1;
-const CTA_PROTO_DST_PORT: u16 = 3;
-/// Size of the `struct nfgenmsg` with which every message starts, in bytes.
-const HEADER_BYTES: usize = 4;
+const IPS_SEEN_REPLY: u32 = 1 << 1;
 
-/// An entry of the table for UDP.
-struct UdpFlow {
+/// The numbers of the attributes that describe one end of a tuple.
+struct TupleEnd {
+    ipv4: u16,
+    ipv6: u16,
+    port: u16,
+}
+
+impl TupleEnd {
+    const SOURCE: Self = Self { ipv4: 1, ipv6: 3, port: 2 };
+    const DESTINATION: Self = Self { ipv4: 2, ipv6: 4, port: 3 };
+
+    fn parse(&self, tuple: &[u8]) -> Option<SocketAddr> {
+        let addresses = find(tuple, CTA_TUPLE_IP)?;
+        let ip = match find(addresses, self.ipv4) {
+            Some(ipv4) => IpAddr::from(field::<4>(ipv4, 0)?),
+            None => IpAddr::from(field::<16>(find(addresses, self.ipv6)?, 0)?),
+        };
+        let port = find(find(tuple, CTA_TUPLE_PROTO)?, self.port).and_then(|port| field(port, 0));
+        Some(SocketAddr::new(ip, port.map_or(0, u16::from_be_bytes)))
+    }
+}
+
+/// An entry of the table. Its ports are 0 if the protocol has none.
+pub(super) struct TrackedFlow {
+    pub(super) protocol: u8,
+    /// Source of its first packet, before any translation.
+    pub(super) source: SocketAddr,
     /// Destination of its first packet, before any translation.
-    destination: SocketAddr,
+    pub(super) destination: SocketAddr,
+    /// The destination after the translation.
+    pub(super) responder: SocketAddr,
+    pub(super) has_reply: bool,
     /// The attributes that identify the entry.
     key: Vec<u8>,
 }
 
-impl UdpFlow {
-    /// Parses an entry. Returns `None` for other protocols.
+impl TrackedFlow {
     fn parse(body: &[u8]) -> Option<Self> {
         let attributes = body.get(HEADER_BYTES..)?;
         let tuple = find(attributes, CTA_TUPLE_ORIG)?;
-        let transport = find(tuple, CTA_TUPLE_PROTO)?;
-        if find(transport, CTA_PROTO_NUM)? != [libc::IPPROTO_UDP as u8] {
-            return None;
-        }
-        let addresses = find(tuple, CTA_TUPLE_IP)?;
-        let ip = match find(addresses, CTA_IP_V4_DST) {
-            Some(ipv4) => IpAddr::from(field::<4>(ipv4, 0)?),
-            None => IpAddr::from(field::<16>(find(addresses, CTA_IP_V6_DST)?, 0)?),
-        };
-        let port = u16::from_be_bytes(field(find(transport, CTA_PROTO_DST_PORT)?, 0)?);
         let mut key = nested(CTA_TUPLE_ORIG, &[tuple.to_vec()]);
         if let Some(zone) = find(attributes, CTA_ZONE) {
             key.extend(attribute(CTA_ZONE, zone));
         }
-        Some(Self { destination: SocketAddr::new(ip, port), key })
+        Some(Self {
+            protocol: *find(find(tuple, CTA_TUPLE_PROTO)?, CTA_PROTO_NUM)?.first()?,
+            source: TupleEnd::SOURCE.parse(tuple)?,
+            destination: TupleEnd::DESTINATION.parse(tuple)?,
+            responder: TupleEnd::SOURCE.parse(find(attributes, CTA_TUPLE_REPLY)?)?,
+            has_reply: u32::from_be_bytes(field(find(attributes, CTA_STATUS)?, 0)?) & IPS_SEEN_REPLY != 0,
+            key,
+        })
     }
 }
 
@@ -74,14 +96,19 @@ pub(super) fn delete_udp_flows(version: IpVersion, ports: &BTreeSet<u16>) -> io:
         IpVersion::V4 => route::addresses()?.iter().map(|address| address.ip.into()).collect(),
         IpVersion::V6 => route::ipv6_addresses()?.into_iter().map(IpAddr::from).collect(),
     };
-    let is_affected = |UdpFlow { destination, .. }: &UdpFlow| {
-        ports.contains(&destination.port())
+    delete_flows(version, |TrackedFlow { protocol, destination, .. }| {
+        *protocol == UDP
+            && ports.contains(&destination.port())
             && (destination.ip().is_loopback() || own.contains(&destination.ip()))
-    };
+    })
+}
+
+/// Deletes the entries that meet a condition.
+pub(super) fn delete_flows(version: IpVersion, is_affected: impl Fn(&TrackedFlow) -> bool) -> io::Result<()> {
     let mut flows = Vec::new();
     let all = message(version, IPCTNL_MSG_CT_GET, DUMP, Vec::new());
     netlink::query(Family::Netfilter, &all, |body| {
-        flows.extend(UdpFlow::parse(body).filter(is_affected));
+        flows.extend(TrackedFlow::parse(body).filter(&is_affected));
         Ok(())
     })?;
     for flow in flows {

@@ -10,12 +10,13 @@ use linux::netlink::shaping::{self, ShapedRates};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
-use protocol::container::{BRIDGE_NETWORK, NO_NETWORK};
+use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, NO_NETWORK};
 use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId, Resources, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::bridge;
+use super::cluster::attachment;
 use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
@@ -32,7 +33,7 @@ const RECORD: &str = "networks.json";
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Attachment {
     pub(super) interface: String,
-    /// Absent for the built-in bridge.
+    /// Absent for the built-in networks.
     pub(super) plugins: Option<PluginChain>,
     /// The request with the assigned addresses, once the network is added.
     status: Option<Carried<NetworkInfo>>,
@@ -110,11 +111,14 @@ impl ContainerNetwork<'_> {
             "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
             address.as_deref().unwrap_or("127.0.1.1")
         );
-        self.write_name_files([
-            hosts,
-            format!("{hostname}\n"),
-            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file()),
-        ])
+        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK)
+            && attachments.first().is_some_and(|first| first.plugins.is_none());
+        let resolver = if is_in_cluster {
+            dns::of_cluster(resolver)
+        } else {
+            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file())
+        };
+        self.write_name_files([hosts, format!("{hostname}\n"), resolver])
     }
 
     /// Maps the ports and limits the bandwidth: after [`Self::create`], and when the resources of the container change.
@@ -173,6 +177,10 @@ impl ContainerNetwork<'_> {
                     .during("cannot record the network")?;
                 Slirp::start(self.directory, &self.namespace(), request).map(Some)
             }
+            [request, ..] if request.name() == CLUSTER_NETWORK => {
+                Err(io::Error::other("start the cluster with sudo, or use bridge, none or host"))
+                    .during("the network 'cluster' needs an agent that runs as root")
+            }
             _ => Err(io::Error::other("use bridge, none or host"))
                 .during("CNI networks and fixed addresses need root"),
         }
@@ -205,7 +213,7 @@ impl ContainerNetwork<'_> {
         all: &mut Vec<Attachment>,
     ) -> Result<(), NetworkError> {
         let plugins = if replaces_host(request) { None } else { PluginChain::find(settings, request)? };
-        if plugins.is_none() && request.name() != BRIDGE_NETWORK {
+        if plugins.is_none() && ![BRIDGE_NETWORK, CLUSTER_NETWORK].contains(&request.name()) {
             return Err(NetworkError::Unknown);
         }
         let record = |all: &Vec<Attachment>| {
@@ -220,6 +228,9 @@ impl ContainerNetwork<'_> {
             Some(plugins) => plugins
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
                 .map(|()| plugins.addresses())?,
+            None if request.name() == CLUSTER_NETWORK => {
+                vec![attachment::attach(self, settings, team, namespace, name, request)?.into()]
+            }
             None => bridge::add(settings, team, namespace, name, request)?,
         };
         *status = Carried::new(&NetworkInfo {
@@ -250,14 +261,19 @@ impl ContainerNetwork<'_> {
         Ok(all)
     }
 
-    /// Removes the networks and the namespace, as far as they exist.
+    /// Opens the namespace, if it exists. After a reboot, only the mount point is left.
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
-    pub(crate) fn remove(&self) -> Result<(), NetworkError> {
-        let Self { container_id, directory } = self;
-        // After a reboot, only the mount point is left.
-        let mounted = File::open(self.namespace())
+    pub(super) fn mounted_namespace(&self) -> Option<File> {
+        File::open(self.namespace())
             .ok()
-            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC));
+            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC))
+    }
+
+    /// Removes the networks and the namespace, as far as they exist.
+    pub(crate) fn remove(&self, settings: &NetworkSettings) -> Result<(), NetworkError> {
+        let Self { container_id, directory } = self;
+        attachment::detach(self, settings)?;
+        let mounted = self.mounted_namespace();
         let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };
         let mut outcome = Ok(());
         for Attachment { interface: name, plugins, status } in self.attachments()?.iter().rev() {
@@ -269,7 +285,7 @@ impl ContainerNetwork<'_> {
                 None => {
                     let added = status.as_ref().map(Carried::read);
                     bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())
-                        .during("cannot leave the bridge")
+                        .during("cannot leave the network")
                         .map_err(NetworkError::from)
                 }
             });

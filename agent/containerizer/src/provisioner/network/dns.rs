@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 
+use super::cluster::DNS_LISTENER;
+
 /// The content of `resolv.conf`, as CNI and Mesos describe it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -79,4 +81,21 @@ pub(super) fn of_host() -> String {
     let mut reachable =
         files.map(|text| text.split_inclusive('\n').filter(|line| !is_local(line)).collect::<String>());
     reachable.find(|text| text.lines().any(|line| line.starts_with("nameserver"))).unwrap_or_default()
+}
+
+/// Returns the `resolv.conf` for the network `cluster`: its name server, and then the operator's settings, or else the
+/// search domains of the host.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
+pub(super) fn of_cluster(configured: Option<Resolver>) -> String {
+    let of_host = || {
+        let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        let domains = text.lines().rfind(|line| line.starts_with("search") || line.starts_with("domain"));
+        let search = domains.unwrap_or_default().split_whitespace().skip(1).map(str::to_owned).collect();
+        Resolver { search, ..Resolver::default() }
+    };
+    let mut resolver = configured.unwrap_or_else(of_host);
+    resolver.nameservers.insert(0, DNS_LISTENER.ip().to_string());
+    // A short name means a service, even if a search domain has a host of that name.
+    resolver.options.push("ndots:0".to_owned());
+    resolver.to_file()
 }

@@ -1,10 +1,11 @@
-//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `nftables` and `conntrack`).
+//! Networks of containers: those of CNI plugins (`cni`), and the built-in ones (`bridge` and [`cluster`]).
 //!
 //! A network is recorded durably before it is added, and the record is removed after the network. So it is removed after every
 //! crash and reboot.
 
 mod bandwidth;
 mod bridge;
+pub mod cluster;
 mod cni;
 mod conntrack;
 pub(crate) mod container;
@@ -12,6 +13,7 @@ pub(super) mod dns;
 pub(super) mod error;
 mod nftables;
 pub(super) mod request;
+mod ruleset;
 pub(super) mod settings;
 pub(crate) mod slirp;
 mod subnet;

@@ -1,4 +1,4 @@
-//! Tables of nftables, which are replaced and removed as a whole.
+//! The rules of nftables, and the transactions that change its tables.
 //!
 //! The numbers of attributes are those in `linux/netfilter/nf_tables.h`, where each expression lists its own.
 
@@ -12,6 +12,12 @@ use super::subnet::AddressRange;
 
 /// The register that all comparisons use.
 const REGISTER: i32 = libc::NFT_REG_1;
+/// The key for the IPv4 destination of a tracked connection.
+const NFT_CT_DST_IP: i32 = 20;
+/// Size of the `struct nfgenmsg` with which every message of netfilter starts, in bytes.
+pub(super) const HEADER_BYTES: usize = 4;
+pub(super) const TCP: u8 = libc::IPPROTO_TCP as u8;
+pub(super) const UDP: u8 = libc::IPPROTO_UDP as u8;
 
 /// A version of IP, with its number in netfilter.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,12 +32,38 @@ impl IpVersion {
     }
 }
 
+/// An address of an IPv4 packet.
+#[derive(Clone, Copy)]
+pub(super) enum AddressField {
+    Source,
+    Destination,
+    /// The destination that the client has chosen, before any translation.
+    OriginalDestination,
+}
+
+impl AddressField {
+    fn load(self) -> Vec<u8> {
+        match self {
+            Self::Source => payload(libc::NFT_PAYLOAD_NETWORK_HEADER, 12, 4),
+            Self::Destination => payload(libc::NFT_PAYLOAD_NETWORK_HEADER, 16, 4),
+            Self::OriginalDestination => expression("ct", &[REGISTER, NFT_CT_DST_IP], &[attribute(3, &[0])]),
+        }
+    }
+}
+
 /// A condition or an action of a rule. A flag tells whether a condition must hold, or must not.
 #[derive(Clone, Copy)]
 pub(super) enum Term<'a> {
     From(AddressRange),
+    NotFrom(AddressRange),
     To(AddressRange),
     NotTo(AddressRange),
+    /// The destination was in this range of IPv4 before any translation.
+    OriginallyTo(AddressRange),
+    InSet(AddressField, &'a str),
+    NotInSet(AddressField, &'a str),
+    /// The set contains the first address of the subnet with this prefix length.
+    InSubnets(AddressField, &'a str, u8),
     ToThisHost(bool),
     /// The route to the source does not lead through the input interface.
     FromOtherLink,
@@ -41,6 +73,13 @@ pub(super) enum Term<'a> {
     FromOrdinaryUser,
     /// Number of the protocol, and the first and the last destination port.
     ToPorts(u8, u16, u16),
+    Protocol(u8),
+    FromPortBelow(u16),
+    /// The UDP datagram starts with a VXLAN header for this network.
+    VxlanIdentifier(u32),
+    LacksPriority(u32),
+    /// Holds for one in so many packets, in turn.
+    OneIn(u32),
     /// The name of the input interface starts with this text.
     InputInterface(&'a str, bool),
     /// The name of the output interface starts with this text.
@@ -49,17 +88,31 @@ pub(super) enum Term<'a> {
     Redirected(bool),
     /// The packet belongs to no established or related connection.
     Unsolicited,
+    /// The packet belongs to an established or related connection.
+    Established,
+    /// The packet neither fits a tracked connection nor starts one.
+    Invalid,
     /// Translates the destination. Without a port, the packet keeps its own.
     Redirect(IpAddr, Option<u16>),
     Masquerade,
+    SetPriority(u32),
+    /// Runs a chain, and continues here unless that chain decides.
+    Jump(&'a str),
+    /// Jumps to the chain that a map has for the address, if it has one.
+    Dispatch(AddressField, &'a str),
+    Accept,
+    /// Answers a TCP packet with a reset.
+    Reset,
+    /// Answers that the port is unreachable.
+    Reject,
     Drop,
 }
 
-fn number(kind: u16, value: i32) -> Vec<u8> {
+pub(super) fn number(kind: u16, value: i32) -> Vec<u8> {
     attribute(kind, &value.to_be_bytes())
 }
 
-fn data(kind: u16, value: &[u8]) -> Vec<u8> {
+pub(super) fn data(kind: u16, value: &[u8]) -> Vec<u8> {
     nested(kind, &[attribute(1, value)])
 }
 
@@ -92,15 +145,56 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// Compares the address at an offset of the IP header with a range.
-fn in_range(offset: i32, range: AddressRange, is_inside: bool) -> Vec<Vec<u8>> {
+/// Compares the address that an expression loads with a range.
+fn in_range(load: Vec<u8>, range: AddressRange, is_inside: bool) -> Vec<Vec<u8>> {
     let address = octets(range.address);
     let bits = (u128::MAX << (128 - range.prefix)).to_be_bytes();
-    vec![
-        payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, address.len() as i32),
-        mask(&bits[..address.len()]),
-        compare(is_inside, &address),
-    ]
+    vec![load, mask(&bits[..address.len()]), compare(is_inside, &address)]
+}
+
+fn source_in(range: AddressRange, is_inside: bool) -> Vec<Vec<u8>> {
+    let load = match range.address {
+        IpAddr::V4(_) => AddressField::Source.load(),
+        IpAddr::V6(_) => payload(libc::NFT_PAYLOAD_NETWORK_HEADER, 8, 16),
+    };
+    in_range(load, range, is_inside)
+}
+
+fn destination_in(range: AddressRange, is_inside: bool) -> Vec<Vec<u8>> {
+    let load = match range.address {
+        IpAddr::V4(_) => AddressField::Destination.load(),
+        IpAddr::V6(_) => payload(libc::NFT_PAYLOAD_NETWORK_HEADER, 24, 16),
+    };
+    in_range(load, range, is_inside)
+}
+
+fn meta(key: i32, equal: bool, value: &[u8]) -> Vec<Vec<u8>> {
+    vec![expression("meta", &[REGISTER, key], &[]), compare(equal, value)]
+}
+
+/// Tests whether a field of the tracked connection has any of these bits, or none.
+fn connection(key: i32, bits: u32, any: bool) -> Vec<Vec<u8>> {
+    vec![expression("ct", &[REGISTER, key], &[]), mask(&bits.to_ne_bytes()), compare(!any, &[0; 4])]
+}
+
+/// Tests that the route to one end of the packet does not lead through the input interface.
+fn other_link(end: i32) -> Vec<Vec<u8>> {
+    let output_interface = 1;
+    let through_input = 1 << 3;
+    vec![expression("fib", &[REGISTER, output_interface, end | through_input], &[]), compare(true, &[0; 4])]
+}
+
+fn lookup(set: &str, options: &[Vec<u8>]) -> Vec<u8> {
+    expression("lookup", &[], &[text(1, set), number(2, REGISTER), options.concat()])
+}
+
+/// Encodes a verdict as the data of an expression or of a map's element.
+pub(super) fn verdict(code: i32, chain: Option<&str>) -> Vec<u8> {
+    nested(2, &[nested(2, &[number(1, code), chain.map(|chain| text(2, chain)).unwrap_or_default()])])
+}
+
+fn decide(code: i32, chain: Option<&str>) -> Vec<Vec<u8>> {
+    vec![expression("immediate", &[libc::NFT_REG_VERDICT], &[verdict(code, chain)])]
 }
 
 fn redirect(address: IpAddr, port: Option<u16>) -> Vec<Vec<u8>> {
@@ -120,58 +214,82 @@ fn redirect(address: IpAddr, port: Option<u16>) -> Vec<Vec<u8>> {
 
 impl Term<'_> {
     fn encode(&self) -> Vec<u8> {
-        let meta = |key| expression("meta", &[REGISTER, key], &[]);
-        let source_offset = |range: AddressRange| if range.address.is_ipv4() { 12 } else { 8 };
-        let destination_offset = |range: AddressRange| if range.address.is_ipv4() { 16 } else { 24 };
-        let interface = |key, name: &str, equal| vec![meta(key), compare(equal, name.as_bytes())];
-        let connection = |key, bits: u32, any: bool| {
-            vec![expression("ct", &[REGISTER, key], &[]), mask(&bits.to_ne_bytes()), compare(!any, &[0; 4])]
-        };
+        let transport = |offset, length| payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset, length);
+        let port =
+            |relation, port: u16| expression("cmp", &[REGISTER, relation], &[data(3, &port.to_be_bytes())]);
+        let invalid = 0b1;
         let established_or_related = 0b110;
         let destination_translated = 1 << 5;
         let address_type = 3;
         let of_destination = 2;
         let of_source = 1;
-        let output_interface = 1;
-        let through_input = 1 << 3;
-        let other_link = |end: i32| {
-            vec![
-                expression("fib", &[REGISTER, output_interface, end | through_input], &[]),
-                compare(true, &[0; 4]),
-            ]
-        };
+        let port_unreachable = 3;
         match *self {
-            Self::From(subnet) => in_range(source_offset(subnet), subnet, true),
-            Self::To(subnet) => in_range(destination_offset(subnet), subnet, true),
-            Self::NotTo(subnet) => in_range(destination_offset(subnet), subnet, false),
+            Self::From(range) => source_in(range, true),
+            Self::NotFrom(range) => source_in(range, false),
+            Self::To(range) => destination_in(range, true),
+            Self::NotTo(range) => destination_in(range, false),
+            Self::OriginallyTo(range) => in_range(AddressField::OriginalDestination.load(), range, true),
+            Self::InSet(field, set) => vec![field.load(), lookup(set, &[])],
+            Self::NotInSet(field, set) => {
+                vec![field.load(), lookup(set, &[number(5, libc::NFT_LOOKUP_F_INV)])]
+            }
+            Self::InSubnets(field, set, prefix) => {
+                vec![field.load(), mask(&(u32::MAX << (32 - prefix)).to_be_bytes()), lookup(set, &[])]
+            }
             Self::FromOtherLink => other_link(of_source),
             Self::ToOtherLink => other_link(of_destination),
-            Self::FromOrdinaryUser => vec![meta(libc::NFT_META_SKUID), compare(false, &[0; 4])],
+            Self::FromOrdinaryUser => meta(libc::NFT_META_SKUID, false, &[0; 4]),
             Self::ToThisHost(is) => vec![
                 expression("fib", &[REGISTER, address_type, of_destination], &[]),
                 compare(is, &u32::from(libc::RTN_LOCAL).to_ne_bytes()),
             ],
             Self::ToPorts(protocol, first, last) => vec![
-                meta(libc::NFT_META_L4PROTO),
-                compare(true, &[protocol]),
-                payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2),
-                expression("cmp", &[REGISTER, libc::NFT_CMP_GTE], &[data(3, &first.to_be_bytes())]),
-                expression("cmp", &[REGISTER, libc::NFT_CMP_LTE], &[data(3, &last.to_be_bytes())]),
+                Self::Protocol(protocol).encode(),
+                transport(2, 2),
+                port(libc::NFT_CMP_GTE, first),
+                port(libc::NFT_CMP_LTE, last),
             ],
-            Self::InputInterface(name, equal) => interface(libc::NFT_META_IIFNAME, name, equal),
-            Self::OutputInterface(name, equal) => interface(libc::NFT_META_OIFNAME, name, equal),
+            Self::Protocol(protocol) => meta(libc::NFT_META_L4PROTO, true, &[protocol]),
+            Self::FromPortBelow(end) => vec![transport(0, 2), port(libc::NFT_CMP_LT, end)],
+            Self::VxlanIdentifier(id) => vec![transport(12, 3), compare(true, &id.to_be_bytes()[1..])],
+            Self::LacksPriority(priority) => meta(libc::NFT_META_PRIORITY, false, &priority.to_ne_bytes()),
+            Self::OneIn(count) => vec![
+                expression("numgen", &[REGISTER, count.cast_signed(), libc::NFT_NG_INCREMENTAL], &[]),
+                compare(true, &[0; 4]),
+            ],
+            Self::InputInterface(name, equal) => meta(libc::NFT_META_IIFNAME, equal, name.as_bytes()),
+            Self::OutputInterface(name, equal) => meta(libc::NFT_META_OIFNAME, equal, name.as_bytes()),
             Self::Redirected(is) => connection(libc::NFT_CT_STATUS, destination_translated, is),
             Self::Unsolicited => connection(libc::NFT_CT_STATE, established_or_related, false),
+            Self::Established => connection(libc::NFT_CT_STATE, established_or_related, true),
+            Self::Invalid => connection(libc::NFT_CT_STATE, invalid, true),
             Self::Redirect(address, port) => redirect(address, port),
             Self::Masquerade => vec![expression("masq", &[], &[])],
-            Self::Drop => vec![expression(
-                "immediate",
-                &[libc::NFT_REG_VERDICT],
-                &[nested(2, &[nested(2, &[number(1, libc::NF_DROP)])])],
-            )],
+            Self::SetPriority(priority) => vec![
+                expression("immediate", &[REGISTER], &[data(2, &priority.to_ne_bytes())]),
+                expression("meta", &[], &[number(2, libc::NFT_META_PRIORITY), number(3, REGISTER)]),
+            ],
+            Self::Jump(chain) => decide(libc::NFT_JUMP, Some(chain)),
+            Self::Dispatch(field, map) => {
+                vec![field.load(), lookup(map, &[number(3, libc::NFT_REG_VERDICT)])]
+            }
+            Self::Accept => decide(libc::NF_ACCEPT, None),
+            Self::Reset => reject(libc::NFT_REJECT_TCP_RST, 0),
+            Self::Reject => reject(libc::NFT_REJECT_ICMP_UNREACH, port_unreachable),
+            Self::Drop => decide(libc::NF_DROP, None),
         }
         .concat()
     }
+}
+
+fn reject(kind: i32, icmp_code: u8) -> Vec<Vec<u8>> {
+    vec![expression("reject", &[kind], &[attribute(2, &[icmp_code])])]
+}
+
+/// Encodes the attribute with the expressions of a rule.
+pub(super) fn encode_rule(terms: &[Term<'_>]) -> Vec<u8> {
+    nested(4, &Vec::from_iter(terms.iter().map(Term::encode)))
 }
 
 /// Name, type, hook and priority of a chain.
@@ -187,6 +305,87 @@ impl Chain {
     pub(super) const OUTPUT: Self = Self("output", "nat", libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_NAT_DST);
     pub(super) const POSTROUTING: Self =
         Self("postrouting", "nat", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_NAT_SRC);
+    pub(super) const INPUT: Self = Self("input", "filter", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_FILTER);
+    pub(super) const LEAVING: Self =
+        Self("leaving", "filter", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_FILTER);
+    /// Yields to mapped ports, also to those of other programs.
+    pub(super) const LATE_PREROUTING: Self = Self::PREROUTING.later();
+    pub(super) const LATE_OUTPUT: Self = Self::OUTPUT.later();
+
+    const fn later(self) -> Self {
+        let Self(name, kind, hook, priority) = self;
+        Self(name, kind, hook, priority + 1)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        self.0
+    }
+
+    /// Encodes the attributes that create the chain.
+    pub(super) fn encode(self) -> Vec<u8> {
+        let Self(name, kind, hook, priority) = self;
+        [text(3, name), nested(4, &[number(1, hook), number(2, priority)]), text(7, kind)].concat()
+    }
+}
+
+fn message(version: IpVersion, table: &str, kind: i32, flags: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+    netlink::message(
+        (libc::NFNL_SUBSYS_NFTABLES << 8 | kind) as u16,
+        flags,
+        &[vec![version as u8, 0, 0, 0], text(1, table), attributes.concat()],
+    )
+}
+
+/// Returns the attributes of the selected objects of an IPv4 table. Empty if there is no such object.
+pub(super) fn read_objects(
+    table: &str,
+    kind: i32,
+    flags: u16,
+    selector: &[Vec<u8>],
+) -> io::Result<Vec<Vec<u8>>> {
+    let mut objects = Vec::new();
+    let outcome =
+        netlink::query(Family::Netfilter, &message(IpVersion::V4, table, kind, flags, selector), |body| {
+            objects.extend(body.get(HEADER_BYTES..).map(<[u8]>::to_vec));
+            Ok(())
+        });
+    match outcome {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(objects),
+    }
+}
+
+/// Changes of one table, which take effect together or not at all.
+pub(super) struct TableBatch<'a> {
+    version: IpVersion,
+    table: &'a str,
+    messages: Vec<u8>,
+}
+
+impl<'a> TableBatch<'a> {
+    pub(super) fn new(version: IpVersion, table: &'a str) -> Self {
+        Self { version, table, messages: Vec::new() }
+    }
+
+    pub(super) fn push(&mut self, kind: i32, flags: u16, attributes: &[Vec<u8>]) {
+        self.messages.extend(message(self.version, self.table, kind, flags, attributes));
+    }
+
+    pub(super) fn remove_table(&mut self) {
+        // The table is created first, because the removal of a missing one would fail.
+        self.push(libc::NFT_MSG_NEWTABLE, CREATE, &[]);
+        self.push(libc::NFT_MSG_DELTABLE, 0, &[]);
+    }
+
+    pub(super) fn commit(self) -> io::Result<()> {
+        if self.messages.is_empty() {
+            return Ok(());
+        }
+        let boundary =
+            |kind: i32| netlink::message(kind as u16, 0, &[vec![0, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8]]);
+        let batch = [boundary(libc::NFNL_MSG_BATCH_BEGIN), self.messages, boundary(libc::NFNL_MSG_BATCH_END)];
+        netlink::request(Family::Netfilter, &batch.concat())
+    }
 }
 
 /// Replaces a table in one transaction. Without chains, the table is removed.
@@ -195,31 +394,16 @@ pub(super) fn replace_table(
     table: &str,
     chains: &[(Chain, Vec<Vec<Term<'_>>>)],
 ) -> io::Result<()> {
-    let subsystem = libc::NFNL_SUBSYS_NFTABLES;
-    let boundary = |kind: i32| netlink::message(kind as u16, 0, &[vec![0, 0, 0, subsystem as u8]]);
-    let change = |kind: i32, flags, parts: &[Vec<u8>]| {
-        netlink::message(
-            (subsystem << 8 | kind) as u16,
-            flags,
-            &[vec![version as u8, 0, 0, 0], text(1, table), parts.concat()],
-        )
-    };
-    let create = change(libc::NFT_MSG_NEWTABLE, CREATE, &[]);
-    // The table is created first, because the removal of a missing one would fail.
-    let mut batch =
-        vec![boundary(libc::NFNL_MSG_BATCH_BEGIN), create.clone(), change(libc::NFT_MSG_DELTABLE, 0, &[])];
-    batch.extend((!chains.is_empty()).then_some(create));
-    for (Chain(name, kind, hook, priority), rules) in chains {
-        batch.push(change(
-            libc::NFT_MSG_NEWCHAIN,
-            CREATE,
-            &[text(3, name), nested(4, &[number(1, *hook), number(2, *priority)]), text(7, kind)],
-        ));
+    let mut batch = TableBatch::new(version, table);
+    batch.remove_table();
+    if !chains.is_empty() {
+        batch.push(libc::NFT_MSG_NEWTABLE, CREATE, &[]);
+    }
+    for (chain, rules) in chains {
+        batch.push(libc::NFT_MSG_NEWCHAIN, CREATE, &[chain.encode()]);
         for rule in rules {
-            let terms: Vec<_> = rule.iter().map(Term::encode).collect();
-            batch.push(change(libc::NFT_MSG_NEWRULE, CREATE | APPEND, &[text(2, name), nested(4, &terms)]));
+            batch.push(libc::NFT_MSG_NEWRULE, CREATE | APPEND, &[text(2, chain.name()), encode_rule(rule)]);
         }
     }
-    batch.push(boundary(libc::NFNL_MSG_BATCH_END));
-    netlink::request(Family::Netfilter, &batch.concat())
+    batch.commit()
 }

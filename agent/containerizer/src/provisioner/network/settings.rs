@@ -1,8 +1,10 @@
 //! Settings of the networks of containers.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::bandwidth::BandwidthLimit;
+use super::cluster::ClusterHost;
 use super::dns::DnsDefaults;
 use super::subnet::{Ipv6Prefix, Subnet};
 
@@ -25,6 +27,8 @@ pub struct NetworkSettings {
     /// Limit of the traffic that a container receives.
     pub ingress: Option<BandwidthLimit>,
     pub dns: DnsDefaults,
+    /// Maintains the network `cluster`. Absent if this agent cannot join that network.
+    pub cluster: Option<Arc<dyn ClusterHost>>,
 }
 
 impl NetworkSettings {

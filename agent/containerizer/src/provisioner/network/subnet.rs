@@ -1,10 +1,13 @@
 //! Ranges of IP addresses.
 
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
+
 /// A range of IPv4 addresses, such as `10.88.0.0/22`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subnet {
     pub(super) address: Ipv4Addr,
     pub(super) prefix: u8,
@@ -22,17 +25,29 @@ impl FromStr for Subnet {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         text.split_once('/')
-            .and_then(|(address, prefix)| {
-                Some(Self { address: address.parse().ok()?, prefix: prefix.parse().ok()? })
-            })
-            .filter(|subnet| {
-                (16..=30).contains(&subnet.prefix) && subnet.address.to_bits() & !subnet.mask() == 0
-            })
+            .and_then(|(address, prefix)| Self::new(address.parse().ok()?, prefix.parse().ok()?))
             .ok_or("expected an IPv4 network with a prefix of 16 to 30 bits, such as 10.213.0.0/22")
     }
 }
 
+impl fmt::Display for Subnet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.prefix)
+    }
+}
+
 impl Subnet {
+    /// Returns the subnet that starts at an address, if the prefix has 16 to 30 bits and fits that address.
+    pub fn new(address: Ipv4Addr, prefix: u8) -> Option<Self> {
+        let subnet = Self { address, prefix };
+        ((16..=30).contains(&prefix) && subnet.contains(address)).then_some(subnet)
+    }
+
+    /// Returns whether an address is in the subnet.
+    pub fn contains(self, address: Ipv4Addr) -> bool {
+        address.to_bits() & self.mask() == self.address.to_bits()
+    }
+
     pub(super) fn mask(self) -> u32 {
         u32::MAX << (32 - self.prefix)
     }
@@ -41,7 +56,8 @@ impl Subnet {
         AddressRange { address: self.address.into(), prefix: self.prefix }
     }
 
-    pub(super) fn gateway(self) -> Ipv4Addr {
+    /// Returns the address of the host in the subnet.
+    pub fn gateway(self) -> Ipv4Addr {
         (self.address.to_bits() + 1).into()
     }
 
@@ -58,6 +74,12 @@ impl Subnet {
 pub(super) struct AddressRange {
     pub(super) address: IpAddr,
     pub(super) prefix: u8,
+}
+
+impl From<Ipv4Addr> for AddressRange {
+    fn from(address: Ipv4Addr) -> Self {
+        Self { address: address.into(), prefix: 32 }
+    }
 }
 
 /// The first 96 bits of the IPv6 addresses on the bridge. The other 32 bits are the IPv4 address of the same interface, so

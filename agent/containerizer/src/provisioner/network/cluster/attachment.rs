@@ -1,0 +1,202 @@
+//! Connects containers to the network.
+//!
+//! Each container has a link of its own to the host, which routes all of its packets. The link is named after the
+//! container's address, so the kernel is the only record of the addresses in use, and no crash leaks one.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use libactor::sync::lock;
+use linux::netlink::route::{self, InterfacePair, PairOwner};
+use protocol::wire::v1::NetworkInfo;
+use protocol::wire::v1::network_info::Protocol;
+use protocol::{Carried, ContainerId, TeamName};
+use serde::{Deserialize, Serialize};
+
+use super::layout;
+use crate::host::context::{During, StepError};
+use crate::host::files;
+use crate::host::namespace::in_namespace;
+use crate::network::container::ContainerNetwork;
+use crate::network::error::NetworkError;
+use crate::network::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
+use crate::network::{NetworkSettings, Subnet, conntrack};
+use crate::plan::layout::records;
+
+/// The address in each container at which the queries for port 53 arrive. So the container can use that port itself.
+pub const DNS_LISTENER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 5354);
+const DNS_PORT: u16 = 53;
+/// The container's end of its link. Only the first interface gets the default route.
+const INTERFACE: &str = "eth0";
+/// The file in a container's directory with its [`ClusterAttachment`].
+const RECORD: &str = "cluster.json";
+/// Number of released addresses whose order is remembered.
+const MAX_RELEASED: usize = 1024;
+
+/// The addresses that this process has released, the latest last. Other hosts and clients may still remember them.
+static RELEASED: Mutex<VecDeque<Ipv4Addr>> = Mutex::new(VecDeque::new());
+
+/// The process that maintains the network on this host. Both methods may block for a limited time.
+pub trait ClusterHost: Debug + Send + Sync {
+    /// Returns the addresses for this agent's containers.
+    fn subnet(&self) -> io::Result<Subnet>;
+
+    /// Returns when the rules and the name server reflect the current [`attachments`].
+    fn refresh(&self) -> io::Result<()>;
+}
+
+/// A container of this agent in the network.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClusterAttachment {
+    /// The container's ID, which is unique on the host.
+    pub container_id: ContainerId,
+    /// The container's address in the agent's subnet.
+    pub address: Ipv4Addr,
+    /// The team that owns the container.
+    pub team: TeamName,
+    /// The framework's request to join the network.
+    pub request: Carried<NetworkInfo>,
+    /// The file at which the container's network namespace is mounted.
+    pub namespace: PathBuf,
+}
+
+impl ClusterAttachment {
+    /// Runs work in the container's network, for example to open a socket there.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        in_namespace(&File::open(&self.namespace)?, work)
+    }
+}
+
+/// Returns the connected containers of the agent with this work directory.
+pub fn attachments(work_dir: &Path) -> io::Result<Vec<ClusterAttachment>> {
+    let parent = records(work_dir);
+    let mut all = Vec::new();
+    for name in files::names(&parent)? {
+        let directory = &parent.join(&name);
+        let container = ContainerNetwork { container_id: &name.into(), directory };
+        if container.mounted_namespace().is_some() {
+            all.extend(files::read_optional::<ClusterAttachment>(&directory.join(RECORD))?);
+        }
+    }
+    Ok(all)
+}
+
+/// Connects a container, and returns its address as soon as the rules for it are in effect.
+pub(crate) fn attach(
+    container: &ContainerNetwork<'_>,
+    settings: &NetworkSettings,
+    team: &TeamName,
+    namespace: &File,
+    interface: &str,
+    request: &NetworkInfo,
+) -> Result<Ipv4Addr, NetworkError> {
+    let host = settings.cluster.as_ref().ok_or(NetworkError::NoClusterNetwork)?;
+    if interface != INTERFACE {
+        return Err(NetworkError::NotFirst);
+    }
+    if request.ip_addresses.iter().any(|one| one.ip_address.is_some() || one.protocol() == Protocol::IPv6) {
+        return Err(NetworkError::ChosenAddress);
+    }
+    let subnet = host.subnet().during("this agent has no subnet")?;
+    let mtu = layout::inner_mtu(settings.bridge_mtu).during("cannot read the MTU of the host")?;
+    let address = connect(subnet, namespace, mtu)?;
+    let attachment = ClusterAttachment {
+        container_id: container.container_id.clone(),
+        address,
+        team: team.clone(),
+        request: Carried::new(request).expect("a request with a name must not be empty"),
+        namespace: container.namespace(),
+    };
+    files::write_json(&container.directory.join(RECORD), &attachment).during("cannot record it")?;
+    host.refresh().during("cannot set its rules")?;
+    forget_connections(address)
+        .during("cannot delete tracked connections (with the kernel's nf_conntrack_netlink)")?;
+    Ok(address)
+}
+
+/// Deletes the connections of an address's previous owner, which would pass the rules as established.
+pub(super) fn forget_connections(address: Ipv4Addr) -> io::Result<()> {
+    conntrack::delete_flows(IpVersion::V4, |flow| {
+        flow.source.ip() == address || flow.responder.ip() == address
+    })
+}
+
+/// Creates the link of a namespace, with the free address that has been unused for the longest time.
+pub(super) fn connect(subnet: Subnet, namespace: &File, mtu: u32) -> Result<Ipv4Addr, NetworkError> {
+    let released = lock(&RELEASED).clone();
+    for address in by_age(subnet, &released) {
+        let name = &layout::container_interface(address);
+        let owner = PairOwner::Router(subnet.gateway());
+        let pair = InterfacePair { name, owner, peer: INTERFACE, namespace: namespace.as_fd(), address, mtu };
+        match route::add_pair(&pair) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
+            added => added.during("cannot create the interface")?,
+        }
+        layout::activate(name, subnet).during("cannot configure the host's interface")?;
+        route::set_host_route(name, address).during("cannot add the route to the container")?;
+        in_namespace(namespace, || configure(address, subnet.gateway()))
+            .during("cannot configure the interface")?;
+        return Ok(address);
+    }
+    Err(NetworkError::NoFreeAddress {
+        which: "no address is",
+        network: subnet.address,
+        prefix: subnet.prefix,
+    })
+}
+
+fn by_age(subnet: Subnet, released: &VecDeque<Ipv4Addr>) -> Vec<Ipv4Addr> {
+    let mut candidates: Vec<_> = subnet.candidates().collect();
+    candidates.sort_by_cached_key(|address| released.iter().rposition(|one| one == address));
+    candidates
+}
+
+/// Configures the container's side, from within its namespace.
+fn configure(address: Ipv4Addr, gateway: Ipv4Addr) -> io::Result<()> {
+    route::add_address(INTERFACE, address, 32)?;
+    route::set_up(INTERFACE)?;
+    route::set_host_route(INTERFACE, gateway)?;
+    route::add_default_route(gateway)?;
+    let server = *DNS_LISTENER.ip();
+    let redirect = Term::Redirect(server.into(), Some(DNS_LISTENER.port()));
+    let rules = [UDP, TCP]
+        .map(|protocol| vec![Term::To(server.into()), Term::ToPorts(protocol, DNS_PORT, DNS_PORT), redirect]);
+    replace_table(IpVersion::V4, "meseta_dns", &[(Chain::OUTPUT, rules.to_vec())])
+}
+
+/// Withdraws a container from the rules and the names, if it is in the network. The removal of its link must follow.
+pub(crate) fn detach(container: &ContainerNetwork<'_>, settings: &NetworkSettings) -> Result<(), StepError> {
+    let path = container.directory.join(RECORD);
+    let recorded = files::read_optional(&path).during("cannot read its address in the cluster")?;
+    let Some(ClusterAttachment { container_id, address, .. }) = recorded else { return Ok(()) };
+    files::remove(&path).during("cannot release its address in the cluster")?;
+    // The next owner of the address does not start before a refresh has succeeded.
+    if let Some(Err(error)) = settings.cluster.as_ref().map(|host| host.refresh()) {
+        tracing::warn!(%container_id, %address, %error, "the rules of an ended container will be removed later");
+    }
+    let mut released = lock(&RELEASED);
+    if released.len() == MAX_RELEASED {
+        released.pop_front();
+    }
+    released.push_back(address);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_that_was_released_last_is_reused_last() {
+        let released = [5, 2, 6, 5, 3].map(|last| Ipv4Addr::new(10, 0, 0, last));
+        let order = by_age("10.0.0.0/29".parse().unwrap(), &released.into());
+        assert_eq!(Vec::from_iter(order.iter().map(|address| address.octets()[3])), [4, 2, 6, 5, 3]);
+    }
+}

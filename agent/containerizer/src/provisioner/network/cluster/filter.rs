@@ -1,0 +1,210 @@
+//! The rules that separate teams and reject forged packets.
+//!
+//! The sender's host checks each new connection, because it knows the sender before its first packet. The receiver's host
+//! checks again if it knows the sender, because only that host is never mistaken about the owner of a reused address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use protocol::TeamName;
+
+use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN};
+use super::state::{Audience, HostNetwork};
+use super::surroundings::Surroundings;
+use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
+use crate::network::nftables::AddressField::{Destination, OriginalDestination, Source};
+use crate::network::nftables::{Chain, TCP, Term};
+use crate::network::ruleset::Ruleset;
+use crate::network::subnet::AddressRange;
+
+/// The chain that tells the client at once that its connection has failed.
+pub(super) const REFUSE: &str = "refuse";
+/// The set of the addresses whose translated connections need no further permission: those of the host, and those that
+/// are translated only for their own team.
+pub(super) const ENTRANCES: &str = "entrances";
+/// The chain for forwarded packets to containers.
+const TO_MEMBER: &str = "to_member";
+/// The chain for connections from the host's users and from its bridges.
+const FROM_OUTSIDER: &str = "from_outsider";
+/// The chain for connections that the sender's team does not justify.
+const UNLESS_PUBLIC: &str = "unless_public";
+/// The map from containers to the chains of their teams.
+const TEAMS: &str = "teams";
+const MEMBERS: &str = "members";
+const PUBLIC_MEMBERS: &str = "public_members";
+const SUBNETS: &str = "subnets";
+const VXLAN_HOSTS: &str = "vxlan_hosts";
+/// Marks the packets that the kernel encapsulates. They keep the socket of their sender, who cannot set such a priority.
+const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
+/// The multicast addresses and the broadcast address.
+const GROUPS: AddressRange = AddressRange { address: IpAddr::V4(Ipv4Addr::new(224, 0, 0, 0)), prefix: 3 };
+const FROM_NETWORK: Term<'static> = Term::InputInterface(INTERFACE_PREFIX, true);
+const INTO_NETWORK: Term<'static> = Term::OutputInterface(INTERFACE_PREFIX, true);
+
+pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    rules.append(REFUSE, &[&[Term::Protocol(TCP), Term::Reset], &[Term::Reject]]);
+    rules.set(SUBNETS, network.peers.iter().map(|peer| peer.subnet.address).chain([network.subnet.address]));
+    let of_teams = network.team_ports.iter().map(|port| port.address);
+    let exclusive =
+        of_teams.filter(|address| network.virtual_addresses.get(address).is_none_or(Vec::is_empty));
+    rules.set(ENTRANCES, exclusive.chain(host.addresses.iter().copied()));
+    reject_forgeries(rules, network, host);
+    check_forwarded(rules, network, host);
+    check_outsiders(rules, network);
+    add_teams(rules, network);
+}
+
+fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    let tunnels = layout::tunnel_prefix(network.subnet);
+    rules.hook(
+        Chain::RAW,
+        &[
+            &[FROM_NETWORK, Term::FromOtherLink, Term::Drop],
+            // With `route_localnet`, containers could reach the host's loopback services.
+            &[FROM_NETWORK, Term::To(LOOPBACK), Term::Drop],
+            &[FROM_NETWORK, Term::From(LOOPBACK), Term::Drop],
+            &[Term::InputInterface(&tunnels, true), Term::NotTo(network.subnet.range()), Term::Drop],
+        ],
+    );
+    let unencrypted = host.remote_peers(network).into_iter().filter(|peer| peer.public_key.is_none());
+    rules.set(VXLAN_HOSTS, unencrypted.map(|peer| *peer.address.ip()));
+    let from_peer = Term::InSet(Source, VXLAN_HOSTS);
+    rules.hook(
+        Chain::INPUT,
+        &[
+            &[TO_VXLAN, FROM_VXLAN, from_peer, Term::Accept],
+            &[TO_VXLAN, Term::VxlanIdentifier(layout::identifier(network.subnet)), Term::Drop],
+        ],
+    );
+    // The peers trust this host's address, which containers get by masquerading.
+    rules.hook(
+        Chain::FORWARD,
+        &[
+            &[TO_VXLAN, FROM_VXLAN, Term::InputInterface(BRIDGE_PREFIX, true), Term::Drop],
+            &[
+                TO_VXLAN,
+                FROM_VXLAN,
+                Term::InSet(Destination, VXLAN_HOSTS),
+                Term::NotInSet(Source, VXLAN_HOSTS),
+                Term::Drop,
+            ],
+        ],
+    );
+    // Some hosts let all users bind low ports.
+    rules.hook(
+        Chain::LOCAL,
+        &[&[TO_VXLAN, FROM_VXLAN, Term::FromOrdinaryUser, Term::LacksPriority(TUNNEL_PRIORITY), Term::Drop]],
+    );
+    rules.hook(
+        Chain::LEAVING,
+        &[&[Term::OutputInterface(&tunnels, true), Term::SetPriority(TUNNEL_PRIORITY)]],
+    );
+}
+
+fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    let from_own = Term::From(network.subnet.range());
+    let from_any = Term::InSubnets(Source, SUBNETS, network.subnet.prefix);
+    let check = Term::Jump(TO_MEMBER);
+    let tunnels = layout::tunnel_prefix(network.subnet);
+    // The traffic of other agents on this host matches none of these rules.
+    rules.hook(
+        Chain::FORWARD,
+        &[
+            // Such a packet is not translated, and its receiver would reset the connection.
+            &[from_own, Term::Invalid, Term::Drop],
+            &[Term::To(network.subnet.range()), check],
+            &[Term::OutputInterface(&tunnels, true), check],
+            &[from_own, INTO_NETWORK, check],
+            &[from_own, Term::InSubnets(Destination, SUBNETS, network.subnet.prefix), check],
+        ],
+    );
+    for bridge in &host.docker_bridges {
+        let to_docker = Term::OutputInterface(bridge, true);
+        rules.hook(
+            Chain::FORWARD,
+            &[&[from_own, to_docker, Term::Unsolicited, Term::Redirected(false), Term::Jump(REFUSE)]],
+        );
+    }
+    let from_outside = Term::InputInterface(INTERFACE_PREFIX, false);
+    rules.append(
+        TO_MEMBER,
+        &[
+            &[Term::Invalid, Term::Drop],
+            &[from_outside, from_any, Term::Drop],
+            // The container has ended, and the packet would follow the default route.
+            &[Term::OutputInterface(INTERFACE_PREFIX, false), Term::Jump(REFUSE)],
+            &[Term::Established, Term::Accept],
+            &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
+            &[FROM_NETWORK, Term::Dispatch(Source, TEAMS)],
+            &[from_own, Term::Drop],
+            // The sender is another host or a new container, and that host has checked the connection.
+            &[from_any, Term::Accept],
+            &[from_outside, Term::InputInterface(BRIDGE_PREFIX, true), Term::Jump(FROM_OUTSIDER)],
+            &[Term::Drop],
+        ],
+    );
+}
+
+/// Tasks of all teams run in the network of the host, so only root may reach every container from there.
+fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
+    let to_any = Term::InSubnets(Destination, SUBNETS, network.subnet.prefix);
+    rules.hook(
+        Chain::LOCAL,
+        &[
+            &[
+                to_any,
+                Term::FromOrdinaryUser,
+                Term::Unsolicited,
+                Term::ToThisHost(false),
+                Term::Jump(FROM_OUTSIDER),
+            ],
+            &[INTO_NETWORK, Term::To(GROUPS), Term::FromOrdinaryUser, Term::Drop],
+        ],
+    );
+    rules.append(
+        FROM_OUTSIDER,
+        &[
+            &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
+            &[Term::Redirected(true), Term::OriginallyTo(LOOPBACK), Term::Accept],
+            &[Term::Jump(UNLESS_PUBLIC)],
+        ],
+    );
+}
+
+fn add_teams(rules: &mut Ruleset, network: &HostNetwork) {
+    let name_of = |team: &TeamName| format!("team_{team}");
+    let mut reachable: BTreeMap<&TeamName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+    let mut public = Vec::new();
+    for (address, member) in &network.members {
+        reachable.entry(&member.team).or_default().insert(*address);
+        match &member.open_to {
+            Audience::All => public.push(*address),
+            Audience::Teams(teams) => {
+                for team in teams {
+                    reachable.entry(team).or_default().insert(*address);
+                }
+            }
+        }
+    }
+    for (team, addresses) in reachable {
+        let name = name_of(team);
+        rules.set(&name, addresses);
+        rules
+            .append(&name, &[&[Term::InSet(Destination, &name), Term::Accept], &[Term::Jump(UNLESS_PUBLIC)]]);
+    }
+    rules.map(
+        TEAMS,
+        network.members.iter().map(|(address, member)| (*address, name_of(&member.team))).collect(),
+    );
+    rules.set(MEMBERS, network.members.keys().copied());
+    rules.set(PUBLIC_MEMBERS, public);
+    rules.append(
+        UNLESS_PUBLIC,
+        &[
+            &[Term::InSet(Destination, PUBLIC_MEMBERS), Term::Accept],
+            &[Term::InSet(Destination, MEMBERS), Term::Jump(REFUSE)],
+            // The receiver may be so new that it is unknown here. The client will repeat its packet.
+            &[Term::Drop],
+        ],
+    );
+}

@@ -1,0 +1,197 @@
+//! Brings the kernel to a desired state, and removes that state again.
+//!
+//! The subnet and the tunnels are recorded before they reach the kernel. So the next process finds everything that a
+//! killed one has left.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::{Path, PathBuf};
+
+use linux::netlink::route;
+use nix::libc;
+
+use super::flows::Frontends;
+use super::state::{HostNetwork, PeerHost};
+use super::surroundings::{NetworkConflict, Surroundings};
+use super::tunnels::TunnelPlan;
+use super::{filter, firewall, layout, translation};
+use crate::host::context::{During, StepError};
+use crate::host::files;
+use crate::network::Subnet;
+use crate::network::nftables::{IpVersion, read_objects, replace_table};
+use crate::network::ruleset::Ruleset;
+
+/// The file with the [`TunnelPlan`].
+pub(super) const RECORD: &str = "tunnels.json";
+
+/// The network of one agent in the kernel. Its methods block, and need root. Dropping it leaves the kernel as it is.
+pub struct ClusterKernel {
+    record: PathBuf,
+    claimed: Option<ClaimedSubnet>,
+}
+
+/// A subnet that this process maintains.
+struct ClaimedSubnet {
+    _claim: UnixDatagram,
+    /// The content of the record.
+    plan: TunnelPlan,
+    /// The peers that this process has added to the tunnels.
+    connected: BTreeSet<PeerHost>,
+    /// Selects the peer whose routes are renewed next, in case that another program has removed them.
+    turn: usize,
+    /// Absent if the content of the table is not known.
+    installed: Option<InstalledRules>,
+    /// The backends that the tracked flows have.
+    frontends: Frontends,
+}
+
+/// The content of the table, and the inputs from which it follows.
+struct InstalledRules {
+    network: HostNetwork,
+    host: Surroundings,
+    rules: Ruleset,
+}
+
+impl ClusterKernel {
+    /// Creates the handle for an agent. The directory must exist, and be the same for each of the agent's processes.
+    pub fn new(directory: &Path) -> Self {
+        Self { record: directory.join(RECORD), claimed: None }
+    }
+
+    /// Makes the necessary changes, and returns the parts that do not work on this host.
+    ///
+    /// Call this also about once a second. It then follows the host's addresses and ports, and restores what other
+    /// programs have removed.
+    ///
+    /// # Errors
+    /// The rules may not be in effect. The next call tries again.
+    pub fn apply(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
+        let host = Surroundings::read(desired).during("cannot read the addresses and ports of this host")?;
+        let mut conflicts = Vec::new();
+        let network = host.admit(desired, &mut conflicts).during("cannot use this agent's subnet")?;
+        let plan = TunnelPlan::new(&network, &host);
+        let current = self.claimed.take().filter(|claimed| claimed.plan.subnet == desired.subnet);
+        let claimed = current.map_or_else(|| self.take_over(desired.subnet), Ok)?;
+        let claimed = self.claimed.insert(claimed);
+        // The rules come first, because they guard the tunnels.
+        claimed.set_rules(network, host)?;
+        if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record) {
+            conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
+        }
+        conflicts
+            .extend(firewall::open(desired.subnet).during("cannot adapt the chain FORWARD of iptables")?);
+        Ok(conflicts)
+    }
+
+    /// Removes everything that this process or an earlier one has created, and disconnects the remaining containers.
+    ///
+    /// # Errors
+    /// A part remains, and the next call removes it.
+    pub fn remove(&mut self) -> Result<(), StepError> {
+        // The directory may have been deleted meanwhile.
+        if let Some(claimed) = self.claimed.take() {
+            dismantle(&claimed.plan).during("cannot remove the network")?;
+        } else if let Some(plan) = self.recorded()? {
+            match claim(plan.subnet) {
+                // Another agent has taken the subnet over.
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                claimed => claimed.and_then(|_claim| dismantle(&plan)).during("cannot remove the network")?,
+            }
+        }
+        files::remove(&self.record).during("cannot remove the record of the tunnels")
+    }
+
+    fn recorded(&self) -> Result<Option<TunnelPlan>, StepError> {
+        files::read_optional(&self.record).during(format_args!("cannot read {}", self.record.display()))
+    }
+
+    fn take_over(&mut self, subnet: Subnet) -> Result<ClaimedSubnet, StepError> {
+        let claim = claim(subnet).during(format_args!(
+            "cannot claim the subnet {subnet} (if another cluster on this host uses it, give one of them another --cluster_network)"
+        ))?;
+        let plan = if let Some(plan) = self.recorded()?.filter(|plan| plan.subnet == subnet) {
+            plan
+        } else {
+            self.remove()?;
+            let plan = TunnelPlan::empty(subnet);
+            files::write_json(&self.record, &plan).during("cannot record the subnet")?;
+            plan
+        };
+        Ok(ClaimedSubnet {
+            _claim: claim,
+            plan,
+            connected: BTreeSet::new(),
+            turn: 0,
+            installed: None,
+            frontends: Frontends::default(),
+        })
+    }
+}
+
+impl ClaimedSubnet {
+    fn set_rules(&mut self, network: HostNetwork, host: Surroundings) -> Result<(), StepError> {
+        let table = layout::table(network.subnet);
+        // The reload of a firewall often removes all tables.
+        if read_objects(&table, libc::NFT_MSG_GETTABLE, 0, &[]).during("cannot read nftables")?.is_empty() {
+            self.installed = None;
+            self.frontends = Frontends::default();
+        }
+        if self
+            .installed
+            .as_ref()
+            .is_some_and(|installed| installed.network == network && installed.host == host)
+        {
+            return Ok(());
+        }
+        let mut rules = Ruleset::default();
+        filter::add_rules(&mut rules, &network, &host);
+        translation::add_rules(&mut rules, &network, &host);
+        let current = self.installed.take().map(|installed| installed.rules);
+        rules
+            .install(&table, current.as_ref())
+            .during("cannot set the rules (with nftables of Linux 5.10 or later)")?;
+        let frontends = Frontends::of(&network);
+        frontends
+            .move_flows(&self.frontends, &host)
+            .during("cannot delete tracked connections (with the kernel's nf_conntrack_netlink)")?;
+        self.frontends = frontends;
+        self.installed = Some(InstalledRules { network, host, rules });
+        Ok(())
+    }
+
+    fn set_tunnels(
+        &mut self,
+        plan: TunnelPlan,
+        private_key: Option<[u8; 32]>,
+        record: &Path,
+    ) -> Result<(), StepError> {
+        if plan != self.plan {
+            self.plan.shrink_to(&plan).during("cannot remove a tunnel")?;
+            files::write_json(record, &plan).during("cannot record the tunnels")?;
+            self.plan = plan;
+        }
+        self.plan.establish(private_key, &mut self.connected)?;
+        self.turn = (self.turn + 1) % self.connected.len().max(1);
+        self.connected.iter().nth(self.turn).map_or(Ok(()), |peer| self.plan.add_peer(peer))
+    }
+}
+
+/// Takes a name that only one process in the host's network can have, and that the kernel releases with the process.
+fn claim(subnet: Subnet) -> io::Result<UnixDatagram> {
+    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(layout::table(subnet))?)
+}
+
+fn dismantle(plan: &TunnelPlan) -> io::Result<()> {
+    plan.shrink_to(&TunnelPlan::empty(plan.subnet))?;
+    // Without the rules, nothing would separate the containers.
+    let existing = layout::interface_names()?;
+    for name in
+        plan.subnet.candidates().map(layout::container_interface).filter(|name| existing.contains(name))
+    {
+        route::remove(&name)?;
+    }
+    firewall::close(plan.subnet)?;
+    replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])
+}

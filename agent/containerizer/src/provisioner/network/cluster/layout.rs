@@ -1,0 +1,77 @@
+//! The names and numbers that the network has in the kernel. Hosts of different releases must agree on the numbers.
+
+use std::fs;
+use std::io;
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::path::Path;
+
+use linux::netlink::route;
+
+use crate::host::files;
+use crate::network::Subnet;
+use crate::network::bridge::{host_mtu, set_ipv6_option};
+use crate::network::nftables::{Term, UDP};
+
+/// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
+pub(super) const INTERFACE_PREFIX: &str = "meseta.";
+/// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
+pub(super) const VXLAN_PORT: u16 = 4799;
+/// The source ports of VXLAN, which ordinary users cannot bind.
+pub(super) const VXLAN_SOURCE_PORTS: Range<u16> = 512..1024;
+/// Matches the datagrams for the port of VXLAN.
+pub(in crate::provisioner::network) const TO_VXLAN: Term<'static> =
+    Term::ToPorts(UDP, VXLAN_PORT, VXLAN_PORT);
+/// Matches the source ports that a host accepts for VXLAN.
+pub(in crate::provisioner::network) const FROM_VXLAN: Term<'static> =
+    Term::FromPortBelow(VXLAN_SOURCE_PORTS.end);
+/// Distance between the port of an agent and its port for WireGuard.
+const WIREGUARD_PORT_OFFSET: u16 = 10_000;
+/// Size of the headers of WireGuard over IPv4, in bytes. Those of VXLAN have 50.
+const TUNNEL_OVERHEAD: u32 = 60;
+const IPV4_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
+
+pub(super) fn table(subnet: Subnet) -> String {
+    format!("meseta_cluster_{:08x}", subnet.address.to_bits())
+}
+
+/// Returns the name of the host's end of a container's link.
+pub(super) fn container_interface(address: Ipv4Addr) -> String {
+    format!("{INTERFACE_PREFIX}{:08x}", address.to_bits())
+}
+
+/// Returns the 24 bits that identify an agent: in VXLAN headers, as its routing table, and as the metric of its routes.
+pub(super) fn identifier(subnet: Subnet) -> u32 {
+    (subnet.address.to_bits() >> (32 - subnet.prefix)) & 0x00ff_ffff
+}
+
+/// Returns the start of the names of an agent's tunnels.
+pub(super) fn tunnel_prefix(subnet: Subnet) -> String {
+    format!("{INTERFACE_PREFIX}t{:06x}", identifier(subnet))
+}
+
+pub(super) fn wireguard_port(agent_port: u16) -> u16 {
+    agent_port.checked_add(WIREGUARD_PORT_OFFSET).unwrap_or_else(|| agent_port - WIREGUARD_PORT_OFFSET)
+}
+
+/// Returns the MTU of containers and tunnels, given the operator's setting for the network between the hosts.
+pub(super) fn inner_mtu(outer: Option<u32>) -> io::Result<u32> {
+    Ok(outer.map_or_else(host_mtu, Ok)?.saturating_sub(TUNNEL_OVERHEAD))
+}
+
+/// Returns the sorted names of the host's interfaces, together with `all` and `default`.
+pub(super) fn interface_names() -> io::Result<Vec<String>> {
+    files::names(Path::new(IPV4_SETTINGS))
+}
+
+/// Gives a new interface of the host the address of the gateway, and brings it up.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+pub(super) fn activate(interface: &str, subnet: Subnet) -> io::Result<()> {
+    // The rules see only IPv4.
+    set_ipv6_option(interface, "disable_ipv6", "1")?;
+    // Ports on 127.0.0.1 lead through the interface.
+    fs::write(format!("{IPV4_SETTINGS}/{interface}/route_localnet"), "1")?;
+    fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+    route::add_address(interface, subnet.gateway(), 32)?;
+    route::set_up(interface)
+}

@@ -1,0 +1,34 @@
+//! The kernel's part of the network `cluster`. `docs/internals/cluster-network.md` follows a packet through it.
+//!
+//! The agent connects containers (`attachment`). The host's network process describes everything else as a
+//! [`HostNetwork`], and [`ClusterKernel`] brings the kernel to that state.
+//!
+//! | module | content |
+//! |---|---|
+//! | `surroundings`, `firewall` | the addresses, ports and rules that other programs have on this host |
+//! | `tunnels` | VXLAN, WireGuard and routes |
+//! | `filter` | the rules that separate teams and reject forged packets |
+//! | `translation`, `flows` | the rules for virtual addresses and service ports, and the connections that they have translated |
+//!
+//! Each object in the kernel is named after the agent's subnet, so agents and clusters on one host share nothing.
+
+pub(super) mod attachment;
+mod filter;
+mod firewall;
+mod flows;
+mod kernel;
+pub(super) mod layout;
+mod state;
+mod surroundings;
+#[cfg(test)]
+mod tests;
+mod translation;
+pub(crate) mod tunnels;
+
+pub use attachment::{ClusterAttachment, ClusterHost, DNS_LISTENER, attachments};
+pub use kernel::ClusterKernel;
+pub use linux::netlink::wireguard::is_supported as supports_wireguard;
+pub use state::{Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort};
+pub use surroundings::NetworkConflict;
+
+pub use crate::host::context::StepError;

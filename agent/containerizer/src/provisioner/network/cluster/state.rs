@@ -1,0 +1,104 @@
+//! The desired state of the network on one host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use protocol::TeamName;
+use protocol::directory::PortTransport;
+use serde::{Deserialize, Serialize};
+
+use crate::network::Subnet;
+use crate::network::nftables::{TCP, UDP};
+
+/// Everything that the kernel needs to carry the traffic of one agent's containers.
+#[derive(Clone, PartialEq, Eq)]
+pub struct HostNetwork {
+    /// The addresses of the agent's containers.
+    pub subnet: Subnet,
+    /// The address at which the other hosts reach the agent.
+    pub address: SocketAddrV4,
+    /// The X25519 key for WireGuard. Absent if this host does not use WireGuard.
+    pub private_key: Option<[u8; 32]>,
+    /// The MTU of the network between the hosts, in bytes. Absent to follow this host's interfaces.
+    pub mtu: Option<u32>,
+    /// The other agents, including those on this host.
+    pub peers: Vec<PeerHost>,
+    /// The containers of all agents, ready or not.
+    pub members: BTreeMap<Ipv4Addr, NetworkMember>,
+    /// The ready containers behind each virtual address, for all ports. Without any, connections are refused.
+    pub virtual_addresses: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
+    /// The ports of `VIP_n` labels, which take precedence over the virtual addresses.
+    pub team_ports: Vec<TeamPort>,
+    /// The ports of this host that lead to containers.
+    pub service_ports: Vec<PublishedPort>,
+}
+
+/// Another agent of the network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PeerHost {
+    /// The addresses of the agent's containers. All subnets have the same size.
+    pub subnet: Subnet,
+    /// The address on which the agent listens.
+    pub address: SocketAddrV4,
+    /// The X25519 key for WireGuard. Absent if the host does not use WireGuard.
+    pub public_key: Option<[u8; 32]>,
+}
+
+/// A container in the network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkMember {
+    /// The team that owns the container.
+    pub team: TeamName,
+    /// The others that may connect to the container.
+    pub open_to: Audience,
+}
+
+/// The clients that a container accepts besides its own team.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// The containers of these teams.
+    Teams(BTreeSet<TeamName>),
+    /// All containers, and all processes of the agents' hosts.
+    All,
+}
+
+/// A port, and the destinations of its connections.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PortTargets {
+    /// The protocol of the port.
+    pub transport: PortTransport,
+    /// The number to which clients connect.
+    pub port: u16,
+    /// The ready instances, which get new connections in turn.
+    pub backends: Vec<SocketAddrV4>,
+}
+
+impl PortTargets {
+    /// Returns the number of the protocol in an IP header.
+    pub(super) fn protocol(&self) -> u8 {
+        match self.transport {
+            PortTransport::Tcp => TCP,
+            PortTransport::Udp => UDP,
+        }
+    }
+}
+
+/// A port of a virtual address that exists only for one team.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TeamPort {
+    /// The team of the clients. The processes of the host and the containers on its bridges count as `default`.
+    pub team: TeamName,
+    /// The virtual address.
+    pub address: Ipv4Addr,
+    /// The port, whose backends may be outside of the network.
+    pub targets: PortTargets,
+}
+
+/// A port on the addresses of the host, which every client may use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublishedPort {
+    /// The port, whose backends are members of the network.
+    pub targets: PortTargets,
+    /// Whether only the loopback addresses have the port.
+    pub is_loopback_only: bool,
+}

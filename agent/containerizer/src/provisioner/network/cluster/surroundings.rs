@@ -1,0 +1,161 @@
+//! The addresses and ports that the host uses for other purposes, and which the network therefore leaves alone.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use linux::netlink::route;
+use protocol::directory::PortTransport;
+
+use super::firewall;
+use super::state::{HostNetwork, PeerHost, PortTargets};
+use crate::isolation::ports::sockets::{self, Table};
+use crate::network::Subnet;
+
+/// A part of the network that does not work on this host. The rest is not affected.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum NetworkConflict {
+    /// A process of the host listens on a service port.
+    #[error(
+        "a process of this host listens on {0}, so that port does not lead to its service here; stop the process, or change the service_port"
+    )]
+    PortInUse(SocketAddr),
+    /// The subnet of an agent contains the address of a host.
+    #[error(
+        "the subnet {0} overlaps a network of the hosts; start the masters with another --cluster_network"
+    )]
+    Overlap(Subnet),
+    /// A virtual address is the address of a host.
+    #[error(
+        "the virtual address {0} belongs to a host; change the VIP label, or the masters' --cluster_network"
+    )]
+    AddressInUse(Ipv4Addr),
+    /// The host's firewall has no exception for the network.
+    #[error(
+        "the firewall drops forwarded packets; run 'iptables -I FORWARD -i meseta+ -j ACCEPT' and 'iptables -I FORWARD -o meseta+ -j ACCEPT'"
+    )]
+    ForwardingDropped,
+    /// The tunnels could not be set up, for this reason.
+    #[error("containers cannot reach other hosts: {0}")]
+    NoTunnel(String),
+}
+
+/// A socket of the host on the number of a service port.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct HostSocket {
+    transport: PortTransport,
+    port: u16,
+    address: Ipv4Addr,
+}
+
+/// The facts about the host on which the rules depend.
+#[derive(PartialEq, Eq)]
+pub(super) struct Surroundings {
+    /// The addresses of the host's interfaces.
+    pub(super) addresses: BTreeSet<Ipv4Addr>,
+    /// The names of Docker's bridges.
+    pub(super) docker_bridges: Vec<String>,
+    sockets: BTreeSet<HostSocket>,
+}
+
+impl Surroundings {
+    pub(super) fn read(network: &HostNetwork) -> io::Result<Self> {
+        let mut sockets = listening_sockets(network, PortTransport::Tcp, [Table::Tcp4, Table::Tcp6])?;
+        sockets.extend(listening_sockets(network, PortTransport::Udp, [Table::Udp4, Table::Udp6])?);
+        let addresses = route::addresses()?.iter().map(|address| address.ip).collect();
+        Ok(Self { addresses, docker_bridges: firewall::docker_bridges()?, sockets })
+    }
+
+    pub(super) fn is_local(&self, address: Ipv4Addr) -> bool {
+        address.is_loopback() || self.addresses.contains(&address)
+    }
+
+    /// Returns the agents on other hosts. A peer keeps its key only if this host uses WireGuard too.
+    pub(super) fn remote_peers(&self, network: &HostNetwork) -> BTreeSet<PeerHost> {
+        let remote = network.peers.iter().filter(|peer| !self.shares_host(network, peer));
+        remote
+            .map(|peer| PeerHost { public_key: network.private_key.and(peer.public_key), ..*peer })
+            .collect()
+    }
+
+    fn shares_host(&self, network: &HostNetwork, peer: &PeerHost) -> bool {
+        peer.address.ip() == network.address.ip() || self.is_local(*peer.address.ip())
+    }
+
+    /// Returns the addresses on which processes of the host listen on a service port.
+    pub(super) fn listeners(&self, targets: &PortTargets) -> Vec<Ipv4Addr> {
+        let same =
+            self.sockets.iter().filter(|one| one.transport == targets.transport && one.port == targets.port);
+        same.map(|socket| socket.address).collect()
+    }
+
+    /// Returns the network without the parts that would take traffic from the hosts, and lists those as conflicts.
+    ///
+    /// # Errors
+    /// The agent's own subnet is such a part.
+    pub(super) fn admit(
+        &self,
+        desired: &HostNetwork,
+        conflicts: &mut Vec<NetworkConflict>,
+    ) -> Result<HostNetwork, NetworkConflict> {
+        let mut taken = self.addresses.clone();
+        taken.remove(&desired.subnet.gateway());
+        for peer in desired.peers.iter().filter(|peer| self.shares_host(desired, peer)) {
+            taken.remove(&peer.subnet.gateway());
+        }
+        taken.insert(*desired.address.ip());
+        taken.extend(desired.peers.iter().map(|peer| *peer.address.ip()));
+        let overlap = |subnet: Subnet| {
+            let next = taken.range(subnet.address..).next();
+            next.is_some_and(|address| subnet.contains(*address)).then_some(NetworkConflict::Overlap(subnet))
+        };
+        if let Some(conflict) = overlap(desired.subnet) {
+            return Err(conflict);
+        }
+        let in_use = |address: Ipv4Addr| {
+            (address.is_loopback() || taken.contains(&address))
+                .then_some(NetworkConflict::AddressInUse(address))
+        };
+        let mut passes = |conflict: Option<NetworkConflict>| {
+            let is_free = conflict.is_none();
+            conflicts.extend(conflict);
+            is_free
+        };
+        let mut network = desired.clone();
+        network.peers.retain(|peer| passes(overlap(peer.subnet)));
+        network.virtual_addresses.retain(|address, _| passes(in_use(*address)));
+        network.team_ports.retain(|port| passes(in_use(port.address)));
+        network.service_ports.retain(|port| !self.listeners(&port.targets).contains(&Ipv4Addr::UNSPECIFIED));
+        for socket in &self.sockets {
+            conflicts.push(NetworkConflict::PortInUse(SocketAddr::new(socket.address.into(), socket.port)));
+        }
+        Ok(network)
+    }
+}
+
+fn listening_sockets(
+    network: &HostNetwork,
+    transport: PortTransport,
+    tables: [Table; 2],
+) -> io::Result<BTreeSet<HostSocket>> {
+    let published = network.service_ports.iter().filter(|port| port.targets.transport == transport);
+    let ports: BTreeSet<u16> = published.map(|port| port.targets.port).collect();
+    let mut found = BTreeSet::new();
+    if ports.is_empty() {
+        return Ok(found);
+    }
+    for table in tables {
+        for socket in
+            sockets::listening(table)?.addresses.into_values().filter(|one| ports.contains(&one.port()))
+        {
+            let address = match socket.ip().to_canonical() {
+                IpAddr::V4(address) => address,
+                // Such a socket usually accepts IPv4 too.
+                IpAddr::V6(address) if address.is_unspecified() => Ipv4Addr::UNSPECIFIED,
+                IpAddr::V6(_) => continue,
+            };
+            found.insert(HostSocket { transport, port: socket.port(), address });
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,1 @@
+//! Real packets between hosts and containers that are network namespaces.

@@ -1,0 +1,153 @@
+//! The rules that translate addresses. They see only the first packet of a connection, so a change of the rules does
+//! not affect established connections.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::TeamName;
+
+use super::filter::{ENTRANCES, REFUSE};
+use super::layout::{self, INTERFACE_PREFIX};
+use super::state::{HostNetwork, PortTargets, PublishedPort, TeamPort};
+use super::surroundings::Surroundings;
+use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
+use crate::network::nftables::AddressField::{Destination, OriginalDestination, Source};
+use crate::network::nftables::{Chain, Term};
+use crate::network::ruleset::Ruleset;
+
+/// The map from virtual addresses to their chains.
+const VIRTUAL_ADDRESSES: &str = "virtual_addresses";
+/// The map from this agent's containers to the chains with the ports of their teams.
+const TEAM_PORTS: &str = "team_ports";
+const SERVICE_PORTS: &str = "service_ports";
+/// The chain for the host's processes and the containers on its bridges.
+const FOR_OUTSIDER: &str = "for_outsider";
+/// The chain for containers whose connections have led back to themselves.
+const HAIRPIN: &str = "hairpin";
+
+pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    let from_own = Term::From(network.subnet.range());
+    let to_virtual = Term::Dispatch(Destination, VIRTUAL_ADDRESSES);
+    rules.hook(
+        Chain::LATE_PREROUTING,
+        &[
+            // A neighbor of the host can address a packet to 127.0.0.1.
+            &[Term::ToThisHost(true), Term::NotTo(LOOPBACK), Term::Jump(SERVICE_PORTS)],
+            &[Term::Dispatch(Source, TEAM_PORTS)],
+            &[from_own, to_virtual],
+            &[
+                Term::InputInterface(BRIDGE_PREFIX, true),
+                Term::InputInterface(INTERFACE_PREFIX, false),
+                Term::Jump(FOR_OUTSIDER),
+            ],
+        ],
+    );
+    rules.hook(
+        Chain::LATE_OUTPUT,
+        &[&[Term::ToThisHost(true), Term::Jump(SERVICE_PORTS)], &[Term::Jump(FOR_OUTSIDER)]],
+    );
+    let of_default_team = ports_chain(&TeamName::default());
+    rules.append(&of_default_team, &[]);
+    rules.append(FOR_OUTSIDER, &[&[Term::Jump(&of_default_team)], &[to_virtual]]);
+    add_virtual_addresses(rules, network);
+    add_team_ports(rules, network);
+    add_service_ports(rules, network, host);
+    masquerade(rules, network);
+}
+
+fn ports_chain(team: &TeamName) -> String {
+    format!("ports_of_{team}")
+}
+
+fn to_port(targets: &PortTargets) -> Term<'static> {
+    Term::ToPorts(targets.protocol(), targets.port, targets.port)
+}
+
+/// Appends rules that take turns: the first of three takes every third connection, and the next half of the others.
+fn balance<'a>(
+    rules: &mut Ruleset,
+    chain: &str,
+    conditions: &[Term<'a>],
+    redirects: impl ExactSizeIterator<Item = Term<'a>>,
+) {
+    let count = redirects.len();
+    for (index, redirect) in redirects.enumerate() {
+        let rule = [conditions, &[Term::OneIn((count - index) as u32), redirect]].concat();
+        rules.append(chain, &[&rule]);
+    }
+}
+
+fn balance_port(rules: &mut Ruleset, chain: &str, targets: &PortTargets) {
+    let redirects =
+        targets.backends.iter().map(|backend| Term::Redirect((*backend.ip()).into(), Some(backend.port())));
+    balance(rules, chain, &[Term::Protocol(targets.protocol())], redirects);
+}
+
+fn add_virtual_addresses(rules: &mut Ruleset, network: &HostNetwork) {
+    let mut chains = BTreeMap::new();
+    for (address, backends) in &network.virtual_addresses {
+        let chain = if backends.is_empty() { REFUSE.to_owned() } else { format!("virtual_{address}") };
+        balance(rules, &chain, &[], backends.iter().map(|backend| Term::Redirect((*backend).into(), None)));
+        chains.insert(*address, chain);
+    }
+    rules.map(VIRTUAL_ADDRESSES, chains);
+}
+
+fn add_team_ports(rules: &mut Ruleset, network: &HostNetwork) {
+    for TeamPort { team, address, targets } in &network.team_ports {
+        let chain = format!("port_{address}_{}_{}_of_{team}", targets.port, targets.protocol());
+        balance_port(rules, &chain, targets);
+        rules.append(&chain, &[&[Term::Jump(REFUSE)]]);
+        rules.append(
+            &ports_chain(team),
+            &[&[Term::To((*address).into()), to_port(targets), Term::Jump(&chain)]],
+        );
+    }
+    let teams: BTreeSet<_> = network.team_ports.iter().map(|port| &port.team).collect();
+    let own = network.members.iter().filter(|(address, _)| network.subnet.contains(**address));
+    let clients = own.filter(|(_, member)| teams.contains(&member.team));
+    rules.map(TEAM_PORTS, clients.map(|(address, member)| (*address, ports_chain(&member.team))).collect());
+}
+
+fn add_service_ports(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    rules.append(SERVICE_PORTS, &[]);
+    for PublishedPort { targets, is_loopback_only } in &network.service_ports {
+        let chain = format!("port_{}_{}", targets.port, targets.protocol());
+        // Without a ready instance, the host itself refuses the connection.
+        rules.append(&chain, &[]);
+        for address in host.listeners(targets) {
+            rules.append(&chain, &[&[Term::To(address.into()), Term::Accept]]);
+        }
+        balance_port(rules, &chain, targets);
+        let mut rule = vec![to_port(targets)];
+        rule.extend(is_loopback_only.then_some(Term::To(LOOPBACK)));
+        rule.push(Term::Jump(&chain));
+        rules.append(SERVICE_PORTS, &[&rule]);
+    }
+}
+
+/// Replaces the source wherever the reply would not return through this host otherwise.
+fn masquerade(rules: &mut Ruleset, network: &HostNetwork) {
+    let own = network.subnet.range();
+    let tunnels = layout::tunnel_prefix(network.subnet);
+    let into_tunnel = Term::OutputInterface(&tunnels, true);
+    rules.hook(
+        Chain::POSTROUTING,
+        &[
+            &[
+                Term::From(own),
+                Term::NotTo(own),
+                Term::OutputInterface(INTERFACE_PREFIX, false),
+                Term::Masquerade,
+            ],
+            &[into_tunnel, Term::NotFrom(own), Term::Masquerade],
+            // The receiver's host cannot see that the client has used a port that is open to all teams.
+            &[into_tunnel, Term::InSet(OriginalDestination, ENTRANCES), Term::Masquerade],
+            &[Term::From(LOOPBACK), Term::To(own), Term::Redirected(true), Term::Masquerade],
+            &[Term::From(own), Term::To(own), Term::Redirected(true), Term::Jump(HAIRPIN)],
+        ],
+    );
+    rules.append(HAIRPIN, &[]);
+    for address in network.members.keys().copied().filter(|address| network.subnet.contains(*address)) {
+        rules.append(HAIRPIN, &[&[Term::From(address.into()), Term::To(address.into()), Term::Masquerade]]);
+    }
+}
