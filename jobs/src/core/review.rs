@@ -7,7 +7,6 @@ use std::time::Duration;
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
-use protocol::messages::Call;
 use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::{KillPolicy, Ranges};
 
