@@ -1,5 +1,7 @@
 //! Batch jobs that mount the volumes of another job, the *lender*. The volumes stay among the lender's resources.
 
+use std::collections::BTreeMap;
+
 use api::job_file::{JobId, JobSpec};
 use protocol::AgentId;
 use protocol::volumes::BorrowedVolume;
@@ -15,11 +17,22 @@ impl Jobs {
     /// # Errors
     /// The lender does not exist, has no such volume, or has another role.
     pub(super) fn lent_numbers(&self, spec: &JobSpec) -> Result<Vec<usize>, Refusal> {
+        self.lent_numbers_among(spec, &BTreeMap::new())
+    }
+
+    /// As [`Self::lent_numbers`], for a lender that may be a part of the same request.
+    pub(super) fn lent_numbers_among(
+        &self,
+        spec: &JobSpec,
+        submitted: &BTreeMap<&JobId, &JobSpec>,
+    ) -> Result<Vec<usize>, Refusal> {
         let Some(name) = spec.lender() else { return Ok(Vec::new()) };
         let invalid = |problem: &str| {
             Refusal::Invalid(format!("'{}' mounts a volume of '{name}', {problem}", spec.name))
         };
-        let lender = &self.find_current(&name).ok_or_else(|| invalid("which does not exist"))?.spec;
+        let stored = self.find_current(&name).map(|version| &version.spec);
+        let lender =
+            submitted.get(&name).copied().or(stored).ok_or_else(|| invalid("which does not exist"))?;
         let paths: Vec<&str> = lender.persistent_volumes().map(|(volume, _)| volume.path.as_str()).collect();
         if paths.is_empty() {
             return Err(invalid("which has no persistent volume"));

@@ -230,6 +230,7 @@ impl Jobs {
             other.len() == name.len()
                 && other.named_team() == name.named_team()
                 && job_label(other) == label
+                && !self.leaving.contains(other)
                 && self.is_active(other)
                 && is_grouped(self.current(other))
         };
@@ -247,7 +248,8 @@ impl Jobs {
         for JobSpec { name, ports, .. } in versions.iter().map(|version| &version.spec) {
             for port in ports.iter().filter_map(|port| port.service_port) {
                 let has_port = |other: &&JobId| {
-                    *other != name
+                    versions.iter().all(|version| version.spec.name != **other)
+                        && !self.leaving.contains(*other)
                         && self.is_active(other)
                         && self.current(other).service_ports.contains(&port)
                 };

@@ -209,13 +209,15 @@ impl Jobs {
         self.sweep_framework();
     }
 
-    /// Reports whether an ended job must stay, because it has volumes or another job still waits for it.
+    /// Reports whether an ended job must stay, because it has volumes, must not run again, or another job still waits for it.
     pub(super) fn is_needed(&self, name: &JobId) -> bool {
         let is_waiting = |follower: &JobId| {
             let follows_indices = same_indices(&self.current(follower).spec).next().is_some();
             self.is_active(follower) && (!self.tables.jobs[follower].released || follows_indices)
         };
-        self.history_index.followers(name).any(is_waiting) || self.has_volumes(name)
+        self.history_index.followers(name).any(is_waiting)
+            || self.is_finished_member(name)
+            || self.has_volumes(name)
     }
 
     /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected

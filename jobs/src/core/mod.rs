@@ -18,6 +18,7 @@
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 //! | `submissions`, `changes`, `deployments` | requests of users |
 //! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
+//! | `applications` | groups of jobs that change together |
 //! | `catalog` | indexes for lists and lookups |
 //! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
@@ -48,6 +49,7 @@
 
 mod adjustments;
 mod allowances;
+mod applications;
 mod autoscaler;
 mod backoff;
 mod batch;
@@ -250,6 +252,8 @@ pub struct Jobs {
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
     grants_exception: bool,
+    /// The jobs that the present request removes from their application. Its other jobs may take their ports and names.
+    leaving: BTreeSet<JobId>,
     catalog: JobCatalog,
     claims: claims::ClaimIndex,
     pub(crate) ingress: ingress::IngressMemory,
@@ -331,6 +335,7 @@ impl Jobs {
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
+            leaving: BTreeSet::new(),
             catalog: JobCatalog::default(),
             claims: claims::ClaimIndex::default(),
             ingress: ingress::IngressMemory::new(reading),

@@ -103,11 +103,12 @@ impl Jobs {
         }
         for spec in specs.values() {
             launch::validate(spec)?;
+            self.check_membership(spec)?;
             self.check_update(spec)?;
             self.check_named_volumes(spec)?;
             self.check_disks(spec)?;
             self.check_partitions(spec)?;
-            self.lent_numbers(spec)?;
+            self.lent_numbers_among(spec, &specs)?;
             self.check_dependencies(spec, &specs)?;
         }
         self.check_cycles(&specs)?;
@@ -139,7 +140,7 @@ impl Jobs {
     }
 
     /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
-    fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+    pub(super) fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
         let Some(team) = versions.first().map(|version| version.spec.name.team()) else { return Ok(()) };
         for version in versions.iter() {
             let name = &version.spec.name;
@@ -176,7 +177,13 @@ impl Jobs {
         let name = &spec.name;
         let Some(job) = self.tables.jobs.get(name) else { return Ok(()) };
         let old = &self.current(name).spec;
-        let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none();
+        // In an application, a job that still waits for its siblings is corrected together with them.
+        let is_untouched = spec.application.is_some()
+            && self.current(name).environment.is_none()
+            && job.is_active()
+            && !job.released
+            && old.array == spec.array;
+        let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none() && !is_untouched;
         let old_paths = old.persistent_volumes().map(|(volume, _)| &volume.path);
         let has_same_data = old.role() == spec.role()
             && old_paths.eq(spec.persistent_volumes().map(|(volume, _)| &volume.path));

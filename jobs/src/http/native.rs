@@ -124,7 +124,7 @@ impl Caller<'_> {
         Ok(services.filter_map(describe).take(query.limit.unwrap_or(usize::MAX)).collect())
     }
 
-    fn read_submission(&self, mut request: SubmitRequest) -> Result<Submission, Refusal> {
+    pub(super) fn read_submission(&self, mut request: SubmitRequest) -> Result<Submission, Refusal> {
         if let Some(name) = self.generated_name(&request) {
             request.job.name = name;
         }

@@ -25,6 +25,7 @@ use libactor::http::{HttpResponse, Readers, StatusCode};
 use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
+use super::applications::{self, ApplicationsApi};
 use super::errand::{ClientSession, Scheduler, Timing};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
@@ -72,6 +73,7 @@ struct MonitoringApi;
 pub fn openapi() -> utoipa::openapi::OpenApi {
     JobsApi::openapi()
         .merge_from(MonitoringApi::openapi())
+        .merge_from(ApplicationsApi::openapi())
         .merge_from(super::ingress::IngressApi::openapi())
         .merge_from(TargetsApi::openapi())
         .merge_from(UploadsApi::openapi())
@@ -107,6 +109,10 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(api::uploads::MISSING, post(uploads::missing))
         .route(api::uploads::STORE, post(uploads::store))
         .route(jobs::PLAN, post(plan))
+        .route(api::application::STATUS, get(applications::status))
+        .route(api::application::PLAN, post(applications::plan))
+        .route(api::application::UP, post(applications::up))
+        .route(api::application::DOWN, post(applications::down))
         .route(jobs::CHANGE, post(change))
         .route(jobs::RENEW, post(renew))
         .route(jobs::AGENTS, get(agents))
@@ -117,7 +123,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .with_state(scheduler)
 }
 
-fn with_agents(max_age: Duration) -> Timing {
+pub(super) fn with_agents(max_age: Duration) -> Timing {
     Timing { agents_age: Some(max_age), ..Timing::default() }
 }
 

@@ -24,6 +24,12 @@ impl NeededSecrets {
         Self { names: names_in(&submission.spec), owner }
     }
 
+    /// Leaves out the secrets that the client is about to store.
+    pub(super) fn without(mut self, promised: &BTreeSet<String>) -> Self {
+        self.names.retain(|name| !promised.contains(name));
+        self
+    }
+
     /// Returns the rest of a sentence about the job, if its tasks would not get one of the secrets.
     pub(super) fn explain_missing(&self, scheduler: &dyn Scheduler) -> Option<String> {
         let secrets = scheduler.secrets()?;

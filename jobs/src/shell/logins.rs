@@ -27,6 +27,7 @@ const SCHEDULER_PATHS: [&str; 10] = [
     jobs::CHANGE,
     jobs::SUBMIT,
     jobs::PLAN,
+    api::application::STATUS,
 ];
 
 /// The only paths of the scheduler that accept the token of the ingress.

@@ -29,7 +29,7 @@ fn new_token() -> String {
 }
 
 impl Client {
-    fn qualified(&self, name: &JobId) -> JobId {
+    pub(crate) fn qualified(&self, name: &JobId) -> JobId {
         self.selected_team().map_or_else(|| name.clone(), |team| name.or_team(team))
     }
 

@@ -32,6 +32,7 @@
 #![warn(missing_docs)]
 
 mod agents;
+mod applications;
 mod calls;
 mod containers;
 pub mod contexts;

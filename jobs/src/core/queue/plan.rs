@@ -60,7 +60,11 @@ impl<'a> DryRun<'a> {
     /// Returns enough agents for all tasks, the best first.
     fn candidates(&self, jobs: &'a Jobs, demand: &Demand) -> VecDeque<&'a Host> {
         let alone = Placer::new(jobs, demand.version(), []);
-        let count = if counts_tasks(&demand.version().spec) { usize::MAX } else { demand.wanted.count };
+        let count = if counts_tasks(&demand.version().spec) {
+            usize::MAX
+        } else {
+            demand.wanted.count + self.free.len() + self.kept.len()
+        };
         let searches =
             HostSearch::new(jobs, demand, &alone).each_instance().flat_map(HostSearch::by_preference);
         let open = searches.flat_map(|search| search.open_hosts().take(count)).map(|host| &host.id);
@@ -156,11 +160,25 @@ impl Jobs {
     /// # Errors
     /// The submission would be refused.
     pub fn plan(&self, submission: Submission) -> Result<JobPlan, Refusal> {
-        let version = Arc::new(self.check_submissions(vec![submission])?.remove(0));
+        Ok(self.plan_together(self.check_submissions(vec![submission])?).remove(0))
+    }
+
+    /// Returns the plans of admitted versions. Each one gets the resources that the earlier ones leave.
+    pub(in crate::core) fn plan_together(&self, versions: Vec<JobVersion>) -> Vec<JobPlan> {
+        let mut free = BTreeMap::new();
+        versions.into_iter().map(|version| self.plan_version(&Arc::new(version), &mut free)).collect()
+    }
+
+    fn plan_version<'a>(
+        &'a self,
+        version: &Arc<JobVersion>,
+        free: &mut BTreeMap<&'a AgentId, Resources>,
+    ) -> JobPlan {
         let spec = &version.spec;
         let name = &spec.name;
         let exists = self.is_active(name);
-        let mut run = DryRun::new(self, &version);
+        let size = if *spec.every_agent { self.matching_agents(spec).len() as u32 } else { spec.size() };
+        let mut run = DryRun::new(self, version, size, std::mem::take(free));
         let is_running_batch = exists && spec.kind() == JobKind::Batch;
         let done = if is_running_batch { self.tables.jobs[name].tally.done.count() as usize } else { 0 };
         let size = self.planned_size(&version);
@@ -175,7 +193,9 @@ impl Jobs {
             wait = wait
                 .map(|wait| self.with_place(wait, &demand, || *queue.insert(self.place_of_further(&demand))));
         }
-        let wait = wait.or_else(|| self.explain_unmet_dependency(spec).filter(|_| !exists));
+        let wait = wait.or_else(|| {
+            self.explain_unmet_dependency(spec).filter(|_| !exists && spec.application.is_none())
+        });
         let mut placements = BTreeMap::new();
         for (agent_id, count) in &run.placed {
             *placements.entry(self.queue.fleet.visit(agent_id).info().hostname.clone()).or_default() += count;
@@ -185,7 +205,8 @@ impl Jobs {
             placements.clear();
         }
         let problem = missing_feature.or(wait.map(|wait| wait.message));
-        Ok(JobPlan {
+        *free = run.free;
+        JobPlan {
             name: name.clone(),
             exists,
             changes: if exists { spec.changes_since(&self.current(name).spec) } else { Vec::new() },
@@ -196,7 +217,7 @@ impl Jobs {
             queue,
             fits: problem.is_none(),
             message: problem.unwrap_or_default(),
-        })
+        }
     }
 
     /// Returns an old task of a service without which a waiting one could start, if the waiting one cannot otherwise.

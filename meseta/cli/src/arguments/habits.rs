@@ -22,9 +22,11 @@ const NOUNS: Translations = &[
 
 /// Verbs that mean the same with any noun.
 const ACTIONS: Translations = &[
-    ("apply up run start update", "submit FILE"),
+    ("up", "up"),
+    ("down", "down"),
+    ("apply run start update", "submit FILE"),
     ("diff validate", "plan FILE"),
-    ("down cancel", "stop JOB"),
+    ("cancel", "stop JOB"),
     ("undo revert", "rollback JOB"),
     ("restart", "restart JOB"),
     ("history", "history JOB"),
@@ -151,7 +153,7 @@ mod tests {
             ("node status", "'meseta agents show'"),
             ("describe deployment/web", "'meseta job status'"),
             ("rollout undo web", "'meseta rollback JOB'"),
-            ("compose up -d", "'meseta submit FILE'"),
+            ("compose up -d", "'meseta up'"),
             ("alloc logs a", "'meseta logs JOB'"),
             ("job validate a", "'meseta plan FILE'"),
             ("qstat -u ann", "'meseta queue'"),

@@ -6,6 +6,7 @@
 //!
 //! The commands therefore use plain derives of clap, and all follow the same conventions.
 
+mod applications;
 mod errors;
 pub(crate) mod grammar;
 mod habits;
@@ -45,7 +46,7 @@ impl CommandLine {
         let program = arguments.next().unwrap_or_default();
         let words = arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
         let words = old_names::expand(root, program.as_ref(), words)?;
-        let selection = grammar::select(root, words)?;
+        let selection = applications::redirect(root, grammar::select(root, words)?);
         let definition = root.find_subcommand(&selection.path[0]).cloned();
         let definition =
             definition.ok_or_else(|| usage(format!("unknown command '{}'", selection.path[0])))?;

@@ -17,7 +17,7 @@ mod quota;
 mod recovery;
 mod resolve;
 mod role;
-mod secret;
+pub(crate) mod secret;
 mod team;
 mod token;
 mod top;

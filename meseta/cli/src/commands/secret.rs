@@ -15,7 +15,7 @@ use crate::connection::ConnectionArgs;
 use crate::output::{Listing, print, print_progress};
 
 /// Maximum size of a value that is read, in bytes. The master accepts less, and its error names the limit.
-const MAX_INPUT_BYTES: u64 = 80 << 10;
+pub(crate) const MAX_INPUT_BYTES: u64 = 80 << 10;
 
 /// The verbs of `meseta secret`.
 #[derive(Debug, Subcommand)]
@@ -100,7 +100,8 @@ fn qualified(argument: &str, flag: Option<String>) -> SecretName {
     }
 }
 
-fn request(
+/// Returns the request that stores a text or binary data.
+pub(crate) fn request(
     SecretName { name, team }: SecretName,
     value: Vec<u8>,
     principals: Option<Vec<String>>,

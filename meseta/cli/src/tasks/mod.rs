@@ -6,12 +6,14 @@
 //! | `scheduler` | the connection to the scheduler of jobs |
 //! | `workplace` | the directory and the environment for a job on a shared file system |
 //! | `project` | uploads and results, for a job without a shared file system |
+//! | `application` | `up` and `down`, for several jobs in one file |
 //! | `lookup` | which tasks a name stands for |
 //! | `follower` | copies the output of tasks, for `run` and `logs` |
 //! | `console` | connects a terminal to a container, for `exec` and `attach` |
 //! | `container`, `tunnel` | start commands and open connections inside a container |
 //! | all others | one command each |
 
+pub(crate) mod application;
 mod console;
 mod container;
 mod cp;
@@ -63,6 +65,10 @@ pub enum TaskCommand {
     Submit(Box<submit::SubmitArgs>),
     /// Preview a submission; fail if there is no room for the job now
     Plan(Box<submit::PlanArgs>),
+    /// Start or update an application or a Compose file
+    Up(Box<application::UpArgs>),
+    /// Stop and remove an application, and keep its data
+    Down(Box<application::DownArgs>),
     /// List waiting jobs with their positions and estimated start times
     Queue(job::JobViewArgs),
     /// Inspect, scale, hold, restart, roll back or stop jobs
@@ -135,6 +141,8 @@ impl TaskCommand {
             Self::Submit(arguments) | Self::Job(JobVerb::Submit(arguments)) => arguments.run(),
             Self::Plan(arguments) | Self::Job(JobVerb::Plan(arguments)) => arguments.run(),
             Self::Job(JobVerb::Own(command)) => command.run(),
+            Self::Up(arguments) => arguments.run(),
+            Self::Down(arguments) => arguments.run(),
             Self::Queue(view) => view.show_queue(),
             Self::Events(arguments) => arguments.run(),
             Self::Notify(verb) => verb.run(),

@@ -53,13 +53,21 @@ impl SchedulerArgs {
         Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()).with_team(self.team.selected()?))
     }
 
+    /// Returns the team of the flag `--team`, which replaces that of a file.
+    pub(super) fn team_flag(&self) -> Option<&TeamName> {
+        self.team.team.as_ref()
+    }
+
     /// Returns the request for a job. The flag `--team` replaces the team of its file.
     pub(super) fn submission(&self, mut job: JobSpec) -> SubmitRequest {
         job.team = self.team.team.clone().or(job.team);
-        // Without any name, the job of an administrator would run as root.
-        let own = || own_user().unwrap_or_else(|| Uid::effective().to_string());
-        SubmitRequest { default_user: job.user.is_empty().then(own), ..SubmitRequest::new(job) }
+        SubmitRequest { default_user: job.user.is_empty().then(default_user), ..SubmitRequest::new(job) }
     }
+}
+
+/// Returns the account for jobs that name none. Without any name, the job of an administrator would run as root.
+pub(super) fn default_user() -> String {
+    own_user().unwrap_or_else(|| Uid::effective().to_string())
 }
 
 /// Returns the name of the user that runs this process, if it has one.

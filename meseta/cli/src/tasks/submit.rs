@@ -16,7 +16,8 @@ use crate::output::{Format, print, print_progress};
 /// The arguments of `meseta plan`, which `meseta submit` has too.
 #[derive(Debug, Args)]
 pub struct PlanArgs {
-    /// Job file in TOML or JSON, or a script, which may have #SBATCH lines
+    /// Job file in TOML or JSON, or a script, which may have #SBATCH lines. An application file or a Compose file takes
+    /// the flags of 'meseta up' instead of those below
     #[arg(value_name = "FILE")]
     path: Option<PathBuf>,
     /// Program to run, and its arguments

@@ -17,39 +17,59 @@ pub(super) fn malformed(text: &str, message: &str, span: Option<Range<usize>>) -
     let document: Option<Value> =
         if is_json(text) { serde_json::from_str(text).ok() } else { toml::from_str(text).ok() };
     let mut problems = match document {
-        Some(document) => FileOutline::with(text, |outline| {
-            let mut search = ProblemSearch { text, outline, problems: Vec::new(), inspected: 0 };
-            search.inspect_table(&[], &document, FieldShape::of_job());
-            search.problems
-        }),
+        Some(document) => find_problems(text, &[], &document),
         None => habits::foreign_format(text).into_iter().collect(),
     };
     if problems.is_empty() {
-        let mut problem = FileProblem::new(text, span, message, None);
-        let line = problem.place.and_then(|place| text.lines().nth(place.line - 1));
-        problem.remedy = line.filter(|_| !is_json(text)).and_then(habits::syntax_remedy);
-        problems.push(problem);
+        problems.push(syntax_problem(text, message, span));
     }
-    problems.sort_by_key(|problem| problem.place);
     JobFileError { problems }
+}
+
+/// Explains a job at a path of a larger file, which serde has rejected with this message.
+pub(crate) fn malformed_part(text: &str, root: &[PathStep<'_>], job: &Value, message: &str) -> JobFileError {
+    let problems = find_problems(text, root, job);
+    if problems.is_empty() { problem_at(text, root, message) } else { JobFileError { problems } }
+}
+
+fn find_problems(text: &str, root: &[PathStep<'_>], job: &Value) -> Vec<FileProblem> {
+    FileOutline::with(text, |outline| {
+        let mut search = ProblemSearch { text, outline, root, problems: Vec::new(), inspected: 0 };
+        search.inspect_table(&[], job, FieldShape::of_job());
+        search.problems.sort_by_key(|problem| problem.place);
+        search.problems
+    })
+}
+
+/// Describes an error of the parser, with the repaired line if that is obvious.
+pub(crate) fn syntax_problem(text: &str, message: &str, span: Option<Range<usize>>) -> FileProblem {
+    let mut problem = FileProblem::new(text, span, message, None);
+    let line = problem.place.and_then(|place| text.lines().nth(place.line - 1));
+    problem.remedy = line.filter(|_| !is_json(text)).and_then(habits::syntax_remedy);
+    problem
+}
+
+/// Locates a sentence about a field. A remedy follows its first colon.
+pub(crate) fn problem_at(text: &str, path: &[PathStep<'_>], sentence: &str) -> JobFileError {
+    let span = FileOutline::with(text, |outline| outline.find(path)).map(|spans| spans.name);
+    let mut parts = sentence.splitn(2, ": ");
+    let message = parts.next().unwrap_or_default();
+    JobFileError { problems: vec![FileProblem::new(text, span, message, parts.next().map(str::to_owned))] }
 }
 
 impl SpecError {
     /// Locates the error in the file from which the job was read.
     pub fn in_file(&self, text: &str) -> JobFileError {
         let path: Vec<_> = self.field.split('.').map(PathStep::Field).collect();
-        let span = FileOutline::with(text, |outline| outline.find(&path)).map(|spans| spans.name);
-        let mut parts = self.problem.splitn(2, ": ");
-        let message = format!("'{}' {}", self.field, parts.next().unwrap_or_default());
-        JobFileError {
-            problems: vec![FileProblem::new(text, span, &message, parts.next().map(str::to_owned))],
-        }
+        problem_at(text, &path, &self.to_string())
     }
 }
 
 struct ProblemSearch<'a> {
     text: &'a str,
     outline: &'a FileOutline<'a>,
+    /// The path of the job in the file.
+    root: &'a [PathStep<'a>],
     problems: Vec<FileProblem>,
     inspected: usize,
 }
@@ -65,7 +85,7 @@ impl ProblemSearch<'_> {
             if let Some(field) = shape.field(name) {
                 self.inspect(&path, value, field);
             } else if !self.is_exhausted() {
-                let span = self.outline.find(&path).map(|spans| spans.name);
+                let span = self.outline.find(&[self.root, path.as_slice()].concat()).map(|spans| spans.name);
                 let message = format!("unknown field '{}'", dotted(&path));
                 let remedy = habits::field_remedy(&dotted(table), shape, name);
                 self.problems.push(FileProblem::new(self.text, span, &message, Some(remedy)));
@@ -96,14 +116,14 @@ impl ProblemSearch<'_> {
             Some(expected) => format!("{each}'{field}' must be {expected}"),
             None => error.to_string(),
         };
-        let span = self.outline.find(path).map(|spans| spans.value);
+        let span = self.outline.find(&[self.root, path].concat()).map(|spans| spans.value);
         let remedy = habits::value_remedy(&field, value).or_else(|| other_notation(path, value));
         self.problems.push(FileProblem::new(self.text, span, &message, remedy));
     }
 }
 
 /// Reads a job that has nothing but one value.
-fn read_alone(path: &[PathStep<'_>], value: &Value) -> serde_json::Result<JobSpec> {
+pub(crate) fn read_alone(path: &[PathStep<'_>], value: &Value) -> serde_json::Result<JobSpec> {
     serde_json::from_value(path.iter().rev().fold(value.clone(), |inner, step| match *step {
         PathStep::Field(name) => Value::from_iter([(name, inner)]),
         PathStep::Item(_) => Value::Array(vec![inner]),

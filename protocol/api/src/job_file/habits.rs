@@ -96,8 +96,8 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
         .note("or remove the field, because 'meseta logs' shows all output"),
     habit("containers init_containers", r#"sidecars = [{ name = "proxy", image = "envoy" }]"#)
         .note("the main container is the job itself"),
-    habit("services group task spec api_version version", r#"name = "web""#)
-        .note("a file describes one job, with its fields at the top, as 'meseta job init' shows"),
+    habit("jobs services group task spec api_version version", r#"name = "web""#)
+        .note("a file describes one job, with its fields at the top; 'meseta up' starts several"),
     habit("cpu cores", "cpus = 0.5")
         .within("resources limits")
         .note("the number counts cores, not MHz or millicores"),
@@ -249,8 +249,11 @@ pub(super) fn foreign_format(text: &str) -> Option<FileProblem> {
     signs.into_iter().find_map(|(sign, format)| {
         let start = if head.starts_with(sign) { 0 } else { head.find(&format!("\n{sign}"))? + 1 };
         let message = format!("this looks like {format}, but a job file is TOML or JSON");
-        let remedy =
-            "'meseta job init' writes a file to start from, and docs/job-files.md translates the fields";
+        let remedy = if sign == "services:" {
+            "start it with 'meseta up FILE', which takes none of the flags for single jobs"
+        } else {
+            "'meseta job init' writes a file to start from, and docs/job-files.md translates the fields"
+        };
         Some(FileProblem::new(text, Some(start..start + sign.len()), &message, Some(remedy.to_owned())))
     })
 }

@@ -49,6 +49,7 @@ impl BeforeUpdate {
             every_agent: Since::default(),
             autoscale: Since::default(),
             ingress: Since::default(),
+            files: service.files.clone(),
             ..service.task_fields()
         };
         if let Some(size) = &self.resources {
@@ -57,7 +58,7 @@ impl BeforeUpdate {
         }
         job.secrets.retain(|name, _| !self.env.contains_key(name));
         job.env.extend(self.env.clone());
-        job.volumes.retain(|volume| volume.size.is_none());
+        job.volumes.retain(|volume| volume.size.is_none() || volume.name.is_some() || volume.tmpfs);
         for sidecar in &mut job.sidecars {
             sidecar.health = None;
             sidecar.ready.take_if(|check| check.command.is_none());

@@ -7,7 +7,7 @@ use toml::de::{DeTable, DeValue};
 
 /// A step from a table or a list to one of its values.
 #[derive(Clone, Copy)]
-pub(super) enum PathStep<'a> {
+pub(crate) enum PathStep<'a> {
     Field(&'a str),
     Item(usize),
 }

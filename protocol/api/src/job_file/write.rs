@@ -23,14 +23,20 @@ impl JobKind {
 }
 
 impl JobSpec {
+    /// Returns the job without any default, also within its lists and tables.
+    pub(crate) fn to_pruned_json(&self) -> Value {
+        let mut job = self.to_json();
+        prune(&mut job, FieldShape::of_job());
+        self.restore_written_size(&mut job);
+        job
+    }
+
     /// Returns the job as a file in TOML, without the fields that have their defaults.
     ///
     /// # Errors
     /// The job has a number that TOML cannot express.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        let mut job = self.to_json();
-        prune(&mut job, FieldShape::of_job());
-        self.restore_written_size(&mut job);
+        let mut job = self.to_pruned_json();
         let mut text = String::new();
         for name in ["name", "type", "image", "command"] {
             if let Some(value) = job.as_object_mut().and_then(|fields| fields.remove(name)) {

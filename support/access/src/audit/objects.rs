@@ -127,6 +127,7 @@ impl AuditedObjects {
 fn subject_of<'a>(path: &'a [&'a str]) -> (&'a str, &'a [&'a str]) {
     match path {
         ["meseta", "v1", "jobs", "notifications", ..] => ("notification", &[]),
+        ["meseta", "v1", "jobs", "applications", ..] => ("application", &[]),
         ["meseta", "v1", plural, ..] => (plural.trim_end_matches('s'), &[]),
         ["v2", "apps" | "pods" | "queue", name @ .., "restart" | "tasks" | "delay"]
         | ["v2", "apps" | "pods", name @ ..]

@@ -30,7 +30,7 @@ fn read_text(source: impl Read, max_bytes: usize) -> io::Result<String> {
 }
 
 /// Reads the description of a job in any format. The path `-` is the standard input.
-pub(super) fn read_description(path: &Path) -> io::Result<String> {
+pub(in crate::tasks) fn read_description(path: &Path) -> io::Result<String> {
     if path == Path::new("-") {
         read_text(io::stdin(), MAX_JOB_FILE_BYTES)
     } else {

@@ -30,6 +30,7 @@ use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobFile;
+pub(super) use self::files::read_description;
 use self::upload::UploadFlags;
 pub(super) use self::upload::{UploadMode, Uploader};
 use self::values::PortRoute;

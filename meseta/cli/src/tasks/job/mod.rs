@@ -15,11 +15,12 @@ use protocol::JobClass;
 use protocol::notation::Span;
 
 pub use self::show::job_listing;
-pub(super) use self::show::{headline, plan_text};
+pub(super) use self::show::{headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
-pub(super) use self::wait::{wait_for_all, wait_for_status};
+pub(super) use self::wait::{exit_status, wait_for_all, wait_for_status};
+use super::application::{application_in_file, application_listing};
 use super::scheduler::SchedulerArgs;
-use crate::exit::usage;
+use crate::exit::{self, not_found, usage};
 use crate::output::{Format, ListArgs, Listing, print};
 
 /// The verbs of `meseta job` that are no commands of their own.
@@ -32,7 +33,7 @@ pub enum JobCommand {
     },
     /// Show a job, its tasks, and why it is waiting
     Status {
-        /// The job to describe (default: list all)
+        /// The job to describe, or the name or the file of an application (default: list all jobs)
         #[arg(value_name = "JOB")]
         name: Option<JobId>,
         #[command(flatten)]
@@ -259,9 +260,7 @@ impl JobCommand {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List { view } | Self::Status { name: None, view } => view.show(job_listing),
-            Self::Status { name: Some(name), view } => {
-                view.show(|client| show::status(client, &name, &view.list))
-            }
+            Self::Status { name: Some(name), view } => view.show_status(&name),
             Self::History { name: None, view } => view.show(show::ended_jobs),
             Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
             Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
@@ -317,6 +316,24 @@ impl JobCommand {
 impl JobViewArgs {
     pub(super) fn show_queue(&self) -> anyhow::Result<ExitCode> {
         self.show(queue::listing)
+    }
+
+    /// Shows a job, or else an application.
+    fn show_status(&self, name: &JobId) -> anyhow::Result<ExitCode> {
+        let of_file = application_in_file(name, self.scheduler.team_flag())?;
+        self.show(|client| {
+            let missing = match &of_file {
+                Some(name) => {
+                    not_found(format!("the application '{name}' has no jobs; 'meseta up' starts it"))
+                }
+                None => match show::status(client, name, &self.list) {
+                    Err(error) if exit::status_of(&error) == exit::NOT_FOUND => error,
+                    result => return result,
+                },
+            };
+            let status = client.find_application(of_file.as_ref().unwrap_or(name))?.ok_or(missing)?;
+            application_listing(client, &status)
+        })
     }
 
     fn show(&self, fetch: impl Fn(&Client) -> anyhow::Result<Listing>) -> anyhow::Result<ExitCode> {

@@ -72,7 +72,7 @@ pub(in crate::tasks) fn headline(job: &JobSummary) -> String {
     single_line(&parts.join("; "))
 }
 
-fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
+pub(in crate::tasks) fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
     let jobs: Vec<&JobSummary> = jobs.collect();
     // The cluster of one person shows nothing of teams.
     let shows_owners = jobs.iter().any(|job| !job.team.is_default());

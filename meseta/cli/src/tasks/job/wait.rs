@@ -45,7 +45,7 @@ impl FailureLog {
 }
 
 /// Returns the exit status for a job that needs no further waiting.
-fn exit_status(job: &JobSummary) -> Option<u8> {
+pub(in crate::tasks) fn exit_status(job: &JobSummary) -> Option<u8> {
     match job.state {
         JobState::Succeeded => Some(0),
         JobState::Failed | JobState::Stopped => Some(job.exit_status.clamp(1, 255) as u8),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::job_file::{JobKind, parse_time};
-use api::jobs::JobSummary;
+use api::jobs::{JobId, JobSummary};
 use clap::Args;
 use client::Client;
 use libactor::Clock;
@@ -15,6 +15,7 @@ use protocol::output::Stream;
 use protocol::{AgentId, FrameworkId, TaskId, TaskState, UnixTime};
 
 use self::selection::Wanted;
+use super::application::{ApplicationFlags, application_in_file, default_files};
 use super::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
 use super::job::headline;
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
@@ -28,9 +29,13 @@ const MAX_MISSES: u32 = 60;
 /// The arguments of `meseta logs`.
 #[derive(Debug, Args)]
 pub struct LogsArgs {
-    /// Tasks or jobs; 'meseta ps --all' lists the tasks
-    #[arg(value_name = "TASK|JOB", required = true)]
+    /// Tasks, jobs, or the names or files of applications; 'meseta ps --all' lists the tasks (default: the application
+    /// in the current directory)
+    #[arg(value_name = "TASK|JOB")]
     names: Vec<String>,
+    /// The applications that the arguments stand for.
+    #[arg(skip)]
+    applications: Vec<JobId>,
     /// Keep printing until all tasks have ended, including matching tasks that start later
     #[arg(short, long)]
     follow: bool,
@@ -77,9 +82,50 @@ fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
 }
 
 impl LogsArgs {
-    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+    /// Returns the arguments that print the last lines of a task.
+    pub(super) fn tail_of(task: String, lines: u64, scheduler: SchedulerArgs) -> Self {
+        Self {
+            names: vec![task],
+            applications: Vec::new(),
+            follow: false,
+            tail: Some(lines),
+            since: None,
+            timestamps: false,
+            previous: false,
+            stdout: false,
+            stderr: false,
+            prefix: None,
+            all: false,
+            framework: FrameworkArg { framework: None },
+            scheduler,
+        }
+    }
+
+    /// Moves the arguments that stand for applications out of the names. A job has precedence.
+    fn find_applications(&mut self, client: &Client) -> anyhow::Result<()> {
+        if self.names.is_empty() {
+            self.applications.push(ApplicationFlags::default().identify(self.scheduler.team_flag())?);
+        }
+        for name in std::mem::take(&mut self.names) {
+            let id = JobId::from(name.as_str());
+            if let Some(application) = application_in_file(&name, self.scheduler.team_flag())? {
+                self.applications.push(application);
+            } else if client.find_job(&id)?.is_none() && client.find_application(&id)?.is_some() {
+                self.applications.push(id);
+            } else {
+                self.names.push(name);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let wanted = self.wanted()?;
+        if self.names.is_empty() && default_files().is_empty() {
+            return Err(usage("<TASK|JOB>... is missing, and this directory has no application"));
+        }
         let client = self.scheduler.connect()?;
+        self.find_applications(&client)?;
         let mut names = self.first_names(&client, wanted)?;
         let mut followed = Followed::new(&names);
         let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
@@ -136,7 +182,17 @@ impl LogsArgs {
 
     fn find_all(&self, client: &Client) -> anyhow::Result<Vec<Named>> {
         let framework = self.framework.framework.as_deref();
-        self.names.iter().map(|name| Named::find(client, name, framework)).collect()
+        let mut all = Vec::new();
+        for name in &self.names {
+            all.push(Named::find(client, name, framework)?);
+        }
+        for name in &self.applications {
+            for job in client.find_application(name)?.into_iter().flat_map(|status| status.jobs) {
+                let tasks = NamedTasks::find(client, &job.name.exact(), framework)?;
+                all.push(Named { job: Some(job), tasks });
+            }
+        }
+        Ok(all)
     }
 
     /// Looks up all arguments. With `--follow`, it waits for the first task of a job.
@@ -146,9 +202,15 @@ impl LogsArgs {
             let names = self.find_all(client)?;
             let without_tasks: Vec<&Named> =
                 names.iter().filter(|named| named.select(wanted).is_empty()).collect();
-            if let Some(named) =
-                without_tasks.iter().find(|named| named.unfinished_job().is_none() || !self.follow)
-            {
+            if names.is_empty() {
+                return Err(not_found("the application has no jobs; 'meseta up' starts it"));
+            }
+            // The jobs of an application need not all have tasks.
+            let required = if without_tasks.len() < names.len() { self.names.len() } else { names.len() };
+            let is_hopeless = |named: &&Named| {
+                named.select(wanted).is_empty() && (named.unfinished_job().is_none() || !self.follow)
+            };
+            if let Some(named) = names[..required].iter().find(is_hopeless) {
                 return Err(named.missing(wanted));
             }
             if without_tasks.len() < names.len() {

@@ -1,0 +1,237 @@
+//! The paths for applications. The docstrings of the handlers are the descriptions in the OpenAPI document.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use access::ActionKind;
+use api::ApiError;
+use api::application::{
+    self, ApplicationError, ApplicationPlan, ApplicationReceipt, ApplicationStatus, DownRequest,
+    MAX_APPLICATION_JOBS, MemberEffect, UpRequest, check_application_name,
+};
+use api::job_file::JobId;
+use api::jobs::{JobQuery, SubmitRequest};
+use protocol::TeamName;
+use router::{Failure, Json, Query};
+use utoipa::OpenApi;
+
+use super::routes::with_agents;
+use super::secrets::NeededSecrets;
+use super::views::{self, Depth};
+use super::{Caller, ClientSession, Scheduler, Timing};
+use crate::core::{Refusal, Submission};
+use crate::limits::AGENTS_AGE;
+
+#[derive(OpenApi)]
+#[openapi(paths(status, plan, up, down))]
+pub(super) struct ApplicationsApi;
+
+impl From<ApplicationError> for Refusal {
+    fn from(error: ApplicationError) -> Self {
+        Self::Invalid(error.to_string())
+    }
+}
+
+/// A response that still lacks the facts about secrets, which only a handler can look up.
+struct SecretsToCheck<T> {
+    response: T,
+    secrets: BTreeMap<JobId, NeededSecrets>,
+}
+
+impl<T> SecretsToCheck<T> {
+    fn missing(&self, scheduler: &dyn Scheduler) -> Vec<String> {
+        let explain = |(name, needed): (&JobId, &NeededSecrets)| {
+            Some(format!("the job '{name}' {}", needed.explain_missing(scheduler)?))
+        };
+        self.secrets.iter().filter_map(explain).collect()
+    }
+}
+
+/// Returns the team in the name of an application, if it has one.
+fn named_team(name: &JobId) -> Result<Option<TeamName>, Refusal> {
+    let invalid = || Refusal::from(ApplicationError::Name(name.to_string()));
+    check_application_name(name.base())?;
+    if name.is_run() {
+        return Err(invalid());
+    }
+    name.named_team().map(str::parse).transpose().map_err(|_| invalid())
+}
+
+/// Gives all jobs the name and the team of their application.
+fn enroll(request: &mut UpRequest) -> Result<(), Refusal> {
+    let team = named_team(&request.name)?;
+    if !(1..=MAX_APPLICATION_JOBS).contains(&request.jobs.len()) {
+        return Err(ApplicationError::Size.into());
+    }
+    for job in &mut request.jobs {
+        let own = job.application.get_or_insert_with(|| request.name.base().to_owned());
+        if own.as_str() != request.name.base() || job.named_team().is_some() {
+            let problem =
+                format!("the job '{:.200}' names a team or another application; remove that", job.name);
+            return Err(Refusal::Invalid(problem));
+        }
+        job.team.clone_from(&team);
+    }
+    Ok(())
+}
+
+impl Refusal {
+    fn of_job(mut self, name: &JobId) -> Self {
+        let (Self::Unknown(text) | Self::Invalid(text) | Self::Conflict(text) | Self::Forbidden(text)) =
+            &mut self;
+        text.insert_str(0, &format!("{name:.200}: "));
+        self
+    }
+}
+
+impl Caller<'_> {
+    /// Returns the stored name of an application. Unlike the lookup of a job, this never searches other teams.
+    fn application_name(&self, given: &JobId) -> Result<JobId, Refusal> {
+        Ok(given.in_team(&named_team(given)?.unwrap_or_else(|| self.home_team())))
+    }
+
+    fn application_status(&self, given: &JobId) -> Result<ApplicationStatus, Refusal> {
+        let unknown = || Refusal::Unknown(format!("there is no application '{given:.200}'"));
+        let name = self.application_name(given).map_err(|_| unknown())?;
+        let mut jobs = Vec::new();
+        for job in self.jobs.application_jobs(&name).iter().filter(|job| self.is_visible(job)) {
+            let depth =
+                if jobs.len() < MAX_APPLICATION_JOBS { Depth::InspectAgents } else { Depth::RecordsOnly };
+            jobs.push(views::summary(self.jobs, job, depth));
+        }
+        let volumes = self.visible_volumes(&name);
+        if jobs.is_empty() && volumes.is_empty() {
+            return Err(unknown());
+        }
+        Ok(ApplicationStatus { name, jobs, volumes })
+    }
+
+    fn visible_volumes(&self, name: &JobId) -> Vec<JobId> {
+        let is_stranger = self.policy.separates_teams() && self.may_view_team(&name.team()).is_err();
+        if is_stranger || self.own_job.is_some() {
+            return Vec::new();
+        }
+        self.jobs.application_volumes(&name.team(), name.base())
+    }
+
+    /// Checks that the client may replace the present jobs of an application by the requested ones.
+    fn read_application(
+        &self,
+        name: &JobId,
+        request: UpRequest,
+    ) -> Result<SecretsToCheck<Vec<Submission>>, Refusal> {
+        self.require(ActionKind::Deploy, None, &name.team())?;
+        for job in self.jobs.application_jobs(name) {
+            self.may_change(&job)?;
+        }
+        let mut read = SecretsToCheck { response: Vec::new(), secrets: BTreeMap::new() };
+        for job in request.jobs {
+            let name = job.name.clone();
+            let single =
+                SubmitRequest { default_user: request.default_user.clone(), ..SubmitRequest::new(job) };
+            let submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
+            read.secrets.insert(name, NeededSecrets::of(&submission).without(&request.own_secrets));
+            read.response.push(submission);
+        }
+        Ok(read)
+    }
+
+    fn plan_application(&mut self, request: UpRequest) -> Result<SecretsToCheck<ApplicationPlan>, Refusal> {
+        let name = self.application_name(&request.name)?;
+        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
+        Ok(SecretsToCheck { response: self.jobs.plan_application(&name, submissions)?, secrets })
+    }
+
+    fn start_application(
+        &mut self,
+        request: UpRequest,
+    ) -> Result<SecretsToCheck<ApplicationReceipt>, Refusal> {
+        let name = self.application_name(&request.name)?;
+        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
+        let jobs = self.jobs.start_application(&name, submissions)?;
+        let volumes = self.visible_volumes(&name);
+        let mut warnings = Vec::new();
+        for job in
+            jobs.iter().filter(|job| matches!(job.effect, MemberEffect::Started | MemberEffect::Updated))
+        {
+            let warning =
+                self.jobs.recovery_notice(&job.name).or_else(|| self.jobs.why_impossible(&job.name));
+            warnings.extend(warning.map(|warning| format!("{}: {warning}", job.name)));
+        }
+        Ok(SecretsToCheck { response: ApplicationReceipt { name, jobs, volumes, warnings }, secrets })
+    }
+
+    fn remove_application(&mut self, request: &DownRequest) -> Result<ApplicationReceipt, Refusal> {
+        let name = self.application_name(&request.name)?;
+        self.require(ActionKind::Deploy, None, &name.team())?;
+        for job in self.jobs.application_jobs(&name) {
+            self.may_stop(&job)?;
+            if request.volumes {
+                self.may_wipe(&job)?;
+            }
+        }
+        if request.volumes {
+            self.may_wipe_application(&name.team(), name.base())?;
+        }
+        let jobs = self.jobs.remove_application(&name, request.volumes);
+        let volumes = self.visible_volumes(&name);
+        Ok(ApplicationReceipt { name, jobs, volumes, warnings: Vec::new() })
+    }
+}
+
+/// Lists the jobs and the named volumes of an application.
+#[utoipa::path(get, path = application::STATUS, tag = "jobs", operation_id = "describe_application", params(JobQuery),
+    responses((status = OK, body = ApplicationStatus), (status = "default", body = ApiError)))]
+pub(super) async fn status(
+    session: ClientSession,
+    Query(query): Query<JobQuery>,
+) -> Result<Json<ApplicationStatus>, Failure> {
+    session.ask(with_agents(AGENTS_AGE), move |caller| caller.application_status(&query.name)).await
+}
+
+/// Previews the changes to an application.
+#[utoipa::path(post, path = application::PLAN, tag = "jobs", operation_id = "plan_application", request_body = UpRequest,
+    responses((status = OK, body = ApplicationPlan), (status = "default", body = ApiError)))]
+pub(super) async fn plan(
+    session: ClientSession,
+    Json(mut request): Json<UpRequest>,
+) -> Result<Json<ApplicationPlan>, Failure> {
+    enroll(&mut request).map_err(ApiError::from)?;
+    let scheduler = session.scheduler.clone();
+    let Json(plan) =
+        session.ask(with_agents(Duration::ZERO), |caller| caller.plan_application(request)).await?;
+    Ok(Json(ApplicationPlan { missing_secrets: plan.missing(&*scheduler), ..plan.response }))
+}
+
+/// Creates or updates an application.
+///
+/// The scheduler accepts all jobs or none. It removes the application's other jobs, but never their data.
+#[utoipa::path(post, path = application::UP, tag = "jobs", operation_id = "start_application", request_body = UpRequest,
+    responses((status = OK, body = ApplicationReceipt), (status = "default", body = ApiError)))]
+pub(super) async fn up(
+    session: ClientSession,
+    Json(mut request): Json<UpRequest>,
+) -> Result<Json<ApplicationReceipt>, Failure> {
+    enroll(&mut request).map_err(ApiError::from)?;
+    for job in &request.jobs {
+        session.clone().secure_uploads(job).await?;
+    }
+    let scheduler = session.scheduler.clone();
+    let Json(mut started) =
+        session.ask(with_agents(Duration::ZERO), |caller| caller.start_application(request)).await?;
+    let missing = started.missing(&*scheduler);
+    started.response.warnings.extend(missing);
+    Ok(Json(started.response))
+}
+
+/// Stops and removes the jobs of an application.
+///
+/// All jobs stop at once. Unless you set `volumes`, the data remains for the next start of the application.
+#[utoipa::path(post, path = application::DOWN, tag = "jobs", operation_id = "remove_application", request_body = DownRequest,
+    responses((status = OK, body = ApplicationReceipt), (status = "default", body = ApiError)))]
+pub(super) async fn down(
+    session: ClientSession,
+    Json(request): Json<DownRequest>,
+) -> Result<Json<ApplicationReceipt>, Failure> {
+    session.ask(Timing::default(), move |caller| caller.remove_application(&request)).await
+}

@@ -1,0 +1,125 @@
+//! `meseta down`: stops the jobs of an application in reverse order, and removes them.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use api::application::{ApplicationReceipt, ApplicationStatus, MemberEffect, start_order};
+use api::jobs::{JobAction, JobId, JobState};
+use clap::Args;
+use client::Client;
+
+use super::source::{ApplicationFlags, is_application_file};
+use super::up::change_line;
+use crate::exit::{not_found, usage};
+use crate::output::{Progress, print, print_progress};
+use crate::tasks::job::{JobReportArgs, headline};
+
+/// The arguments of `meseta down`.
+#[derive(Debug, Args)]
+pub struct DownArgs {
+    /// The name or the file of the application (default: the file in the current directory)
+    #[arg(value_name = "APPLICATION|FILE")]
+    target: Option<String>,
+    /// Destroy the data in the application's persistent volumes
+    #[arg(short, long)]
+    volumes: bool,
+    /// Remove the jobs that have left the file, as is always the case
+    #[arg(id = "remove_orphans", long = "remove_orphans", hide = true)]
+    _remove_orphans: bool,
+    #[command(flatten)]
+    source: ApplicationFlags,
+    #[command(flatten)]
+    report: JobReportArgs,
+}
+
+/// Waits for the end of a stopped job, unless that depends on an agent which does not respond.
+fn await_end(client: &Client, name: &JobId) -> anyhow::Result<()> {
+    let mut progress = Progress::transient();
+    while let Some(job) = client.find_job(name)?.filter(|job| job.state == JobState::Stopping) {
+        if job.waiting.is_some() {
+            progress.erase();
+            print_progress("down", &headline(&job));
+            break;
+        }
+        progress.update(&headline(&job), 0, 0);
+        client.pause();
+    }
+    Ok(())
+}
+
+/// Stops each job before those that it depends on.
+fn stop_in_order(client: &Client, status: &ApplicationStatus) -> anyhow::Result<()> {
+    let mut specs = Vec::new();
+    for job in &status.jobs {
+        match client.job(&job.name.exact()) {
+            Err(error) if error.is_not_found() => {}
+            result => specs.push(result?.spec),
+        }
+    }
+    for stage in start_order(&specs)?.iter().rev() {
+        for job in stage {
+            if let Err(error) = client.change_job(&job.name.exact(), JobAction::Stop)
+                && !error.is_not_found()
+            {
+                return Err(error.into());
+            }
+        }
+        for job in stage {
+            await_end(client, &job.name.exact())?;
+        }
+    }
+    Ok(())
+}
+
+impl DownArgs {
+    pub(in crate::tasks) fn run(mut self) -> anyhow::Result<ExitCode> {
+        if let Some(path) = self.target.take_if(|target| is_application_file(Path::new(target))) {
+            self.source.file.insert(0, path.into());
+        }
+        let name: JobId = match self.target.as_deref() {
+            Some(_) if self.source.name.is_some() || !self.source.file.is_empty() => {
+                return Err(usage("name the application or its file, but not both"));
+            }
+            Some(name) => name.into(),
+            None => self.source.identify(self.report.scheduler.team_flag())?,
+        };
+        let client = self.report.connect()?;
+        let mut volumes = Vec::new();
+        if let Some(status) = client.find_application(&name)? {
+            stop_in_order(&client, &status)?;
+            volumes = status.volumes;
+        } else if self.target.is_some() {
+            let remedy = "write NAME@TEAM for another team, or use 'meseta stop' for a job";
+            return Err(not_found(format!("there is no application '{name}'; {remedy}")));
+        }
+        let receipt = client.remove_application(&name, self.volumes)?;
+        print(
+            &self.report.format().structured(&receipt).unwrap_or_else(|| self.describe(&receipt, &volumes)),
+        );
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Describes the fate of the jobs, and of the named volumes that the application had.
+    fn describe(&self, receipt: &ApplicationReceipt, volumes: &[JobId]) -> String {
+        let name = &receipt.name;
+        let mut lines: Vec<String> = receipt.jobs.iter().map(change_line).collect();
+        for volume in volumes {
+            let fate = if !receipt.volumes.contains(volume) {
+                "is being destroyed"
+            } else if self.volumes {
+                "is kept, because another job mounts it"
+            } else {
+                "is kept"
+            };
+            lines.push(format!("volume {volume} {fate}\n"));
+        }
+        let has_data =
+            !volumes.is_empty() || receipt.jobs.iter().any(|job| job.effect == MemberEffect::Stopped);
+        if lines.is_empty() {
+            lines.push(format!("application {name} has no jobs\n"));
+        } else if has_data && !self.volumes {
+            lines.push(format!("'meseta down {name} --volumes' destroys the data\n"));
+        }
+        lines.concat()
+    }
+}

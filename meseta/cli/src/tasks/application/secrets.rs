@@ -1,0 +1,63 @@
+//! The secrets that an application gets from the machine of its submitter.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use api::application::SecretOrigin;
+use api::secrets::SecretName;
+use client::Client;
+use protocol::TeamName;
+
+use super::source::LoadedApplication;
+use crate::commands::secret::{MAX_INPUT_BYTES, request};
+use crate::exit::usage;
+
+/// The values of an application's secrets, by their whole names.
+pub(super) struct LocalSecrets(BTreeMap<String, Vec<u8>>);
+
+fn read_value(origin: &SecretOrigin, directory: &Path) -> anyhow::Result<Vec<u8>> {
+    let value = match origin {
+        SecretOrigin::Value(text) => text.clone().into_bytes(),
+        SecretOrigin::Env(name) => std::env::var_os(name)
+            .with_context(|| format!("the environment variable {name} is not set"))?
+            .into_vec(),
+        SecretOrigin::File(path) => {
+            let mut content = Vec::new();
+            File::open(directory.join(path))
+                .and_then(|file| file.take(MAX_INPUT_BYTES).read_to_end(&mut content))
+                .with_context(|| path.display().to_string())?;
+            content
+        }
+    };
+    ensure!(!value.is_empty(), "its value is empty");
+    Ok(value)
+}
+
+impl LocalSecrets {
+    pub(super) fn read(loaded: &LoadedApplication) -> anyhow::Result<Self> {
+        let mut values = BTreeMap::new();
+        for (name, origin) in &loaded.application.secrets {
+            let value = read_value(origin, &loaded.directory)
+                .map_err(|error| usage(format!("cannot read the secret '{name}': {error:#}")))?;
+            values.insert(loaded.application.whole_name(name), value);
+        }
+        Ok(Self(values))
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    /// Stores the secrets. The master ignores a value that it already has.
+    pub(super) fn store(self, client: &Client, team: &TeamName) -> anyhow::Result<()> {
+        for (name, value) in self.0 {
+            let secret = request(SecretName { name, team: Some(team.to_string()) }, value, None);
+            client.set_secret(&secret).with_context(|| format!("cannot set the secret {}", secret.name))?;
+        }
+        Ok(())
+    }
+}

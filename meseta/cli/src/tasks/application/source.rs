@@ -1,0 +1,177 @@
+//! Finds and reads the files of an application.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use api::application::{
+    Application, ApplicationError, ApplicationFiles, ApplicationText, check_application_name,
+};
+use api::jobs::JobId;
+use clap::Args;
+use protocol::TeamName;
+
+use crate::exit::{invalid_flag, usage};
+use crate::output::snippets::FaultyJobFile;
+use crate::tasks::flags::read_description;
+
+const APPLICATION: &str = "Application";
+/// The files that commands look for in the current directory, in this order.
+const DEFAULT_FILES: [&str; 5] =
+    ["meseta.toml", "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+
+/// The flags that select the files of an application, and set its variables.
+#[derive(Clone, Debug, Default, Args)]
+pub(in crate::tasks) struct ApplicationFlags {
+    /// Application file or Compose file; further files override its fields (default: meseta.toml, compose.yaml or
+    /// docker-compose.yml)
+    #[arg(short, long, value_name = "FILE", help_heading = APPLICATION)]
+    pub(super) file: Vec<PathBuf>,
+    /// Name of the application (default: the name in the file, or else that of its directory)
+    #[arg(short = 'p', long, alias = "project_name", help_heading = APPLICATION)]
+    pub(super) name: Option<String>,
+    /// Set a variable; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", help_heading = APPLICATION)]
+    var: Vec<String>,
+    /// Read variables from a TOML file; may be repeated
+    #[arg(long, value_name = "FILE", help_heading = APPLICATION)]
+    var_file: Vec<PathBuf>,
+    /// Compose files: read variables from this file instead of .env; may be repeated
+    #[arg(long, value_name = "FILE", help_heading = APPLICATION)]
+    env_file: Vec<PathBuf>,
+    /// Compose files: include the services of this profile; may be repeated
+    #[arg(long, value_name = "NAME", help_heading = APPLICATION)]
+    profile: Vec<String>,
+}
+
+/// An application with the place of its local files.
+pub(super) struct LoadedApplication {
+    pub(super) application: Application,
+    /// The directory in which relative paths start.
+    pub(super) directory: PathBuf,
+}
+
+/// The part of an application that a command needs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ReadExtent {
+    /// The name and the team. Required variables may be missing.
+    Identity,
+    Whole,
+}
+
+fn is_compose_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
+}
+
+/// Reports whether a path names a Compose file, or a file in TOML with several jobs.
+pub(crate) fn is_application_file(path: &Path) -> bool {
+    let is_toml = path.extension().is_some_and(|extension| extension == "toml");
+    path.is_file()
+        && (is_compose_file(path) || (is_toml && read_file(path).is_ok_and(|file| file.has_jobs())))
+}
+
+/// Returns the files of the application in the current directory, if it has one.
+pub(crate) fn default_files() -> Vec<PathBuf> {
+    DEFAULT_FILES.into_iter().map(PathBuf::from).filter(|path| path.is_file()).take(1).collect()
+}
+
+/// Returns the name of the application that an argument stands for, if the argument is its file.
+pub(in crate::tasks) fn application_in_file(
+    argument: &str,
+    team: Option<&TeamName>,
+) -> anyhow::Result<Option<JobId>> {
+    if !is_application_file(Path::new(argument)) {
+        return Ok(None);
+    }
+    let flags = ApplicationFlags { file: vec![argument.into()], ..ApplicationFlags::default() };
+    flags.identify(team).map(Some)
+}
+
+fn read_file(path: &Path) -> anyhow::Result<ApplicationText> {
+    let shown = path.display().to_string();
+    let text = read_description(path).map_err(|error| usage(format!("cannot read {shown}: {error}")))?;
+    Ok(ApplicationText { path: shown, text })
+}
+
+/// Converts the mistake of an application into the error of a command.
+pub(super) fn explain(error: ApplicationError) -> anyhow::Error {
+    if let ApplicationError::File { file, error } = error {
+        return FaultyJobFile { path: file.path, text: file.text, error }.into();
+    }
+    usage(error)
+}
+
+/// Returns the name of an application for requests. `team` replaces the team of its file.
+pub(super) fn request_name(application: &Application, team: Option<&TeamName>) -> JobId {
+    let name = JobId::from(application.name.as_str());
+    team.or(application.team.as_ref()).map_or_else(|| name.clone(), |team| name.or_team(team))
+}
+
+impl ApplicationFlags {
+    /// Returns the name of the application for requests. `team` replaces the team of its file.
+    pub(in crate::tasks) fn identify(&self, team: Option<&TeamName>) -> anyhow::Result<JobId> {
+        if let Some(name) =
+            self.name.as_deref().filter(|_| self.file.is_empty() && default_files().is_empty())
+        {
+            return Ok(name.into());
+        }
+        Ok(request_name(&self.load(ReadExtent::Identity)?.application, team))
+    }
+
+    pub(super) fn load(&self, extent: ReadExtent) -> anyhow::Result<LoadedApplication> {
+        let paths = if self.file.is_empty() { default_files() } else { self.file.clone() };
+        let Some(first) = paths.first() else {
+            return Err(usage(
+                "this directory has no meseta.toml, compose.yaml or docker-compose.yml; name a file",
+            ));
+        };
+        if paths.iter().any(|path| is_compose_file(path) != is_compose_file(first)) {
+            return Err(usage("Compose files and files in TOML cannot be combined; use one kind"));
+        }
+        let mut loaded = if is_compose_file(first) {
+            self.load_compose(&paths, extent)?
+        } else {
+            self.load_toml(&paths, extent)?
+        };
+        if let Some(name) = &self.name {
+            loaded.application.name.clone_from(name);
+        }
+        check_application_name(&loaded.application.name)
+            .map_err(|error| usage(format!("{error}; set it in the file, or with --name")))?;
+        Ok(loaded)
+    }
+
+    /// Returns the variables of the files and then those of the flags, which take precedence.
+    fn variables(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut values = BTreeMap::new();
+        for path in &self.var_file {
+            values.extend(read_file(path)?.variables().map_err(explain)?);
+        }
+        for text in &self.var {
+            let (name, value) =
+                text.split_once('=').ok_or_else(|| invalid_flag("var", text, "expected NAME=VALUE"))?;
+            values.insert(name.to_owned(), value.to_owned());
+        }
+        Ok(values)
+    }
+
+    fn load_toml(&self, paths: &[PathBuf], extent: ReadExtent) -> anyhow::Result<LoadedApplication> {
+        if !self.env_file.is_empty() || !self.profile.is_empty() {
+            return Err(usage(
+                "--env_file and --profile are for Compose files; use --var_file, or a further --file",
+            ));
+        }
+        let texts = paths.iter().map(|path| read_file(path)).collect::<anyhow::Result<_>>()?;
+        let files = ApplicationFiles::read(texts, self.variables()?).map_err(explain)?;
+        let read = if extent == ReadExtent::Identity { files.identity() } else { files.application() };
+        let mut application = read.map_err(explain)?;
+        let directory = std::path::absolute(&paths[0])?.with_file_name("").canonicalize()?;
+        if application.name.is_empty() {
+            application.name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        }
+        Ok(LoadedApplication { application, directory })
+    }
+
+    fn load_compose(&self, paths: &[PathBuf], _extent: ReadExtent) -> anyhow::Result<LoadedApplication> {
+        Err(usage(format!("{} is no application file in TOML", paths[0].display())))
+    }
+}

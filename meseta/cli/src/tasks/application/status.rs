@@ -1,0 +1,69 @@
+//! The state and the addresses of an application.
+
+use api::application::ApplicationStatus;
+use api::job_file::JobKind;
+use api::jobs::{JobDetails, JobId};
+use client::Client;
+
+use crate::output::{Listing, single_line};
+use crate::tasks::job::jobs_table;
+
+/// Number of instances whose addresses are listed for a port.
+const SHOWN_INSTANCES: usize = 3;
+
+/// Returns the names of the application's services that have not ended.
+pub(super) fn services(status: &ApplicationStatus) -> Vec<JobId> {
+    let active = status.jobs.iter().filter(|job| job.kind == JobKind::Service && !job.state.has_ended());
+    active.map(|job| job.name.exact()).collect()
+}
+
+/// Returns the ways to reach a service.
+fn addresses_of(job: &JobDetails) -> Vec<String> {
+    let mut addresses: Vec<String> = job.addresses.iter().map(ToString::to_string).collect();
+    let serving = || job.tasks.iter().filter(|task| task.healthy == Some(true) && !task.outdated);
+    for (index, port) in job.spec.ports.iter().enumerate() {
+        if let Some(number) = port.service_port.filter(|_| job.spec.joins_cluster_network()) {
+            let host =
+                serving().next().filter(|_| !*port.loopback).map_or("127.0.0.1", |task| task.host.as_str());
+            addresses.push(format!("{host}:{number} (every agent serves this port)"));
+        } else if !job.spec.is_routed(index) {
+            let of_tasks = serving().filter_map(|task| {
+                Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
+            });
+            addresses.extend(of_tasks.take(SHOWN_INSTANCES));
+        }
+    }
+    addresses
+}
+
+/// Returns a line for each address of the application's services.
+pub(super) fn address_lines(client: &Client, status: &ApplicationStatus) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for name in services(status) {
+        let addresses = match client.job(&name) {
+            Err(error) if error.is_not_found() => continue,
+            result => addresses_of(&result?),
+        };
+        lines
+            .extend(addresses.iter().map(|address| single_line(&format!("{}: {address}", name.canonical()))));
+    }
+    Ok(lines)
+}
+
+/// Returns the jobs of an application, with its failed updates, addresses and volumes as notes.
+pub(in crate::tasks) fn application_listing(
+    client: &Client,
+    status: &ApplicationStatus,
+) -> anyhow::Result<Listing> {
+    let mut listing = jobs_table(status.jobs.iter());
+    for job in &status.jobs {
+        let failure = job.update_failure.iter().filter(|failure| !job.message.contains(*failure));
+        listing.notes.extend(failure.map(|failure| single_line(&format!("{}: {failure}", job.name))));
+    }
+    listing.notes.extend(address_lines(client, status)?);
+    listing.notes.extend(status.volumes.iter().map(|volume| single_line(&format!("volume: {volume}"))));
+    if !listing.notes.is_empty() {
+        listing.notes.insert(0, String::new());
+    }
+    Ok(listing.within(status, "jobs"))
+}

@@ -1,0 +1,115 @@
+//! Requests and responses for whole applications. As for jobs, `NAME@TEAM` selects a team.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize, Serializer};
+use utoipa::ToSchema;
+
+use crate::job_file::{JobId, JobSpec};
+use crate::jobs::{JobPlan, JobSummary};
+
+/// `GET` with a [`JobQuery`](crate::jobs::JobQuery) returns an [`ApplicationStatus`].
+pub const STATUS: &str = "/meseta/v1/jobs/applications/status";
+/// `POST` of an [`UpRequest`] changes nothing, and returns an [`ApplicationPlan`].
+pub const PLAN: &str = "/meseta/v1/jobs/applications/plan";
+/// `POST` of an [`UpRequest`] returns an [`ApplicationReceipt`].
+pub const UP: &str = "/meseta/v1/jobs/applications/up";
+/// `POST` of a [`DownRequest`] returns an [`ApplicationReceipt`].
+pub const DOWN: &str = "/meseta/v1/jobs/applications/down";
+
+/// The complete description of an application. Its present jobs that the request does not list are removed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpRequest {
+    /// The name of the application, such as `shop` or `shop@web`.
+    pub name: JobId,
+    /// The job files, with whole names such as `shop/db`.
+    #[serde(serialize_with = "serialize_jobs")]
+    #[schema(value_type = Vec<Object>)]
+    pub jobs: Vec<JobSpec>,
+    /// The Unix account for the jobs that name none, as in the submission of one job.
+    #[serde(default)]
+    pub default_user: Option<String>,
+    /// The secrets that the client stores for the application. They are not reported as missing.
+    #[serde(default)]
+    pub own_secrets: BTreeSet<String>,
+}
+
+fn serialize_jobs<S: Serializer>(jobs: &[JobSpec], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(jobs.iter().map(JobSpec::to_json))
+}
+
+/// Stops and removes all jobs of an application at once.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DownRequest {
+    /// The name of the application.
+    pub name: JobId,
+    /// Destroy the data in its persistent volumes.
+    #[serde(default)]
+    pub volumes: bool,
+}
+
+/// The effect of a request on one job of an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberEffect {
+    /// The job is new, or had ended.
+    Started,
+    /// The job has a new version.
+    Updated,
+    /// The job continues as it is, or has already succeeded.
+    Unchanged,
+    /// The job is stopped, and remains because it has volumes.
+    Stopped,
+    /// The job is stopped and removed.
+    Removed,
+}
+
+/// A job of an application with the effect of a request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct MemberChange {
+    /// The name of the job.
+    pub name: JobId,
+    /// The effect on the job.
+    pub effect: MemberEffect,
+    /// The version of the job after the request.
+    pub version: u64,
+}
+
+/// Confirms that a change of an application has been saved.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ApplicationReceipt {
+    /// The name of the application.
+    pub name: JobId,
+    /// The effect on each job.
+    pub jobs: Vec<MemberChange>,
+    /// The named volumes that the application has after the request.
+    pub volumes: Vec<JobId>,
+    /// Sentences about jobs that cannot start on the present cluster.
+    pub warnings: Vec<String>,
+}
+
+/// A preview of the changes to an application.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ApplicationPlan {
+    /// The name of the application.
+    pub name: JobId,
+    /// The effect on each job.
+    pub jobs: Vec<MemberChange>,
+    /// The details for the jobs that would start or change. Each plan counts the tasks of the earlier ones.
+    pub plans: Vec<JobPlan>,
+    /// Sentences about jobs whose secrets do not exist.
+    pub missing_secrets: Vec<String>,
+}
+
+/// The state of an application.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ApplicationStatus {
+    /// The name of the application.
+    pub name: JobId,
+    /// Its jobs, in the order of their names.
+    pub jobs: Vec<JobSummary>,
+    /// Its named volumes, which remain after its jobs.
+    pub volumes: Vec<JobId>,
+}
