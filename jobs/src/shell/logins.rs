@@ -16,7 +16,7 @@ use crate::core::{Instance, Jobs, RecordChange, StoredRecord};
 use crate::http::OWN_JOB_ONLY;
 
 /// The paths of the scheduler that accept a token. `http::own_job` decides about each job.
-const SCHEDULER_PATHS: [&str; 10] = [
+const SCHEDULER_PATHS: [&str; 11] = [
     jobs::STATUS,
     jobs::SUMMARY,
     jobs::TASKS,

@@ -32,9 +32,9 @@ struct DryRun<'a> {
 }
 
 impl<'a> DryRun<'a> {
-    fn new(jobs: &'a Jobs, version: &JobVersion) -> Self {
+    fn new(jobs: &'a Jobs, version: &JobVersion, free: BTreeMap<&'a AgentId, Resources>) -> Self {
         let size = jobs.planned_size(version);
-        let mut run = Self::default();
+        let mut run = Self { free, ..Self::default() };
         for (key, task) in jobs.tables.tasks.of(&version.spec.name).filter(|(_, task)| task.kill_at.is_none())
         {
             if task.template == version.template && run.kept.len() < size as usize {
@@ -151,6 +151,9 @@ impl<'a> DryRun<'a> {
 
 impl Jobs {
     fn planned_size(&self, version: &JobVersion) -> u32 {
+        if *version.spec.every_agent {
+            return self.matching_agents(&version.spec).len() as u32;
+        }
         self.inherited_size(version).unwrap_or_else(|| version.spec.size())
     }
 
@@ -177,11 +180,10 @@ impl Jobs {
         let spec = &version.spec;
         let name = &spec.name;
         let exists = self.is_active(name);
-        let size = if *spec.every_agent { self.matching_agents(spec).len() as u32 } else { spec.size() };
-        let mut run = DryRun::new(self, version, size, std::mem::take(free));
+        let mut run = DryRun::new(self, version, std::mem::take(free));
         let is_running_batch = exists && spec.kind() == JobKind::Batch;
         let done = if is_running_batch { self.tables.jobs[name].tally.done.count() as usize } else { 0 };
-        let size = self.planned_size(&version);
+        let size = self.planned_size(version);
         let start = (size as usize).saturating_sub(run.kept.len() + done);
         let count = start.min(max_active(spec).saturating_sub(run.kept.len()));
         let positions = free_positions(size, run.kept.iter().map(|task| task.position));
