@@ -139,6 +139,7 @@ async fn standby() -> (Node, Arc<JobsService>) {
     let config = JobsConfig {
         defaults: Default::default(),
         courier: Default::default(),
+        cluster_range: Default::default(),
         disk_profiles: Default::default(),
         shares: crate::core::ShareSettings::default(),
         default_partition: None,

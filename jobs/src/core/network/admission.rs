@@ -34,7 +34,10 @@ impl Jobs {
         if specs.is_empty() {
             return Ok(());
         }
-        let active = self.catalog().services_in(team, "").filter(|name| self.is_active(name));
+        let active = self
+            .catalog()
+            .services_in(team, "")
+            .filter(|name| self.is_active(name) && !self.leaving.contains(*name));
         let mut all: BTreeMap<&JobId, &JobSpec> =
             active.map(|name| (name, &self.current(name).spec)).collect();
         all.retain(|_, spec| is_listed(spec));

@@ -93,7 +93,7 @@ impl Jobs {
     /// Updates the entry of a job. Its instances stay reachable during an update that leaves the network.
     pub(in crate::core) fn update_listing(&mut self, name: &JobId) {
         let is_live = self.tables.jobs[name].ended_at.is_none();
-        let mut versions = [self.current(name)].into_iter().chain(self.fallback(name)).filter(|_| is_live);
+        let mut versions = std::iter::once(self.current(name)).chain(self.fallback(name)).filter(|_| is_live);
         let found = versions.find(|version| version.spec.joins_cluster_network() || is_listed(&version.spec));
         // Earlier releases have accepted and ignored the labels, and cannot read the records.
         let found =
