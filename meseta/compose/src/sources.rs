@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::document::{ComposeFile, ProjectReader, YamlNode, project_variables, without_dots};
+use api::application::Application;
+
+use crate::document::{ComposeFile, ProjectReader, project_variables, without_dots};
 use crate::key::ComposeKey;
 use crate::project::ComposeProject;
 use crate::remarks::RemarkLog;
@@ -54,14 +56,14 @@ impl ComposeSources {
         Ok(translated)
     }
 
-    /// Returns the name of the application, also if its services lack variables or files.
+    /// Returns an application with only its name and its team, also if its services lack variables or files.
     ///
     /// # Errors
     /// A file cannot be read as YAML.
-    pub fn application_name(&self) -> Result<String, ComposeError> {
+    pub fn identity(&self) -> Result<Application, ComposeError> {
         let log = RemarkLog::default();
         let context = self.context(&log);
-        self.find_name(&context, &log).ok_or_else(|| log.into_error())
+        self.find_identity(&context, &log).ok_or_else(|| log.into_error())
     }
 
     /// Returns the files that the variable `COMPOSE_FILE` names.
@@ -84,27 +86,29 @@ impl ComposeSources {
         ComposeFile { path: self.files.first().cloned().unwrap_or_default(), directory, variables }
     }
 
-    fn find_name(&self, context: &ComposeFile, log: &RemarkLog) -> Option<String> {
-        let of_variable = context.variables.get(NAME_VARIABLE).filter(|name| !name.is_empty());
-        if let Some(name) = self.name.as_ref().or(of_variable) {
-            return Some(name.clone());
-        }
+    fn find_identity(&self, context: &ComposeFile, log: &RemarkLog) -> Option<Application> {
         let mut name = context.directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let mut team = None;
         for path in &self.files {
-            let root = ProjectReader { log, depth: 0 }
-                .read_file(ComposeFile { path: path.clone(), ..context.clone() })?;
-            if let Some(written) = root.get("name").and_then(YamlNode::text).filter(|text| !text.is_empty()) {
-                name = written.to_lowercase();
+            let file = ComposeFile { path: path.clone(), ..context.clone() };
+            let tree = ProjectReader { log, depth: 0 }.read_file(file)?;
+            let root = ComposeKey::new(&tree, "", log);
+            name = root.get("name").text().map_or(name, str::to_lowercase);
+            if root.get("x-meseta").get("team").is_used() {
+                team = Some(root.get("x-meseta").get("team").parse()?);
             }
         }
         name.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
-        Some(name.trim_start_matches(['-', '_']).to_owned())
+        let of_variable = context.variables.get(NAME_VARIABLE).filter(|name| !name.is_empty());
+        let chosen = self.name.as_ref().or(of_variable).map(String::as_str);
+        let name = chosen.unwrap_or(name.trim_start_matches(['-', '_'])).to_owned();
+        Some(Application { name, team, ..Application::default() })
     }
 
     fn translate(&self, log: &RemarkLog) -> Option<ComposeApplication> {
         let mut context = self.context(log);
         // The files can use the name as a variable, so they are read twice. The second pass reports their problems.
-        let name = self.find_name(&context, &RemarkLog::default()).unwrap_or_default();
+        let name = self.find_identity(&context, &RemarkLog::default()).unwrap_or_default().name;
         Rc::make_mut(&mut context.variables).insert(NAME_VARIABLE.to_owned(), name.clone());
         let tree = ProjectReader { log, depth: 0 }.read(&self.files, &context)?;
         let mut profiles: BTreeSet<&str> = self.profiles.iter().map(String::as_str).collect();

@@ -6,6 +6,7 @@ mod agents;
 mod auth;
 mod cluster;
 mod command_line;
+mod compose_files;
 mod configuration;
 mod container_options;
 mod doctor;

@@ -54,6 +54,7 @@ pub const SECTIONS: &[Section] = &[
         entry("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
         entry("up", ["up", "up shop.toml --name=staging --var=tag=1.4"]),
         entry("down", ["down", "down staging --volumes"]),
+        entry("convert", ["convert", "convert compose.yaml --profile=debug"]),
         entry("results", ["results sweep", "results 17 'logs/*.csv' --into=run17"]),
         entry("queue", ["queue", "queue --team=ml --watch"]),
         entry("slurm", ["slurm link ~/.local/bin", "slurm link /usr/local/bin"]),

@@ -69,6 +69,8 @@ pub enum TaskCommand {
     Up(Box<application::UpArgs>),
     /// Stop and remove an application, and keep its data
     Down(Box<application::DownArgs>),
+    /// Check a Compose file, and print it as an application file
+    Convert(Box<application::ConvertArgs>),
     /// List waiting jobs with their positions and estimated start times
     Queue(job::JobViewArgs),
     /// Inspect, scale, hold, restart, roll back or stop jobs
@@ -142,6 +144,7 @@ impl TaskCommand {
             Self::Plan(arguments) | Self::Job(JobVerb::Plan(arguments)) => arguments.run(),
             Self::Job(JobVerb::Own(command)) => command.run(),
             Self::Up(arguments) => arguments.run(),
+            Self::Convert(arguments) => arguments.run(),
             Self::Down(arguments) => arguments.run(),
             Self::Queue(view) => view.show_queue(),
             Self::Events(arguments) => arguments.run(),

@@ -1,5 +1,7 @@
 //! `meseta up` and `meseta down`, and the parts of `status` and `logs` that work on whole applications.
 
+mod builder;
+mod compose_files;
 mod down;
 mod secrets;
 mod source;
@@ -7,6 +9,7 @@ mod status;
 mod up;
 mod wait;
 
+pub(super) use self::compose_files::ConvertArgs;
 pub(super) use self::down::DownArgs;
 pub(super) use self::source::{ApplicationFlags, application_in_file};
 pub(crate) use self::source::{default_files, is_application_file};

@@ -15,9 +15,8 @@ use crate::output::snippets::FaultyJobFile;
 use crate::tasks::flags::read_description;
 
 const APPLICATION: &str = "Application";
-/// The files that commands look for in the current directory, in this order.
-const DEFAULT_FILES: [&str; 5] =
-    ["meseta.toml", "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+/// The application file that commands look for in the current directory, before a Compose file.
+const DEFAULT_FILE: &str = "meseta.toml";
 
 /// The flags that select the files of an application, and set its variables.
 #[derive(Clone, Debug, Default, Args)]
@@ -37,10 +36,10 @@ pub(in crate::tasks) struct ApplicationFlags {
     var_file: Vec<PathBuf>,
     /// Compose files: read variables from this file instead of .env; may be repeated
     #[arg(long, value_name = "FILE", help_heading = APPLICATION)]
-    env_file: Vec<PathBuf>,
+    pub(super) env_file: Vec<PathBuf>,
     /// Compose files: include the services of this profile; may be repeated
     #[arg(long, value_name = "NAME", help_heading = APPLICATION)]
-    profile: Vec<String>,
+    pub(super) profile: Vec<String>,
 }
 
 /// An application with the place of its local files.
@@ -48,6 +47,8 @@ pub(super) struct LoadedApplication {
     pub(super) application: Application,
     /// The directory in which relative paths start.
     pub(super) directory: PathBuf,
+    /// The images to build, by the short names of their jobs.
+    pub(super) builds: BTreeMap<JobId, compose::ImageBuild>,
 }
 
 /// The part of an application that a command needs.
@@ -71,7 +72,8 @@ pub(crate) fn is_application_file(path: &Path) -> bool {
 
 /// Returns the files of the application in the current directory, if it has one.
 pub(crate) fn default_files() -> Vec<PathBuf> {
-    DEFAULT_FILES.into_iter().map(PathBuf::from).filter(|path| path.is_file()).take(1).collect()
+    let own = PathBuf::from(DEFAULT_FILE);
+    if own.is_file() { vec![own] } else { compose::default_files(Path::new("")) }
 }
 
 /// Returns the name of the application that an argument stands for, if the argument is its file.
@@ -117,8 +119,16 @@ impl ApplicationFlags {
         Ok(request_name(&self.load(ReadExtent::Identity)?.application, team))
     }
 
+    fn paths(&self) -> anyhow::Result<Vec<PathBuf>> {
+        let mut paths = self.file.clone();
+        if paths.is_empty() && !Path::new(DEFAULT_FILE).is_file() {
+            paths = self.compose_files_of_variable()?;
+        }
+        Ok(if paths.is_empty() { default_files() } else { paths })
+    }
+
     pub(super) fn load(&self, extent: ReadExtent) -> anyhow::Result<LoadedApplication> {
-        let paths = if self.file.is_empty() { default_files() } else { self.file.clone() };
+        let paths = self.paths()?;
         let Some(first) = paths.first() else {
             return Err(usage(
                 "this directory has no meseta.toml, compose.yaml or docker-compose.yml; name a file",
@@ -141,7 +151,7 @@ impl ApplicationFlags {
     }
 
     /// Returns the variables of the files and then those of the flags, which take precedence.
-    fn variables(&self) -> anyhow::Result<BTreeMap<String, String>> {
+    pub(super) fn variables(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let mut values = BTreeMap::new();
         for path in &self.var_file {
             values.extend(read_file(path)?.variables().map_err(explain)?);
@@ -168,10 +178,6 @@ impl ApplicationFlags {
         if application.name.is_empty() {
             application.name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         }
-        Ok(LoadedApplication { application, directory })
-    }
-
-    fn load_compose(&self, paths: &[PathBuf], _extent: ReadExtent) -> anyhow::Result<LoadedApplication> {
-        Err(usage(format!("{} is no application file in TOML", paths[0].display())))
+        Ok(LoadedApplication { application, directory, builds: BTreeMap::new() })
     }
 }

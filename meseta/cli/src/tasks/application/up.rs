@@ -37,6 +37,9 @@ pub struct UpArgs {
     /// Leave the application running in the background, as is always the case
     #[arg(id = "detach", short = 'd', long = "detach")]
     _detach: bool,
+    /// Build the images of a Compose file, as is always the case
+    #[arg(id = "build", long = "build", hide = true)]
+    _build: bool,
     /// Remove the jobs that have left the file, as is always the case
     #[arg(id = "remove_orphans", long = "remove_orphans", hide = true)]
     _remove_orphans: bool,
@@ -113,9 +116,14 @@ impl UpArgs {
 
     /// Gets the local files of the jobs to the cluster. A dry run only computes their hashes.
     fn prepare(&self, loaded: &mut LoadedApplication, client: &Client) -> anyhow::Result<()> {
-        let named = self.report.scheduler.team_flag().or(loaded.application.team.as_ref());
+        let named = self.report.scheduler.team_flag().or(loaded.application.team.as_ref()).cloned();
         let mode = if self.dry_run { UploadMode::Preview } else { UploadMode::Verbose };
-        let mut uploader = Uploader::new(client, named.or(client.selected_team()).cloned(), mode);
+        let mut uploader = Uploader::new(client, named.clone(), mode);
+        if self.dry_run {
+            loaded.assume_unchanged_images(client, named.as_ref())?;
+        } else {
+            loaded.build_images(&mut uploader)?;
+        }
         for job in &mut loaded.application.jobs {
             uploader.send_mounts(job, &loaded.directory)?;
         }

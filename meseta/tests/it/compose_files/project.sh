@@ -1,0 +1,52 @@
+# Deploys a project with each kind of mount and a built image without a shell. Runs in the sandbox of the manual.
+set -eux
+mount -t tmpfs -o mode=755 run /run
+export PATH=$PATH:/usr/sbin:/sbin CONTAINERS_STORAGE_CONF=/tmp/storage.conf BUILDAH_ISOLATION=chroot KEY=secret
+printf '[storage]\ndriver = "vfs"\nrunroot = "/run/buildah"\ngraphroot = "/tmp/buildah"\n' >"$CONTAINERS_STORAGE_CONF"
+meseta local start
+
+mkdir -p shop/web shop/conf shop/data/seeded
+cd shop
+cp "$(command -v busybox)" web/
+echo one | tee web/built conf/file data/seeded/file
+printf 'FROM scratch\nCOPY busybox /\nCOPY built /www/\nENTRYPOINT ["/busybox"]\nCMD ["false"]\n' >web/Dockerfile
+cat >compose.yaml <<'END'
+services:
+  init:
+    image: busybox
+    command: sh -c 'echo run >>/data/runs; echo host >/host/file'
+    volumes: [./data/new:/data, /tmp/on-agent:/host, /anonymous]
+  web:
+    build: web
+    container_name: shop_web
+    command: httpd -f -p 80 -h /www
+    ports: ["127.0.0.1:8088:80"]
+    volumes: ["./conf:/www/conf:ro", "./data/new:/www/new:ro", ./data/seeded:/www/seeded, "/tmp/on-agent:/www/host:ro"]
+    secrets: [{ source: key, target: /www/key }]
+    healthcheck: { test: [CMD, /busybox, wget, -qO-, "http://web/built"], interval: 1h }
+    depends_on: { init: { condition: service_completed_successfully } }
+  client:
+    image: busybox
+    command: wget -qO- http://shop_web/key
+    volumes: [.:/app, /app/node_modules]
+    depends_on: { web: { condition: service_healthy } }
+secrets:
+  key: { environment: KEY }
+END
+pages() {
+    curl -fsS --retry 9 --retry-all-errors 'http://127.0.0.1:8088/{built,conf/file,seeded/file,new/runs,host/file,key}' | xargs
+}
+
+meseta plan
+meseta up --wait_timeout=2m
+test "$(pages)" = 'one one one run host secret'
+meseta plan | grep 'shop/web.* is unchanged'
+meseta up | grep 'shop/web.* is unchanged'
+meseta logs shop/client | grep secret
+
+echo two | tee web/built conf/file data/seeded/file
+meseta down
+meseta up --wait_timeout=2m
+test "$(pages)" = 'two two one run run host secret'
+meseta down
+meseta local stop
