@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod agent_demand;
+mod applications;
 mod attached;
 mod autoscaler;
 mod backoff;

@@ -1,5 +1,6 @@
 //! The built-in scheduler of jobs, and the store that it uses.
 
+mod applications;
 mod backups;
 mod controls;
 mod downloads;

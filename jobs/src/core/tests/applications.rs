@@ -1,0 +1,90 @@
+//! Several jobs that change together.
+
+use api::application::MemberEffect::{self, Removed, Started, Stopped, Unchanged, Updated};
+
+use super::{ModelCluster, Refusal, command, id, submission};
+
+const DB: [&str; 3] = ["db", "service", "command='db';volumes=[{path='data',size=10}]"];
+const SEED: [&str; 3] = ["seed", "batch", "command='exit 0';after=['shop/db']"];
+const WEB: [&str; 3] = ["web", "service", "command='web';ports=[{service_port=8000}]"];
+
+fn up(cluster: &mut ModelCluster, jobs: &[[&str; 3]]) -> Result<Vec<MemberEffect>, Refusal> {
+    let submissions = jobs.iter().map(|[name, kind, lines]| {
+        submission(&format!("shop/{name}"), kind, &format!("application='shop';{lines}"))
+    });
+    let changes = cluster.jobs.at(cluster.now).start_application(&id("shop"), submissions.collect())?;
+    cluster.run(10);
+    Ok(changes.iter().map(|change| change.effect).collect())
+}
+
+#[test]
+fn finished_job_does_not_run_again_even_after_the_history_has_expired() {
+    let mut cluster = ModelCluster::new(1);
+    assert_eq!(up(&mut cluster, &[DB, SEED]).unwrap(), [Started, Started]);
+    cluster.run(4000);
+    cluster.fail_over();
+    assert_eq!(up(&mut cluster, &[DB, SEED]).unwrap(), [Unchanged, Unchanged]);
+    assert_eq!(cluster.launched.len(), 2);
+}
+
+#[test]
+fn data_outlasts_its_job_until_its_removal_is_requested() {
+    let mut cluster = ModelCluster::new(2);
+    let backup = ["backup", "batch", "command='exit 0';volumes=[{path='data',from.job='shop/db'}]"];
+    up(&mut cluster, &[DB, backup]).unwrap();
+    let claims = |cluster: &ModelCluster| -> Vec<String> {
+        cluster.jobs.tables.volumes.of(&id("shop/db")).map(|(_, claim)| claim.id.clone()).collect()
+    };
+    let first = claims(&cluster);
+    assert_eq!(up(&mut cluster, &[WEB]).unwrap(), [Started, Removed, Stopped]);
+    cluster.jobs.at(cluster.now).remove_application(&id("shop"), false);
+    cluster.run(5);
+    up(&mut cluster, &[DB]).unwrap();
+    assert_eq!(cluster.census(command), "db");
+    assert_eq!(claims(&cluster), first);
+    cluster.jobs.at(cluster.now).remove_application(&id("shop"), true);
+    cluster.run(5);
+    assert!(claims(&cluster).is_empty() && cluster.jobs.tables.jobs.is_empty());
+}
+
+#[test]
+fn renamed_service_takes_over_its_port() {
+    let mut cluster = ModelCluster::new(1);
+    up(&mut cluster, &[WEB]).unwrap();
+    assert_eq!(up(&mut cluster, &[["front", WEB[1], WEB[2]]]).unwrap(), [Started, Removed]);
+}
+
+#[test]
+fn unrelated_job_is_neither_taken_over_nor_removed() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("shop/db", "service", "command='other'", 2);
+    up(&mut cluster, &[WEB]).unwrap();
+    let refusal = up(&mut cluster, &[SEED, DB]).unwrap_err().to_string();
+    assert!(refusal.contains("no part of the application"), "{refusal}");
+    cluster.try_submit("shop/web", "service", "command='other'").unwrap_err();
+    cluster.run(5);
+    assert_eq!(cluster.census(command), "other web");
+    assert_eq!(cluster.launched.len(), 2);
+}
+
+#[test]
+fn batch_job_can_change_while_it_waits_for_a_sibling() {
+    let mut cluster = ModelCluster::new(1);
+    up(
+        &mut cluster,
+        &[["db", "service", "command='exit 1'"], ["seed", "batch", "command='old';after=['shop/db']"]],
+    )
+    .unwrap();
+    assert_eq!(up(&mut cluster, &[DB, SEED]).unwrap(), [Updated, Updated]);
+    assert_eq!(cluster.result("shop/seed"), Some(super::JobResult::Succeeded));
+}
+
+#[test]
+fn plan_counts_the_jobs_together() {
+    let mut cluster = ModelCluster::new(2);
+    cluster.run(1);
+    let large = |name| submission(name, "service", "application='shop';command='x';resources.cpus=3");
+    let submissions = ["shop/a", "shop/b", "shop/c"].map(large).to_vec();
+    let plan = cluster.jobs.at(cluster.now).plan_application(&id("shop"), submissions).unwrap();
+    assert_eq!(Vec::from_iter(plan.plans.iter().map(|job| job.fits)), [true, true, false]);
+}

@@ -1,0 +1,67 @@
+//! Whole applications, and services on every agent.
+
+use super::{JobsUser, TidyAgent, UNUSED_PORTS};
+use crate::support::start_master;
+
+const SHOP: &str = r#"
+name = "shop"
+variables.status = 0
+secrets.password.file = "password"
+
+[jobs.db]
+command = "echo >> data/starts; echo start $(grep -c '' data/starts); touch ready; exec sleep 600"
+readiness = { command = "test -e ready", interval = "100ms" }
+volumes = [{ path = "data", size = "1MB" }]
+update.min_healthy_time = 0
+
+[jobs.api]
+command = "exec sleep 600"
+after = ["db"]
+secrets.PASSWORD = "password"
+before_update.command = "echo migrating with $PASSWORD; exit ${var.status}"
+update.min_healthy_time = 0
+"#;
+
+#[test]
+fn application_survives_a_failed_migration_and_finds_its_data_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("shop.toml");
+    std::fs::write(&path, SHOP).unwrap();
+    std::fs::write(directory.path().join("password"), "sesame").unwrap();
+    let file = path.to_str().unwrap();
+
+    user.expect(&["up", "-d", "-f", file], 0, "application shop is ready");
+    user.expect(&["submit", file], 0, "job shop/api is unchanged");
+    user.expect(&["plan", file, "--var=status=3"], 0, "job shop/api would change");
+    user.expect(&["up", file, "--var=status=3"], 1, "migrating with sesame");
+    user.expect(&["status", file], 0, "its task before the update failed");
+    user.expect(&["up", file], 0, "job shop/api is unchanged");
+    assert_eq!(user.json(&["status", "shop/api", "--json"])["tasks"].as_array().unwrap().len(), 1);
+
+    user.expect(&["down", file], 0, "job shop/db is stopped, and keeps its volumes");
+    user.expect(&["submit", file, "--wait"], 0, "application shop is ready");
+    user.expect(&["logs", "shop"], 0, "start 2");
+    user.expect(&["down", "shop", "--volumes"], 0, "job shop/db is removed");
+    user.expect(&["status", "shop"], 66, "there is no job");
+}
+
+#[test]
+fn service_follows_a_new_agent_and_outlasts_its_drain() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("logs.toml");
+    std::fs::write(&path, "name='logs'\ntype='service'\ncommand='exec sleep 600'\nevery_agent=true").unwrap();
+    user.expect(&["submit", path.to_str().unwrap()], 0, "logs");
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let before = user.until("logs", |job| job["healthy"] == 1);
+    user.expect(&["submit", "--name=batch", "--command=exec sleep 600"], 0, "batch");
+    user.until("batch", |job| job["running"] == 1);
+
+    user.expect(&["drain", before["tasks"][0]["agent_id"].as_str().unwrap(), "--wait"], 0, "is drained");
+    user.until("batch", |job| job["running"] == 0);
+    assert_eq!(user.json(&["status", "logs", "--json"])["tasks"], before["tasks"]);
+}
