@@ -137,6 +137,7 @@ impl Caller<'_> {
     }
 
     fn plan_application(&mut self, request: UpRequest) -> Result<SecretsToCheck<ApplicationPlan>, Refusal> {
+        self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
         Ok(SecretsToCheck { response: self.jobs.plan_application(&name, submissions)?, secrets })

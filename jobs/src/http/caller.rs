@@ -1,5 +1,6 @@
 //! The permissions of clients, and the jobs that their names stand for.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
 
@@ -29,6 +30,8 @@ pub struct Caller<'a> {
     pub subject: Subject,
     /// The job whose token the client has sent.
     pub(super) own_job: Option<Arc<JobVersion>>,
+    /// The secrets whose values a plan cannot check, because the client stores them afterwards.
+    pub(super) promised_secrets: BTreeSet<String>,
     /// Reads the secrets with the certificates of new routes. Absent in a model.
     pub(crate) courier: Option<Arc<crate::delivery::Courier>>,
 }
@@ -62,7 +65,7 @@ impl<'a> Caller<'a> {
     pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
         jobs.set_policy(policy);
         jobs.serve(&subject);
-        Self { jobs, policy, subject, own_job: None, courier: None }
+        Self { jobs, policy, subject, own_job: None, promised_secrets: BTreeSet::new(), courier: None }
     }
 
     /// Returns the principal that owns what this client creates; none for an administrator.

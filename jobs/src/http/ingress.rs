@@ -106,7 +106,9 @@ impl Caller<'_> {
         spec.validate_balancer_labels()?;
         let secrets = self.courier.as_ref().and_then(|courier| courier.secrets.as_deref());
         for port in spec.balanced_ports() {
-            let Some(name) = port.route.secret() else { continue };
+            let Some(name) = port.route.secret().filter(|name| !self.promised_secrets.contains(*name)) else {
+                continue;
+            };
             let checked = SiteCertificate::of_secret(secrets, name, owner).and_then(|certificate| {
                 certificate.check_time(self.jobs.now())?;
                 let hosts = port.route.host_names();

@@ -152,13 +152,10 @@ impl Jobs {
         let mut names: BTreeSet<&JobId> =
             hosts.into_iter().flat_map(|host| self.claims.holders_of_host(host)).collect();
         names.retain(|name| {
-            let application = &self.current(name).spec.application;
             let is_beside = |JobVersion { spec, .. }: &JobVersion| {
-                spec.name != **name
-                    && spec.name.named_team() == name.named_team()
-                    && (application.is_none() || spec.application != *application)
+                spec.name != **name && spec.name.named_team() == name.named_team()
             };
-            self.is_active(name) && versions.iter().all(is_beside)
+            !self.leaving.contains(*name) && self.is_active(name) && versions.iter().all(is_beside)
         });
         names
     }

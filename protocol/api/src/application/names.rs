@@ -122,13 +122,20 @@ impl Application {
     fn qualify_secrets(&self, job: &mut JobSpec) -> Result<(), ValueError> {
         let mut names: Vec<&mut String> = job.secrets.values_mut().chain(&mut job.pull_secret).collect();
         names.extend(job.volumes.iter_mut().filter_map(|volume| volume.secret.as_mut()));
-        names.extend(job.files.iter_mut().filter_map(|file| file.secret.as_mut()));
         for sidecar in &mut job.sidecars {
             names.extend(sidecar.secrets.values_mut());
             names.extend(sidecar.volumes.iter_mut().filter_map(|volume| volume.secret.as_mut()));
         }
-        for name in names.into_iter().filter(|name| self.secrets.contains_key(name.as_str())) {
-            *name = self.whole_name(name);
+        let rename = |name: &mut String| {
+            if self.secrets.contains_key(name.as_str()) {
+                *name = self.whole_name(name);
+            }
+        };
+        for name in names {
+            rename(name);
+        }
+        for file in job.files.iter_mut() {
+            file.rename_secrets(rename);
         }
         for route in job.ports.iter_mut().filter_map(|port| port.route.as_deref_mut()) {
             if let Some(CertificateSource::Secret(name)) = route.certificate.as_deref()

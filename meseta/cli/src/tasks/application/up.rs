@@ -15,6 +15,7 @@ use super::wait::ApplicationWait;
 use crate::commands::common::time_limit;
 use crate::exit::{self, usage};
 use crate::output::{print, print_progress, single_line};
+use crate::tasks::file_sources::read_file_sources;
 use crate::tasks::flags::{UploadMode, Uploader};
 use crate::tasks::job::{JobReportArgs, plan_text};
 use crate::tasks::scheduler::default_user;
@@ -125,6 +126,7 @@ impl UpArgs {
             loaded.build_images(&mut uploader)?;
         }
         for job in &mut loaded.application.jobs {
+            read_file_sources(job, &loaded.directory)?;
             uploader.send_mounts(job, &loaded.directory)?;
         }
         Ok(())
