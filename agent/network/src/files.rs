@@ -35,6 +35,11 @@ pub(crate) struct NetworkFiles {
     handle: File,
 }
 
+/// Returns the folder of the network in the work directory of an agent.
+pub fn network_folder(work_dir: &Path) -> PathBuf {
+    work_dir.join("network")
+}
+
 fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -45,7 +50,7 @@ fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 impl NetworkFiles {
     /// Opens the folder, and creates it if necessary.
     pub(crate) fn open(work_dir: &Path) -> io::Result<Self> {
-        let path = work_dir.join("network");
+        let path = network_folder(work_dir);
         if !path.is_dir() {
             DirBuilder::new().mode(0o700).create(&path)?;
         }

@@ -17,6 +17,7 @@ mod keeper;
 mod limits;
 
 pub use edge::{NetworkProcessError, serve};
+pub use files::network_folder;
 pub use keeper::NetworkKeeper;
 
 /// The hidden command of the program that calls [`serve`]. Its argument is the agent's work directory.

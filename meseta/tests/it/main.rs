@@ -5,6 +5,7 @@
 mod agents;
 mod auth;
 mod cluster;
+mod cluster_network;
 mod command_line;
 mod compose_files;
 mod configuration;

@@ -118,6 +118,8 @@ pub struct DaemonReport {
     pub rootless: bool,
     /// The number of offered ports that the kernel may also assign to outgoing connections.
     pub ephemeral_task_ports: u64,
+    /// The parts of the network `cluster` that do not work on the agent's host, each with its remedy.
+    pub network_problems: Vec<String>,
     /// The reasons why the daemon is not ready, as in `/ready`.
     pub problems: Vec<String>,
 }

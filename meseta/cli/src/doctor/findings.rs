@@ -24,6 +24,7 @@ pub enum Topic {
     Daemons,
     Agents,
     Ports,
+    Network,
     Clocks,
     Certificates,
     Versions,

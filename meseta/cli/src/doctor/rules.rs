@@ -44,6 +44,9 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         check_disk(report, diagnosis.about(Topic::Disks, name));
         check_isolators(report, diagnosis.about(Topic::Cgroups, name));
         check_crashes(report, diagnosis.about(Topic::Crashes, name));
+        for problem in &report.network_problems {
+            diagnosis.about(Topic::Network, name).warn(problem, "See docs/cluster-network.md.");
+        }
         if report.ephemeral_task_ports > 0 {
             diagnosis.about(Topic::Ports, name).warn(
                 format!("outgoing connections can occupy {} of the ports for tasks", report.ephemeral_task_ports),

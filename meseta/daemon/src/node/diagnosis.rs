@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
+use agent::containerizer::network::cluster::recorded_problems;
 use api::diagnosis::{CertificatePeriod, DaemonDetails, DaemonReport, Headroom};
+use host_network::network_folder;
 use libactor::security::NodeCertificate;
 use libactor::{Clock, Node, Reply, SpawnError, Time, actor};
 use master::{DIAGNOSIS_ACTOR, Diagnose, DiagnosisTopic};
@@ -109,6 +111,7 @@ impl RunRecord {
                 &kernel_setting("net/ipv4/ip_local_port_range"),
                 &kernel_setting("net/ipv4/ip_local_reserved_ports"),
             ),
+            network_problems: recorded_problems(&network_folder(work_dir)),
             ..self.report.clone()
         };
         // Before the first start, the work directory does not exist.

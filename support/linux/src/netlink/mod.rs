@@ -84,6 +84,14 @@ pub fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
     found.into_inner().get(NLA_HEADER_SIZE..length)
 }
 
+/// Returns the values in a list of attributes, up to the first truncated one.
+pub fn values(attributes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    NlasIterator::new(attributes).map_while(Result::ok).filter_map(|one| {
+        let length = usize::from(one.length());
+        one.into_inner().get(NLA_HEADER_SIZE..length)
+    })
+}
+
 /// Sends messages that change something.
 ///
 /// # Errors

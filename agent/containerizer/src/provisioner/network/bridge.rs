@@ -42,6 +42,8 @@ const LINK_LOCAL_GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
 /// Start of the names of all bridges. Agents with different subnets have different ones.
 pub(super) const BRIDGE_PREFIX: &str = "meseta";
+/// Start of the names of the tables with the mapped ports of containers.
+pub(super) const TABLE_PREFIX: &str = "meseta-";
 /// MTU on a host without a network, in bytes. Source: Ethernet.
 const DEFAULT_MTU: u32 = 1500;
 
@@ -220,12 +222,12 @@ pub(super) fn add(
 }
 
 /// A range of the host's ports that leads to a container.
-struct MappedPorts {
-    protocol: u8,
-    first: u16,
-    last: u16,
+pub(super) struct MappedPorts {
+    pub(super) protocol: u8,
+    pub(super) first: u16,
+    pub(super) last: u16,
     /// Absent if the container has the same ports.
-    container_port: Option<u16>,
+    pub(super) container_port: Option<u16>,
 }
 
 fn mapped_ports(network: &NetworkInfo, resources: &Resources) -> Vec<MappedPorts> {
@@ -300,7 +302,7 @@ fn redirect_udp_clients(container_id: &ContainerId, version: IpVersion, mapped: 
 }
 
 fn table(container_id: &ContainerId) -> String {
-    format!("meseta-{container_id}")
+    format!("{TABLE_PREFIX}{container_id}")
 }
 
 /// Removes the mapped ports of a container, and then releases its address. `added` is absent if [`add`] has not finished.

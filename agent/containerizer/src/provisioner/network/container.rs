@@ -111,8 +111,7 @@ impl ContainerNetwork<'_> {
             "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
             address.as_deref().unwrap_or("127.0.1.1")
         );
-        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK)
-            && attachments.first().is_some_and(|first| first.plugins.is_none());
+        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK);
         let resolver = if is_in_cluster {
             dns::of_cluster(resolver)
         } else {
@@ -212,8 +211,9 @@ impl ContainerNetwork<'_> {
         request: &NetworkInfo,
         all: &mut Vec<Attachment>,
     ) -> Result<(), NetworkError> {
-        let plugins = if replaces_host(request) { None } else { PluginChain::find(settings, request)? };
-        if plugins.is_none() && ![BRIDGE_NETWORK, CLUSTER_NETWORK].contains(&request.name()) {
+        let is_built_in = replaces_host(request) || request.name() == CLUSTER_NETWORK;
+        let plugins = if is_built_in { None } else { PluginChain::find(settings, request)? };
+        if plugins.is_none() && !is_built_in && request.name() != BRIDGE_NETWORK {
             return Err(NetworkError::Unknown);
         }
         let record = |all: &Vec<Attachment>| {

@@ -172,7 +172,7 @@ fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
 }
 
 fn add_teams(rules: &mut Ruleset, network: &HostNetwork) {
-    let name_of = |team: &TeamName| format!("team_{team}");
+    let name_of = |team: &TeamName| format!("team_{}", layout::team_label(team));
     let mut reachable: BTreeMap<&TeamName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
     let mut public = Vec::new();
     for (address, member) in &network.members {

@@ -16,7 +16,7 @@ use super::flows::Frontends;
 use super::state::{HostNetwork, PeerHost};
 use super::surroundings::{NetworkConflict, Surroundings};
 use super::tunnels::TunnelPlan;
-use super::{filter, firewall, layout, translation};
+use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
 use crate::host::files;
 use crate::network::Subnet;
@@ -25,11 +25,17 @@ use crate::network::ruleset::Ruleset;
 
 /// The file with the [`TunnelPlan`].
 pub(super) const RECORD: &str = "tunnels.json";
+/// The file with the descriptions of the current conflicts, or of the current error.
+pub(super) const PROBLEMS: &str = "problems.json";
+/// Maximum number of descriptions in that file.
+const MAX_PROBLEMS: usize = 20;
 
 /// The network of one agent in the kernel. Its methods block, and need root. Dropping it leaves the kernel as it is.
 pub struct ClusterKernel {
     record: PathBuf,
     claimed: Option<ClaimedSubnet>,
+    /// Absent until this process has written [`PROBLEMS`].
+    problems: Option<Vec<String>>,
 }
 
 /// A subnet that this process maintains.
@@ -57,7 +63,7 @@ struct InstalledRules {
 impl ClusterKernel {
     /// Creates the handle for an agent. The directory must exist, and be the same for each of the agent's processes.
     pub fn new(directory: &Path) -> Self {
-        Self { record: directory.join(RECORD), claimed: None }
+        Self { record: directory.join(RECORD), claimed: None, problems: None }
     }
 
     /// Makes the necessary changes, and returns the parts that do not work on this host.
@@ -68,9 +74,26 @@ impl ClusterKernel {
     /// # Errors
     /// The rules may not be in effect. The next call tries again.
     pub fn apply(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
+        let outcome = self.change(desired);
+        let problems = match &outcome {
+            Ok(conflicts) => conflicts.iter().take(MAX_PROBLEMS).map(ToString::to_string).collect(),
+            Err(error) => vec![error.to_string()],
+        };
+        if self.problems.as_ref() != Some(&problems) {
+            // A full disk must not stop the traffic.
+            if let Err(error) = files::write_json(&self.record.with_file_name(PROBLEMS), &problems) {
+                tracing::warn!(%error, "cannot record the problems of the network for 'meseta doctor'");
+            }
+            self.problems = Some(problems);
+        }
+        outcome
+    }
+
+    fn change(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
         let host = Surroundings::read(desired).during("cannot read the addresses and ports of this host")?;
         let mut conflicts = Vec::new();
-        let network = host.admit(desired, &mut conflicts).during("cannot use this agent's subnet")?;
+        let mut network = host.admit(desired, &mut conflicts).during("cannot use this agent's subnet")?;
+        mapped::resolve(&mut network.team_ports, &host).during("cannot read the mapped ports")?;
         let plan = TunnelPlan::new(&network, &host);
         let current = self.claimed.take().filter(|claimed| claimed.plan.subnet == desired.subnet);
         let claimed = current.map_or_else(|| self.take_over(desired.subnet), Ok)?;
@@ -100,7 +123,10 @@ impl ClusterKernel {
                 claimed => claimed.and_then(|_claim| dismantle(&plan)).during("cannot remove the network")?,
             }
         }
-        files::remove(&self.record).during("cannot remove the record of the tunnels")
+        self.problems = None;
+        files::remove(&self.record.with_file_name(PROBLEMS))
+            .and(files::remove(&self.record))
+            .during("cannot remove the record of the tunnels")
     }
 
     fn recorded(&self) -> Result<Option<TunnelPlan>, StepError> {

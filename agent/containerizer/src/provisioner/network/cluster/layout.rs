@@ -7,11 +7,13 @@ use std::ops::Range;
 use std::path::Path;
 
 use linux::netlink::route;
+use protocol::TeamName;
 
 use crate::host::files;
 use crate::network::Subnet;
 use crate::network::bridge::{host_mtu, set_ipv6_option};
 use crate::network::nftables::{Term, UDP};
+use crate::provisioner::image::digest::Digest;
 
 /// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
 pub(super) const INTERFACE_PREFIX: &str = "meseta.";
@@ -33,6 +35,11 @@ const IPV4_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
 
 pub(super) fn table(subnet: Subnet) -> String {
     format!("meseta_cluster_{:08x}", subnet.address.to_bits())
+}
+
+/// Returns a team's part in the names of chains. The team's own name may be too long, or invalid for the program `nft`.
+pub(super) fn team_label(team: &TeamName) -> String {
+    if team.is_plain() { team.to_string() } else { format!("_{}", Digest::of(team.as_str()).hex()) }
 }
 
 /// Returns the name of the host's end of a container's link.

@@ -5,7 +5,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `surroundings`, `firewall` | the addresses, ports and rules that other programs have on this host |
+//! | `surroundings`, `firewall`, `mapped` | the addresses, ports and rules that other programs have on this host |
 //! | `tunnels` | VXLAN, WireGuard and routes |
 //! | `filter` | the rules that separate teams and reject forged packets |
 //! | `translation`, `flows` | the rules for virtual addresses and service ports, and the connections that they have translated |
@@ -13,11 +13,13 @@
 //! Each object in the kernel is named after the agent's subnet, so agents and clusters on one host share nothing.
 
 pub(super) mod attachment;
+mod diagnosis;
 mod filter;
 mod firewall;
 mod flows;
 mod kernel;
 pub(super) mod layout;
+mod mapped;
 mod state;
 mod surroundings;
 #[cfg(test)]
@@ -26,9 +28,8 @@ mod translation;
 pub(crate) mod tunnels;
 
 pub use attachment::{ClusterAttachment, ClusterHost, DNS_LISTENER, attachments};
+pub use diagnosis::{probe_tunnels, recorded_problems};
 pub use kernel::ClusterKernel;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
 pub use state::{Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort};
 pub use surroundings::NetworkConflict;
-
-pub use crate::host::context::StepError;

@@ -55,7 +55,7 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
 }
 
 fn ports_chain(team: &TeamName) -> String {
-    format!("ports_of_{team}")
+    format!("ports_of_{}", layout::team_label(team))
 }
 
 fn to_port(targets: &PortTargets) -> Term<'static> {
@@ -94,7 +94,7 @@ fn add_virtual_addresses(rules: &mut Ruleset, network: &HostNetwork) {
 
 fn add_team_ports(rules: &mut Ruleset, network: &HostNetwork) {
     for TeamPort { team, address, targets } in &network.team_ports {
-        let chain = format!("port_{address}_{}_{}_of_{team}", targets.port, targets.protocol());
+        let chain = format!("{}_{address}_{}_{}", ports_chain(team), targets.port, targets.protocol());
         balance_port(rules, &chain, targets);
         rules.append(&chain, &[&[Term::Jump(REFUSE)]]);
         rules.append(

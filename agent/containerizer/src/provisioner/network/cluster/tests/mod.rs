@@ -1,1 +1,6 @@
 //! Real packets between hosts and containers that are network namespaces.
+
+mod changes;
+mod hosts;
+mod separation;
+mod traffic;

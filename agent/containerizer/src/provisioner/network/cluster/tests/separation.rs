@@ -1,0 +1,156 @@
+//! Attempts to reach the containers of another team.
+
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
+
+use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
+use crate::network::Subnet;
+use crate::network::cluster::{Audience, attachment, layout};
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn teams_are_separated_until_they_open_a_container() {
+    let mut site = TestSwitch::new(&[0, 0, 1]);
+    let db = site.start(0, "default", "db");
+    let guests = [0, 1, 2].map(|agent| site.start(agent, "guest", "guest"));
+    let third = site.start(2, &"long@".repeat(150), "third");
+    let others = [third.network, site.hosts[0].as_user(), site.hosts[1].as_user()];
+    let for_guests = Audience::Teams(["guest".parse().unwrap()].into());
+    for (audience, of_guests, of_others) in [
+        (Audience::All, "db", "db"),
+        (for_guests, "db", "refused"),
+        (Audience::Teams([].into()), "refused", "refused"),
+    ] {
+        site.member(&db).open_to = audience;
+        site.balance(&[&db]);
+        for address in [db.address, VIRTUAL] {
+            assert_eq!(guests.each_ref().map(|guest| guest.call(address)), [of_guests; 3]);
+            assert_eq!(others.each_ref().map(|other| other.call(address, PORT)), [of_others; 3]);
+            assert_eq!(site.hosts[1].call(address, PORT), "db");
+        }
+        assert_eq!(db.call(guests[2].address), "refused");
+    }
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn new_container_is_checked_before_other_hosts_know_it() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let db = site.start(1, "shop", "db");
+    site.apply();
+    let own = site.start(0, "shop", "own");
+    let guest = site.start(0, "guest", "guest");
+    site.apply_on(0);
+    assert_eq!(own.call(db.address), "db");
+    assert_eq!(guest.call(db.address), "refused");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn reused_address_gets_nothing_from_a_host_with_old_rules() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let client = site.start(0, "shop", "client");
+    let server = site.start(1, "shop", "server");
+    let guest = site.start(1, "guest", "guest");
+    site.balance(&[&server]);
+    client.send("request", VIRTUAL);
+    assert_eq!(server.receive(), "request");
+    server.send("reply", client.address);
+    assert_eq!(client.receive(), "reply");
+    site.member(&server).team = "guest".parse().unwrap();
+    site.apply_on(1);
+    site.hosts[1].run(|| attachment::forget_connections(server.address)).unwrap();
+    client.send("secret", VIRTUAL);
+    assert_eq!(client.call(VIRTUAL), "refused");
+    guest.send("end", server.address);
+    assert_eq!(server.receive(), "end");
+}
+
+/// Returns the content of a VXLAN datagram that carries a text from the gateway of one subnet into another subnet.
+fn encapsulated(text: &str, from: Subnet, to: Subnet, receiver: Ipv4Addr) -> Vec<u8> {
+    let length = text.len() as u8;
+    let mut ip =
+        [[0x45, 0, 0, 28 + length], [0; 4], [64, 17, 0, 0], from.gateway().octets(), receiver.octets()]
+            .concat();
+    let sum: u32 = ip.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+    ip[10..12].copy_from_slice(&(!((sum % 0xffff) as u16)).to_be_bytes());
+    let vxlan = [[8, 0, 0, 0], (layout::identifier(to) << 8).to_be_bytes()].concat();
+    let ethernet = [&[2, 0x6d][..], &to.gateway().octets(), &[2; 6], &[8, 0]].concat();
+    let udp = vec![0, 9, 0, PORT as u8, 0, 8 + length, 0, 0];
+    [vxlan, ethernet, ip, udp, text.into()].concat()
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn only_root_on_a_peer_can_send_into_a_tunnel() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let victim = site.start(1, "shop", "victim");
+    let attackers = [0, 1].map(|agent| site.start(agent, "guest", "attacker"));
+    site.apply();
+    let send = |name: &str, sender: &TestNetwork, port| {
+        let datagram =
+            encapsulated(name, site.agents[0].entry.subnet, site.agents[1].entry.subnet, victim.address);
+        sender.socket(Ipv4Addr::UNSPECIFIED, port).send_to(&datagram, (host_address(1), layout::VXLAN_PORT))
+    };
+    for port in [600, 0] {
+        send("remote container", &attackers[0].network, port).unwrap();
+        send("local container", &attackers[1].network, port).unwrap();
+        send("no peer", &site.hosts[2], port).unwrap();
+    }
+    for host in &site.hosts[..2] {
+        send("user", &host.as_user(), 0).unwrap();
+        assert_eq!(send("user", &host.as_user(), 601).unwrap_err().kind(), ErrorKind::PermissionDenied);
+    }
+    send("root", &site.hosts[0], 602).unwrap();
+    assert_eq!(victim.receive(), "root");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn forged_source_addresses_are_dropped_without_a_reverse_path_filter() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    site.hosts[0].shell("for file in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$file; done");
+    let victim = site.start(0, "shop", "victim");
+    let friends = [0, 1].map(|agent| site.start(agent, "shop", "friend"));
+    let attacker = site.start(0, "guest", "attacker");
+    site.apply();
+    site.hosts[2].shell(&format!("ip route add {} via {}", victim.address, host_address(0)));
+    for sender in [&attacker.network, &site.hosts[2]] {
+        assert_eq!(sender.call(host_address(0), PORT), "refused");
+        for source in [friends[0].address, friends[1].address, site.agents[1].entry.subnet.gateway(), VIRTUAL]
+        {
+            sender.shell(&format!("ip address add {source}/32 dev lo"));
+            sender.socket(source, 0).send_to(b"forged", (victim.address, PORT)).unwrap();
+        }
+    }
+    friends[1].send("real", victim.address);
+    assert_eq!(victim.receive(), "real");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn clusters_on_the_same_hosts_neither_meet_nor_harm_each_other() {
+    let mut first = TestSwitch::new(&[0, 1, 0, 1]);
+    let agents = first.agents.split_off(2);
+    let mut second = TestSwitch {
+        router: first.router.clone(),
+        hosts: first.hosts.clone(),
+        agents,
+        desired: first.desired.clone(),
+    };
+    let own = [0, 1].map(|agent| first.start(agent, "shop", "first"));
+    let foreign = [0, 1].map(|agent| second.start(agent, "shop", "second"));
+    first.apply();
+    second.apply();
+    assert_eq!(foreign[0].call(foreign[1].address), "second");
+    for sender in &foreign {
+        sender.send("foreign", own[1].address);
+    }
+    let kernel = &mut second.agents[0].kernel;
+    let error = first.hosts[0].run(|| kernel.apply(&first.desired)).unwrap_err();
+    assert!(error.to_string().contains("another cluster"), "{error}");
+    second.remove(1);
+    second.remove(0);
+    own[0].send("own", own[1].address);
+    assert_eq!(own[1].receive(), "own");
+}

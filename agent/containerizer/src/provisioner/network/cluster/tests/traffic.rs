@@ -1,0 +1,164 @@
+//! The paths on which connections reach containers.
+
+use std::net::Ipv4Addr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use protocol::wire::v1::NetworkInfo;
+use protocol::wire::v1::network_info::PortMapping;
+use protocol::{Resources, TeamName};
+
+use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, VIRTUAL, exchange, host_address, tcp_port};
+use crate::network::cluster::{
+    PublishedPort, TeamPort, probe_tunnels, recorded_problems, supports_wireguard,
+};
+use crate::network::request::describe_address;
+use crate::network::{NetworkSettings, bridge};
+
+/// Checks the paths between four agents, and from them to the outside.
+fn assert_all_connected(site: &mut TestSwitch) {
+    let names = ["a", "b", "c", "d"];
+    let all = [0, 1, 2, 3].map(|agent| site.start(agent, "shop", names[agent]));
+    site.desired.service_ports = vec![all[1].published_at(8080)];
+    site.balance(&all.each_ref());
+    site.router.serve(ROUTER, PORT, "outside");
+    for client in &all {
+        assert_eq!(all.each_ref().map(|server| client.call(server.address)), names);
+        assert_eq!(names.map(|_| client.call(VIRTUAL)), names);
+        assert_eq!(client.call(ROUTER), "outside");
+        assert!(client.network.shell("ip link show eth0").contains("mtu 1340"));
+    }
+    for (index, host) in site.hosts.iter().enumerate() {
+        assert_eq!(host.as_user().call(Ipv4Addr::LOCALHOST, 8080), "b");
+        for client in all.iter().map(|one| &one.network).chain([&site.router, &host.as_user()]) {
+            assert_eq!(client.call(host_address(index), 8080), "b");
+        }
+    }
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn containers_reach_each_other_also_with_two_agents_on_a_host() {
+    assert_all_connected(&mut TestSwitch::new(&[0, 0, 1, 2]));
+}
+
+#[test]
+#[ignore = "manual: needs root, wg, and a kernel with WireGuard"]
+fn hosts_with_wireguard_use_it_among_themselves() {
+    assert!(supports_wireguard());
+    let mut site = TestSwitch::new(&[0, 0, 1, 2]);
+    let before = site.hosts[1].snapshot();
+    site.apply();
+    for (agent, byte) in site.agents.iter_mut().zip([1_u8, 2, 3]) {
+        let public = agent.host.shell(&format!("echo {} | wg pubkey", STANDARD.encode([byte; 32])));
+        agent.private_key = Some([byte; 32]);
+        agent.entry.public_key = STANDARD.decode(public.trim()).unwrap().try_into().ok();
+    }
+    site.hosts[1].shell(&format!("iptables -A INPUT -s {} -p udp --dport 4799 -j DROP", host_address(0)));
+    assert_all_connected(&mut site);
+    site.remove(0);
+    site.agents[1].restart();
+    site.apply();
+    let handshakes = site.hosts[1].shell("nft delete table filter; wg show all latest-handshakes");
+    assert!(handshakes.lines().count() == 1 && !handshakes.ends_with("\t0\n"), "{handshakes}");
+    site.remove(1);
+    assert_eq!(site.hosts[1].snapshot(), before);
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn change_of_backends_moves_udp_clients_and_keeps_tcp_connections() {
+    let mut site = TestSwitch::new(&[0, 1, 2]);
+    let client = site.start(0, "shop", "client");
+    let old = site.start(1, "shop", "old");
+    let new = site.start(2, "shop", "new");
+    site.apply();
+    client.send("before the address exists", VIRTUAL);
+    site.balance(&[&old]);
+    let established = client.network.connect(VIRTUAL, PORT).unwrap();
+    client.send("first", VIRTUAL);
+    assert_eq!(old.receive(), "first");
+    site.balance(&[&new]);
+    client.send("second", VIRTUAL);
+    assert_eq!(new.receive(), "second");
+    assert_eq!(client.call(VIRTUAL), "new");
+    site.agents[0].restart();
+    site.balance(&[]);
+    assert_eq!(client.call(VIRTUAL), "refused");
+    assert_eq!(exchange(&established), "old");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn service_ports_yield_to_the_host_and_can_be_limited_to_loopback() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let web = site.start(1, "shop", "web");
+    let private = PublishedPort { is_loopback_only: true, ..web.published_at(83) };
+    site.desired.service_ports = vec![web.published_at(81), web.published_at(82), private];
+    site.apply();
+    site.hosts[0].serve(Ipv4Addr::UNSPECIFIED, 81, "host");
+    site.hosts[0].serve(Ipv4Addr::LOCALHOST, 82, "host");
+    assert_eq!(site.apply_on(0).len(), 2);
+    assert!(recorded_problems(site.agents[0].directory.path())[0].contains("0.0.0.0:81"));
+    assert_eq!([81, 82, 83].map(|port| site.router.call(host_address(0), port)), ["host", "web", "refused"]);
+    assert_eq!(
+        [81, 82, 83].map(|port| site.hosts[0].call(Ipv4Addr::LOCALHOST, port)),
+        ["host", "host", "web"]
+    );
+}
+
+fn map_port(host: &TestNetwork, host_port: u32, address: std::net::IpAddr) {
+    let added = NetworkInfo {
+        ip_addresses: vec![describe_address(address)],
+        port_mappings: vec![PortMapping { host_port, container_port: PORT.into(), protocol: None }],
+        ..NetworkInfo::default()
+    };
+    host.run(|| bridge::map_ports(&host_port.to_string().into(), &added, &Resources::new())).unwrap();
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn ports_of_a_team_lead_to_all_kinds_of_networks_and_capture_no_other_team() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let near = site.start(0, "default", "near");
+    let far = site.start(1, "default", "far");
+    let other = site.start(0, "other", "other");
+    let bridged = TestNetwork::new();
+    let team = TeamName::default();
+    let join =
+        || bridge::add(&NetworkSettings::default(), &team, &bridged.file, "eth0", &NetworkInfo::default());
+    map_port(&site.hosts[0], 31000, site.hosts[0].run(join).unwrap()[0]);
+    map_port(&site.hosts[0], 31002, near.address.into());
+    bridged.serve(Ipv4Addr::UNSPECIFIED, PORT, "bridged");
+    site.hosts[0].serve(host_address(0), 31001, "host");
+    site.router.serve(ROUTER, 1, "outside");
+    let ports = [
+        tcp_port(1, far.address, PORT),
+        tcp_port(2, host_address(0), 31000),
+        tcp_port(3, host_address(0), 31001),
+    ];
+    site.desired.team_ports =
+        ports.map(|targets| TeamPort { team: team.clone(), address: ROUTER, targets }).into();
+    site.apply();
+    for client in [&near.network, &far.network, &bridged, &site.hosts[0].as_user(), &site.hosts[1].as_user()]
+    {
+        assert_eq!([1, 2, 3].map(|port| client.call(ROUTER, port)), ["far", "bridged", "host"]);
+        assert_eq!(client.call(host_address(0), 31002), "near");
+    }
+    assert_eq!(other.network.call(ROUTER, 1), "outside");
+    assert_eq!(other.network.call(host_address(0), 31002), "near");
+    assert_eq!(bridged.call(far.address, PORT), "refused");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn probe_names_the_host_and_the_port_of_a_blocked_tunnel() {
+    let mut site = TestSwitch::new(&[0, 1, 2]);
+    site.apply();
+    site.hosts[2].shell("iptables -A INPUT -p udp -j DROP");
+    let problems = site.hosts[0].run(|| probe_tunnels(site.agents[0].directory.path()));
+    assert!(
+        matches!(&problems[..], [one] if one.contains("192.0.2.3") && one.contains("4799")),
+        "{problems:?}"
+    );
+}

@@ -1,0 +1,4 @@
+//! The network `cluster` on several hosts.
+
+mod kernel;
+mod site;
