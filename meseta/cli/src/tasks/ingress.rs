@@ -16,7 +16,8 @@ use super::job::{headline, wait_until_stopped};
 use crate::commands::common::ViewArgs;
 use crate::connection::ConnectionArgs;
 use crate::exit::{FAILED, not_found, usage};
-use crate::output::{Listing, Progress, optional, print, single_line};
+use crate::output::units::optional;
+use crate::output::{Listing, Progress, print, single_line};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Time for which commands wait for copies and certificates.
