@@ -13,7 +13,7 @@ use protocol::AgentId;
 use protocol::directory::{HostIdentity, NetworkDirectory};
 use tokio::sync::watch;
 
-use crate::control::{HostSettings, NumberedOutcome};
+use crate::control::HostSettings;
 use crate::core::kernel_subnet;
 use crate::edge::public_key;
 use crate::files::{NetworkFiles, StoredDirectory};
