@@ -42,15 +42,6 @@ fn shop_on_three_hosts_loses_no_request_to_drains_new_secrets_or_crashes() {
 }
 
 #[test]
-#[ignore = "system test: needs root, nft, dig, curl and Python"]
-fn names_and_virtual_addresses_work_without_masters_and_agents() {
-    let mut sandbox = Command::new(manual::root().join("manual/sandbox/run.sh"));
-    // The user 0 is root without the large images that the name `root` prepares.
-    sandbox.args([PROGRAM, "python3 /tmp/sandbox/names_drill.py", "0"]);
-    assert!(sandbox.status().unwrap().success());
-}
-
-#[test]
 #[ignore = "system test: needs root for its sandbox, and Python"]
 fn researcher_tutorial_works_as_written() {
     follow("docs/tutorials/researcher.md");

@@ -1,4 +1,5 @@
 //! The network `cluster` on several hosts.
 
 mod kernel;
+mod names;
 mod site;
