@@ -145,8 +145,7 @@ impl Jobs {
         )))
     }
 
-    /// Returns the team's other jobs with the host names of some routes. An application is checked as a whole, and
-    /// its stored jobs may be about to leave it.
+    /// Returns the team's other jobs with the host names of some routes, unless they are leaving their application.
     fn neighbors_of(&self, versions: &[JobVersion], routes: &[RoutedPort<'_>]) -> BTreeSet<&JobId> {
         let hosts: BTreeSet<String> = routes.iter().flat_map(|route| route.port.route.host_names()).collect();
         let mut names: BTreeSet<&JobId> =

@@ -39,6 +39,9 @@ fn state_name(state: JobState) -> &'static str {
 }
 
 fn counts(job: &JobSummary) -> String {
+    if job.kind == JobKind::Service && job.state == JobState::Succeeded {
+        return format!("{} finished", job.desired);
+    }
     if job.kind == JobKind::Service {
         return format!("{}/{} ready", job.healthy, job.desired);
     }
