@@ -138,7 +138,8 @@ impl Jobs {
         }
         if let Some(cause) = cause {
             new.outdated_until = self.tables.jobs[name].launched;
-            if has_tasks {
+            // A new value may also repair an update that has failed.
+            if has_tasks || (self.tables.jobs[name].is_overdue() && new.secrets != old.secrets) {
                 self.update_for_inputs(version, &cause);
             }
             new.cause = cause;

@@ -105,3 +105,20 @@ fn new_addresses_update_a_service_unless_that_would_never_end() {
         assert!(refusal.contains(expected), "{refusal}");
     }
 }
+
+#[test]
+fn corrected_secret_resumes_a_paused_rotation() {
+    let cluster = &mut ModelCluster::new(1);
+    rotate(cluster, 1);
+    cluster.submit(
+        "web",
+        "service",
+        "command='x';secrets.A='db';update={deadline=30,auto_rollback=false}",
+        30,
+    );
+    cluster.pulls_hang = true;
+    rotate(cluster, 2);
+    cluster.pulls_hang = false;
+    rotate(cluster, 3);
+    assert_eq!(cluster.jobs.tables.jobs["web"].stable, Some(3));
+}
