@@ -27,7 +27,7 @@ services:
     depends_on: { init: { condition: service_completed_successfully } }
   client:
     image: busybox
-    command: wget -qO- http://shop_web/key
+    command: busybox wget -qO- http://shop_web/key
     volumes: [.:/app, /app/node_modules]
     depends_on: { web: { condition: service_healthy } }
 secrets:
