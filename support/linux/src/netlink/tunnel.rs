@@ -71,7 +71,7 @@ pub struct VxlanPeer {
 
 impl VxlanPeer {
     /// Lets an interface send to the peer.
-    pub fn add(self, interface: &str) -> io::Result<()> {
+    pub fn add_to(self, interface: &str) -> io::Result<()> {
         for entry in self.entries(index(interface)?) {
             request(&RouteNetlinkMessage::NewNeighbour(entry), CREATE | NLM_F_REPLACE)?;
         }
@@ -124,7 +124,7 @@ pub struct TunnelRoute {
 
 impl TunnelRoute {
     /// Adds or replaces the route.
-    pub fn add(self, interface: &str) -> io::Result<()> {
+    pub fn add_to(self, interface: &str) -> io::Result<()> {
         let mut route = self.message();
         route.header.flags = RouteFlags::Onlink;
         route.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(self.gateway)));

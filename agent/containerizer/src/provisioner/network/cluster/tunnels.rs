@@ -168,10 +168,10 @@ impl TunnelPlan {
             Some(key) => {
                 wireguard::add_peer(&interface, key, endpoint(peer), peer.subnet.address, peer.subnet.prefix)
             }
-            None => vxlan_peer(peer).add(&interface),
+            None => vxlan_peer(peer).add_to(&interface),
         };
         added
-            .and_then(|()| self.routes(peer).into_iter().try_for_each(|route| route.add(&interface)))
+            .and_then(|()| self.routes(peer).into_iter().try_for_each(|route| route.add_to(&interface)))
             .during(format_args!("cannot add the route to the agent at {}", peer.address))
     }
 }
