@@ -259,6 +259,7 @@ impl SimulatedCluster {
             id: None,
         };
         let mut config = AgentConfig::new(pid.clone(), info, "simulated");
+        config.network = Some(Default::default());
         config.recovery_timeout = Duration::from_secs(60);
         let gpus = (config.info.resources.gpus().millis() / WHOLE_GPU) as u32;
         for (name, healthy) in [("A10", gpus / 2), ("A100", gpus.div_ceil(2))] {

@@ -1,6 +1,7 @@
 //! What runs is what the job files ask for. A single job never has two processes, and each scheduled time has
 //! exactly one run. An attached job is stopped if its client has died, and never while that client renews the
 //! lease. A webhook learns of each success. No number is used twice, and each element has one row.
+//! Each agent gets the last directory of the network.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +61,9 @@ impl JobFiles {
                 "type='service';command='sleep 1000000';env.VERSION='{version}';update.deadline='1h'"
             );
             files.push(format!("name='web';{service};instances={};ports=[{{}}]", 1 + random.below(5)));
-            files.push(format!("name='single';{service};single=true"));
+            files.push(format!(
+                "name='single';{service};single=true;network='cluster';discovery.aliases=['v{version}']"
+            ));
         }
         files.push(format!(
             "name='{PICKED}';type='batch';command='sleep 3';retries=100;array='0-3%2';{gangs}"
@@ -151,6 +154,13 @@ impl Invariant for JobFiles {
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
         if !self.log.check_agents(cluster)? {
             return Ok(());
+        }
+        for (pid, agent) in cluster.agents().filter(|_| jobs.is_active(&"single".into())) {
+            let directory = agent.machine().directory().ok_or_else(|| format!("{pid} has no directory"))?;
+            let hosts = jobs.tables().subnets.values().filter(|lease| lease.released_at.is_none());
+            ensure!(directory.hosts.values().eq(hosts.map(|lease| &lease.host)), "{pid} has outdated hosts");
+            let service = directory.services.get("single");
+            ensure!(service.is_some_and(|own| own.names == ["single", "v2"]), "{pid} has outdated names");
         }
         for (name, spec) in &self.wanted {
             let versions: Vec<_> = self

@@ -14,6 +14,10 @@ const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (4799, "VXLAN")];
 /// Distance between the port of an agent and that of its WireGuard device.
 const WIREGUARD_OFFSET: u16 = 10_000;
 
+fn wireguard_port(agent: u16) -> u16 {
+    agent.checked_add(WIREGUARD_OFFSET).unwrap_or_else(|| agent - WIREGUARD_OFFSET)
+}
+
 fn address_count(spec: &JobSpec) -> usize {
     1 + spec.ports.iter().flat_map(PortSpec::vips).count()
 }
@@ -120,7 +124,7 @@ impl Jobs {
         let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
         let mut agents = self.agent_ids().filter_map(|id| self.agent(id));
         let agent = agents.find(|agent| {
-            [agent.info.port, agent.info.port.wrapping_add(WIREGUARD_OFFSET)].contains(&port)
+            [agent.info.port, wireguard_port(agent.info.port)].contains(&port)
                 || agent.info.resources.ranges("ports").contains(&wanted)
         })?;
         Some(format!("the agent {} or its tasks", agent.info.hostname))

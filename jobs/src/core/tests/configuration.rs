@@ -122,3 +122,15 @@ fn corrected_secret_resumes_a_paused_rotation() {
     rotate(cluster, 3);
     assert_eq!(cluster.jobs.tables.jobs["web"].stable, Some(3));
 }
+
+#[test]
+fn task_before_an_update_can_render_the_ports_of_its_service() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit(
+        "web",
+        "service",
+        &format!("{};ports=[{{}}];before_update.command='exit 0'", with_template("env.PORT")),
+        10,
+    );
+    assert_eq!(variable(&cluster.launched[0], "PORT"), "0");
+}

@@ -57,6 +57,14 @@ impl BeforeUpdate {
             job.limits = TaskLimits::default();
         }
         job.secrets.retain(|name, _| !self.env.contains_key(name));
+        // The templates of the service may name its ports, which this task does not have.
+        for variable in
+            service.files.iter().flat_map(super::JobFileEntry::needs).flat_map(|needs| needs.variables)
+        {
+            if let Some(name) = variable.strip_prefix("env.").filter(|name| name.starts_with("PORT")) {
+                job.env.entry(name.to_owned()).or_insert_with(|| "0".to_owned());
+            }
+        }
         job.env.extend(self.env.clone());
         job.volumes.retain(|volume| volume.size.is_none() || volume.name.is_some() || volume.tmpfs);
         for sidecar in &mut job.sidecars {
