@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use containerizer::network::cluster::RootlessHub;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -24,6 +25,8 @@ pub(crate) struct HostSettings {
     pub(crate) runtime_dir: PathBuf,
     /// `--bridge_mtu`, in bytes.
     pub(crate) mtu: Option<u32>,
+    /// Replaces the network of the host if the agent is not root.
+    pub(crate) hub: Option<RootlessHub>,
 }
 
 /// A request of the agent. Each one also makes the process read the records of the attached containers.

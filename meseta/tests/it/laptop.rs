@@ -336,3 +336,23 @@ fn commands_still_run_if_the_host_forbids_user_namespaces() {
     assert_eq!(laptop.output(&["run", "--", "id", "-un"]), "daemon");
     assert!(laptop.error(&["run", "--image=app", "--", "id"]).contains("allows user namespaces"));
 }
+
+#[test]
+#[ignore = "system test: needs root, uidmap and slirp4netns"]
+fn services_have_names_and_service_ports_without_root() {
+    let laptop = Laptop::without_root(NamespaceSupport::SubordinateIds);
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    laptop.start(&[]);
+    let job = format!(
+        "name='web'\ntype='service'\nimage='app'\nnetwork='cluster'\ncommand='exec httpd -f -h /srv'\n\
+         ports=[{{container_port=80,service_port={}}}]\nreadiness={{http='/',interval='200ms'}}",
+        address.port()
+    );
+    fs::write(laptop.home.path().join("web.toml"), job).unwrap();
+    laptop.output(&["submit", "web.toml", "--wait"]);
+    wait_until("the service port must open", || TcpStream::connect(address).is_ok());
+    assert!(get(&address.to_string(), "/").ends_with("welcome\n"));
+    assert_eq!(laptop.in_image(&["--network=cluster"], "busybox wget -qO- web"), "welcome");
+    laptop.output(&["local", "stop"]);
+    wait_until("the service port must close", || TcpStream::connect(address).is_err());
+}

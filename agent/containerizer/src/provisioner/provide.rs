@@ -382,7 +382,12 @@ impl Provisioner {
         if is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
             if rootless::is_active() {
-                let slirp = own.create_without_root(&info.network_infos, hostname)?;
+                let slirp = own.create_without_root(
+                    &self.settings().networks,
+                    &spec.team,
+                    &info.network_infos,
+                    hostname,
+                )?;
                 self.containers().entry(container_id.clone()).or_default().slirp = slirp;
             } else {
                 own.create(&self.settings().networks, &spec.team, &info.network_infos, hostname)?;

@@ -104,7 +104,7 @@ pub(super) fn recorded_host_id(
 }
 
 /// Returns a path of an open file for other processes, which is valid while this process runs.
-fn path_for_launcher(file: &File) -> PathBuf {
+pub(super) fn path_for_launcher(file: &File) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 

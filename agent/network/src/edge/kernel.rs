@@ -9,7 +9,7 @@ use libactor::sync::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::control::{NumberedOutcome, OrderOutcome};
+use crate::control::{HostSettings, NumberedOutcome, OrderOutcome};
 use crate::core::NetworkView;
 use crate::limits::REPAIR_INTERVAL;
 
@@ -23,8 +23,13 @@ pub(super) struct KernelWriter {
 }
 
 impl KernelWriter {
-    pub(super) fn new(folder: &Path, private_key: [u8; 32], mtu: Option<u32>) -> Self {
-        Self { kernel: Some(ClusterKernel::new(folder)), private_key, mtu, logged_conflicts: Vec::new() }
+    pub(super) fn new(folder: &Path, private_key: [u8; 32], settings: &HostSettings) -> Self {
+        Self {
+            kernel: Some(ClusterKernel::new(folder, settings.hub.clone())),
+            private_key,
+            mtu: settings.mtu,
+            logged_conflicts: Vec::new(),
+        }
     }
 
     fn apply(&mut self, view: &NetworkView) -> OrderOutcome {

@@ -122,6 +122,9 @@ impl NetworkProcess {
         let Some(network) = &self.network else {
             return (absence >= LINGER).then_some(ProcessEnding::HandOver);
         };
+        if network.is_rootless() {
+            return Some(ProcessEnding::HandOver);
+        }
         (self.files.is_deleted() || !network.is_needed(absence).await).then_some(ProcessEnding::RemoveNetwork)
     }
 
@@ -173,7 +176,7 @@ impl NetworkProcess {
         tracing::info!("removing the network from this host");
         match &self.network {
             Some(network) => network.remove(),
-            None => Ok(ClusterKernel::new(&self.files.path).remove()?),
+            None => Ok(ClusterKernel::new(&self.files.path, None).remove()?),
         }
     }
 }

@@ -60,10 +60,12 @@ impl RunningNetwork {
         let containers =
             ContainerSockets::new(shell.clone(), views.clone()).map_err(NetworkProcessError::Thread)?;
         // Only later threads inherit this, so containers gain no priority through their DNS queries.
-        if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+        if settings.hub.is_none()
+            && let Err(error) = rustix::process::setpriority_process(None, NICENESS)
+        {
             tracing::warn!(%error, "cannot raise the priority of the network process");
         }
-        let writer = Arc::new(Mutex::new(KernelWriter::new(&files.path, private_key, settings.mtu)));
+        let writer = Arc::new(Mutex::new(KernelWriter::new(&files.path, private_key, &settings)));
         let (reporter, applied) = watch::channel(NumberedOutcome::default());
         tokio::spawn(kernel::follow(writer.clone(), views.clone(), reporter));
         tracing::info!(%address, "network process started");
@@ -73,6 +75,11 @@ impl RunningNetwork {
     /// Returns whether the flags, the address, the subnet and the key of the host are still those of the start.
     pub(super) fn fits(&self, settings: &HostSettings, catalog: &NameCatalog) -> bool {
         self.settings == *settings && self.views.borrow().catalog.own == catalog.own
+    }
+
+    /// Returns whether the network is in a namespace that ends with the agent.
+    pub(super) fn is_rootless(&self) -> bool {
+        self.settings.hub.is_some()
     }
 
     pub(super) async fn set_directory(&self, catalog: NameCatalog) {

@@ -76,6 +76,7 @@ impl NetworkKeeper {
         let settings = HostSettings {
             runtime_dir: config.runtime_dir.clone(),
             mtu: config.provisioner.networks.bridge_mtu,
+            hub: config.provisioner.networks.hub.clone(),
         };
         let keeper = Self {
             public_key: public_key(files.private_key()?),

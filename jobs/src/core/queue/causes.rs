@@ -55,8 +55,8 @@ impl<'a> HostSearch<'a> {
             Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
             Obstacle::NoClusterNetwork => {
-                "the network 'cluster' needs an agent of this release that runs as root with nftables, such as those of \
-                 'sudo meseta local'; otherwise, choose another network"
+                "the network 'cluster' needs an agent of this release that runs as root with nftables, or \
+                 'meseta local' on a host that allows user namespaces; otherwise, choose another network"
                     .to_owned()
             }
             Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),

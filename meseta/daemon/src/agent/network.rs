@@ -7,18 +7,26 @@ use std::sync::Arc;
 
 use agent::containerizer::ProcessConfig;
 use agent::containerizer::host::rootless;
+use agent::containerizer::network::cluster::RootlessHub;
 use anyhow::{Result, bail};
-use host_network::NetworkKeeper;
+use host_network::{NetworkKeeper, network_folder};
 
 use crate::process::log_store::STORE;
 use crate::process::logging::{LogFlags, LogOutputFlags};
 use crate::process::signals::{SurvivedSignals, TerminationSignals};
 use crate::process::{self, random_seed};
 
-/// Connects the containerizer to the network, if the agent is root. Without the network, other tasks can still run.
+/// Connects the containerizer to the network, if the agent is root of the host or of its user namespace. Without the
+/// network, other tasks can still run.
 pub(super) fn prepare(config: &mut ProcessConfig) -> Option<Arc<NetworkKeeper>> {
-    if !nix::unistd::geteuid().is_root() || rootless::is_active() {
+    if !nix::unistd::geteuid().is_root() {
         return None;
+    }
+    if rootless::is_active() {
+        let hub = RootlessHub::shared(&network_folder(&config.work_dir)).inspect_err(|error| {
+tracing::error!(%error, "cannot create a namespace for the network 'cluster'; start the cluster as root");
+});
+        config.provisioner.networks.hub = Some(hub.ok()?);
     }
     let opened = NetworkKeeper::open(config).inspect_err(|error| {
         tracing::error!(%error, "cannot store the key for the network 'cluster'; repair --work_dir, and restart the agent");

@@ -76,10 +76,10 @@ impl Table {
 
     fn path(self) -> &'static str {
         match self {
-            Tcp4 => "/proc/net/tcp",
-            Tcp6 => "/proc/net/tcp6",
-            Udp4 => "/proc/net/udp",
-            Udp6 => "/proc/net/udp6",
+            Tcp4 => "/proc/thread-self/net/tcp",
+            Tcp6 => "/proc/thread-self/net/tcp6",
+            Udp4 => "/proc/thread-self/net/udp",
+            Udp6 => "/proc/thread-self/net/udp6",
         }
     }
 }

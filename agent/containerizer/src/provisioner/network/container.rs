@@ -156,12 +156,25 @@ impl ContainerNetwork<'_> {
         namespace::in_namespace(&File::open(self.namespace())?, shaping::rates)
     }
 
-    /// Replaces [`Self::create`] in an agent without root. The container has no address that others can reach.
+    /// Replaces [`Self::create`] in an agent without root. On the bridge, the container has no address that others can reach.
     pub(crate) fn create_without_root(
         &self,
+        settings: &NetworkSettings,
+        team: &TeamName,
         requests: &[NetworkInfo],
         hostname: &str,
     ) -> Result<Option<Slirp>, StepError> {
+        if let Some(hub) = &settings.hub
+            && let [request] = requests
+            && request.name() == CLUSTER_NETWORK
+        {
+            hub.connect()?;
+            hub.enter(|| {
+                self.create(settings, team, requests, hostname)?;
+                self.apply_resources(settings, &Resources::new())
+            })?;
+            return hub.forward(request).map(|()| None);
+        }
         self.create_namespace().during("cannot create a network namespace")?;
         let hosts = format!("127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {hostname}\n");
         self.write_name_files([hosts, format!("{hostname}\n"), slirp::RESOLVER.to_owned()])?;
@@ -176,11 +189,7 @@ impl ContainerNetwork<'_> {
                     .during("cannot record the network")?;
                 Slirp::start(self.directory, &self.namespace(), request).map(Some)
             }
-            [request, ..] if request.name() == CLUSTER_NETWORK => {
-                Err(io::Error::other("start the cluster with sudo, or use bridge, none or host"))
-                    .during("the network 'cluster' needs an agent that runs as root")
-            }
-            _ => Err(io::Error::other("use bridge, none or host"))
+            _ => Err(io::Error::other("use one of cluster, bridge, none and host"))
                 .during("CNI networks and fixed addresses need root"),
         }
     }
@@ -269,6 +278,22 @@ impl ContainerNetwork<'_> {
             .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC))
     }
 
+    /// Disconnects a container of an agent without root, if it is in the network `cluster`.
+    fn leave_hub(
+        &self,
+        settings: &NetworkSettings,
+        namespace: Option<&File>,
+        interface: &str,
+        added: Option<NetworkInfo>,
+    ) -> Result<(), NetworkError> {
+        // A container of an earlier process has lost its namespace, and its hub too.
+        let Some(hub) = settings.hub.as_ref().filter(|_| namespace.is_some()) else { return Ok(()) };
+        let Some(added) = added.filter(|added| added.name() == CLUSTER_NETWORK) else { return Ok(()) };
+        hub.release(&added).during("cannot free its ports")?;
+        let leave = || bridge::remove(self.container_id, namespace, interface, Some(&added));
+        Ok(hub.enter(|| leave().during("cannot leave the network"))?)
+    }
+
     /// Removes the networks and the namespace, as far as they exist.
     pub(crate) fn remove(&self, settings: &NetworkSettings) -> Result<(), NetworkError> {
         let Self { container_id, directory } = self;
@@ -281,7 +306,9 @@ impl ContainerNetwork<'_> {
                 Some(plugins) => plugins
                     .delete(&Interface { container_id, name, namespace, directory })
                     .map_err(NetworkError::from),
-                None if rootless::is_active() => Ok(()),
+                None if rootless::is_active() => {
+                    self.leave_hub(settings, mounted.as_ref(), name, status.as_ref().map(Carried::read))
+                }
                 None => {
                     let added = status.as_ref().map(Carried::read);
                     bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())

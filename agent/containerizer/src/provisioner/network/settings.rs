@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::bandwidth::BandwidthLimit;
-use super::cluster::ClusterHost;
+use super::cluster::{ClusterHost, RootlessHub};
 use super::dns::DnsDefaults;
 use super::subnet::{Ipv6Prefix, Subnet};
 
@@ -29,6 +29,8 @@ pub struct NetworkSettings {
     pub dns: DnsDefaults,
     /// Maintains the network `cluster`. Absent if this agent cannot join that network.
     pub cluster: Option<Arc<dyn ClusterHost>>,
+    /// Contains the network `cluster` if the agent is not root.
+    pub hub: Option<RootlessHub>,
 }
 
 impl NetworkSettings {

@@ -1,9 +1,10 @@
-//! The network `bridge` without root: the program slirp4netns translates the packets of a container to sockets of the host.
+//! Networks without root: the program slirp4netns translates the packets of a container to sockets of the host.
 #![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::net::Shutdown;
+use std::net::{Ipv4Addr, Shutdown};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::PortMapping;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::request::protocol_name;
@@ -23,6 +23,8 @@ use crate::host::terminal;
 
 /// Content of the container's `/etc/resolv.conf`. Source: slirp4netns(1).
 pub(super) const RESOLVER: &str = "nameserver 10.0.2.3\n";
+/// The address that leads to the host's 127.0.0.1. Source: slirp4netns(1).
+pub(super) const HOST_LOOPBACK: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 const SOCKET: &str = "slirp.sock";
 const LOG: &str = "slirp.log";
 /// Time for the start of the program, and for each of its replies.
@@ -44,7 +46,7 @@ impl Slirp {
     ) -> Result<Self, StepError> {
         let (mut ready, remote) = UnixStream::pair().during("cannot create a socket")?;
         let slirp = Self::spawn(directory, namespace, remote).during(
-            "without root, the network 'bridge' and container ports need the program slirp4netns; install it, or let the task listen on $PORT",
+            "without root, the networks 'bridge' and 'cluster' and container ports need the program slirp4netns; install it, or let the task listen on $PORT",
         )?;
         ready
             .set_read_timeout(Some(REPLY_TIMEOUT))
@@ -52,9 +54,13 @@ impl Slirp {
             .map_err(|error| fs::read_to_string(directory.join(LOG)).map_or(error, io::Error::other))
             .during("slirp4netns has not started")?;
         for mapping in &request.port_mappings {
-            forward(directory, mapping).during(format_args!("cannot forward port {}", mapping.host_port))?;
+            ForwardedPort::of(mapping).add(directory, mapping.container_port)?;
         }
         Ok(slirp)
+    }
+
+    pub(super) fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
     }
 
     fn spawn(directory: &Path, namespace: &Path, ready: UnixStream) -> io::Result<Self> {
@@ -83,37 +89,89 @@ impl Drop for Slirp {
     }
 }
 
+/// A port on which slirp4netns listens.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct ForwardedPort {
+    pub(super) proto: String,
+    pub(super) host_addr: Ipv4Addr,
+    pub(super) host_port: u32,
+}
+
+impl ForwardedPort {
+    pub(super) fn of(mapping: &PortMapping) -> Self {
+        let proto = protocol_name(mapping.protocol()).to_owned();
+        Self { proto, host_addr: Ipv4Addr::UNSPECIFIED, host_port: mapping.host_port }
+    }
+
+    pub(super) fn add(&self, directory: &Path, guest_port: u32) -> Result<(), StepError> {
+        call(directory, &SlirpRequest::Add { port: self.clone(), guest_port })
+            .map(drop)
+            .during(format_args!("cannot forward port {}: another program may use it", self.host_port))
+    }
+
+    /// Frees the port, if it is forwarded.
+    pub(super) fn remove(&self, directory: &Path) -> io::Result<()> {
+        let Some(id) = forwarded_ports(directory)?.remove(self) else { return Ok(()) };
+        call(directory, &SlirpRequest::Remove { id }).map(drop)
+    }
+}
+
+/// Returns the forwarded ports with their IDs. Empty if the program does not run.
+pub(super) fn forwarded_ports(directory: &Path) -> io::Result<BTreeMap<ForwardedPort, u32>> {
+    match call(directory, &SlirpRequest::List) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
+            Ok(BTreeMap::new())
+        }
+        entries => Ok(entries?.into_iter().map(|entry| (entry.port, entry.id)).collect()),
+    }
+}
+
 /// A request on the API socket. Source: slirp4netns(1).
 #[derive(Serialize)]
 #[serde(tag = "execute", content = "arguments")]
 enum SlirpRequest {
     #[serde(rename = "add_hostfwd")]
-    ForwardPort { proto: &'static str, host_port: u32, guest_port: u32 },
+    Add {
+        #[serde(flatten)]
+        port: ForwardedPort,
+        guest_port: u32,
+    },
+    #[serde(rename = "remove_hostfwd")]
+    Remove { id: u32 },
+    #[serde(rename = "list_hostfwd")]
+    List,
 }
 
 /// The reply to a [`SlirpRequest`].
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum SlirpReply {
-    Return(IgnoredAny),
-    Error { desc: String },
+    Return {
+        #[serde(default)]
+        entries: Vec<SlirpEntry>,
+    },
+    /// The program sends its list in this form, although its manual shows the other.
+    Entries(Vec<SlirpEntry>),
+    Error {
+        desc: String,
+    },
 }
 
-fn forward(directory: &Path, mapping: &PortMapping) -> io::Result<()> {
+#[derive(Deserialize)]
+struct SlirpEntry {
+    id: u32,
+    #[serde(flatten)]
+    port: ForwardedPort,
+}
+
+fn call(directory: &Path, request: &SlirpRequest) -> io::Result<Vec<SlirpEntry>> {
     let mut socket = terminal::with_short_path(&directory.join(SOCKET), UnixStream::connect)?;
     socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
-    let request = SlirpRequest::ForwardPort {
-        proto: protocol_name(mapping.protocol()),
-        host_port: mapping.host_port,
-        guest_port: mapping.container_port,
-    };
     // The program reads only once, so the request must arrive in one piece.
-    socket.write_all(&serde_json::to_vec(&request)?)?;
+    socket.write_all(&serde_json::to_vec(request)?)?;
     socket.shutdown(Shutdown::Write)?;
-    match serde_json::from_reader(socket)? {
-        SlirpReply::Return(_) => Ok(()),
-        SlirpReply::Error { desc } => {
-            Err(io::Error::other(format!("another program may use it; slirp4netns reports '{desc}'")))
-        }
+    match serde_json::from_reader(io::BufReader::new(socket))? {
+        SlirpReply::Return { entries } | SlirpReply::Entries(entries) => Ok(entries),
+        SlirpReply::Error { desc } => Err(io::Error::other(format!("slirp4netns reports '{desc}'"))),
     }
 }

@@ -47,6 +47,9 @@ fn silent_peers(directory: &Path) -> io::Result<Vec<PeerHost>> {
     let Some(plan) = files::read_optional::<TunnelPlan>(&directory.join(RECORD))? else {
         return Ok(Vec::new());
     };
+    if plan.peers.is_empty() {
+        return Ok(Vec::new());
+    }
     let probed = plan.peers.into_iter().take(MAX_PROBED_PEERS);
     let mut silent: BTreeMap<IpAddr, _> = probed.map(|peer| (peer.subnet.gateway().into(), peer)).collect();
     let socket = UdpSocket::from(socket(

@@ -13,6 +13,7 @@ use linux::netlink::route;
 use nix::libc;
 
 use super::flows::Frontends;
+use super::hub::{RootlessHub, seen_from_hub};
 use super::state::{HostNetwork, PeerHost};
 use super::surroundings::{NetworkConflict, Surroundings};
 use super::tunnels::TunnelPlan;
@@ -22,6 +23,7 @@ use crate::host::files;
 use crate::network::Subnet;
 use crate::network::nftables::{IpVersion, read_objects, replace_table};
 use crate::network::ruleset::Ruleset;
+use crate::network::slirp::ForwardedPort;
 
 /// The file with the [`TunnelPlan`].
 pub(super) const RECORD: &str = "tunnels.json";
@@ -30,12 +32,15 @@ pub(super) const PROBLEMS: &str = "problems.json";
 /// Maximum number of descriptions in that file.
 const MAX_PROBLEMS: usize = 20;
 
-/// The network of one agent in the kernel. Its methods block, and need root. Dropping it leaves the kernel as it is.
+/// The network of one agent in the kernel. Its methods block, and need root or a hub. Dropping it leaves the kernel as it is.
 pub struct ClusterKernel {
     record: PathBuf,
     claimed: Option<ClaimedSubnet>,
     /// Absent until this process has written [`PROBLEMS`].
     problems: Option<Vec<String>>,
+    hub: Option<RootlessHub>,
+    /// The service ports that lead into the hub.
+    published: BTreeSet<ForwardedPort>,
 }
 
 /// A subnet that this process maintains.
@@ -62,8 +67,14 @@ struct InstalledRules {
 
 impl ClusterKernel {
     /// Creates the handle for an agent. The directory must exist, and be the same for each of the agent's processes.
-    pub fn new(directory: &Path) -> Self {
-        Self { record: directory.join(RECORD), claimed: None, problems: None }
+    pub fn new(directory: &Path, hub: Option<RootlessHub>) -> Self {
+        Self {
+            record: directory.join(RECORD),
+            claimed: None,
+            problems: None,
+            hub,
+            published: BTreeSet::new(),
+        }
     }
 
     /// Makes the necessary changes, and returns the parts that do not work on this host.
@@ -74,7 +85,10 @@ impl ClusterKernel {
     /// # Errors
     /// The rules may not be in effect. The next call tries again.
     pub fn apply(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
-        let outcome = self.change(desired);
+        let outcome = match self.hub.clone() {
+            Some(hub) => self.change_hub(&hub, desired),
+            None => self.change(desired),
+        };
         let problems = match &outcome {
             Ok(conflicts) => conflicts.iter().take(MAX_PROBLEMS).map(ToString::to_string).collect(),
             Err(error) => vec![error.to_string()],
@@ -87,6 +101,17 @@ impl ClusterKernel {
             self.problems = Some(problems);
         }
         outcome
+    }
+
+    fn change_hub(
+        &mut self,
+        hub: &RootlessHub,
+        desired: &HostNetwork,
+    ) -> Result<Vec<NetworkConflict>, StepError> {
+        let mut conflicts = hub.enter(|| self.change(&seen_from_hub(desired)))?;
+        conflicts
+            .extend(hub.publish(desired, &mut self.published).during("cannot forward the service ports")?);
+        Ok(conflicts)
     }
 
     fn change(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
@@ -113,6 +138,13 @@ impl ClusterKernel {
     /// # Errors
     /// A part remains, and the next call removes it.
     pub fn remove(&mut self) -> Result<(), StepError> {
+        match self.hub.clone() {
+            Some(hub) => hub.enter(|| self.release()),
+            None => self.release(),
+        }
+    }
+
+    fn release(&mut self) -> Result<(), StepError> {
         // The directory may have been deleted meanwhile.
         if let Some(claimed) = self.claimed.take() {
             dismantle(&claimed.plan).during("cannot remove the network")?;
@@ -140,7 +172,7 @@ impl ClusterKernel {
         let plan = if let Some(plan) = self.recorded()?.filter(|plan| plan.subnet == subnet) {
             plan
         } else {
-            self.remove()?;
+            self.release()?;
             let plan = TunnelPlan::empty(subnet);
             files::write_json(&self.record, &plan).during("cannot record the subnet")?;
             plan

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `surroundings`, `firewall`, `mapped` | the addresses, ports and rules that other programs have on this host |
 //! | `tunnels` | VXLAN, WireGuard and routes |
+//! | `hub` | the replacement of the host's network for agents without root |
 //! | `filter` | the rules that separate teams and reject forged packets |
 //! | `translation`, `flows` | the rules for virtual addresses and service ports, and the connections that they have translated |
 //!
@@ -17,6 +18,7 @@ mod diagnosis;
 mod filter;
 mod firewall;
 mod flows;
+mod hub;
 mod kernel;
 pub(super) mod layout;
 mod mapped;
@@ -29,6 +31,7 @@ pub(crate) mod tunnels;
 
 pub use attachment::{ClusterAttachment, ClusterHost, DNS_LISTENER, attachments};
 pub use diagnosis::{probe_tunnels, recorded_problems};
+pub use hub::RootlessHub;
 pub use kernel::ClusterKernel;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
 pub use state::{Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort};

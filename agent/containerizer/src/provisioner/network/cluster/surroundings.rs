@@ -35,6 +35,9 @@ pub enum NetworkConflict {
         "the firewall drops forwarded packets; run 'iptables -I FORWARD -i meseta+ -j ACCEPT' and 'iptables -I FORWARD -o meseta+ -j ACCEPT'"
     )]
     ForwardingDropped,
+    /// An agent without root cannot listen on a service port, for this reason.
+    #[error("{0}; choose a free service_port, and without root one from 1024 on")]
+    NotForwarded(String),
     /// The tunnels could not be set up, for this reason.
     #[error("containers cannot reach other hosts: {0}")]
     NoTunnel(String),

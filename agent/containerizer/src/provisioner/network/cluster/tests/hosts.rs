@@ -157,7 +157,7 @@ pub(super) struct KernelAgent {
 impl KernelAgent {
     /// Replaces the process, as after `kill -9`.
     pub(super) fn restart(&mut self) {
-        self.kernel = ClusterKernel::new(self.directory.path());
+        self.kernel = ClusterKernel::new(self.directory.path(), None);
     }
 }
 
@@ -198,7 +198,7 @@ impl TestSwitch {
             let address = SocketAddrV4::new(host_address(*host), 5051 + u16::from(number));
             let directory = tempfile::tempdir().unwrap();
             let entry = PeerHost { subnet, address, public_key: None };
-            let kernel = ClusterKernel::new(directory.path());
+            let kernel = ClusterKernel::new(directory.path(), None);
             agents.push(KernelAgent {
                 host: hosts[*host].clone(),
                 entry,

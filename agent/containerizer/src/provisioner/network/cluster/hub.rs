@@ -1,0 +1,132 @@
+//! The network without root, for `meseta local`.
+//!
+//! An ordinary user cannot change the host's network. So the agents of the process share a network namespace, the hub,
+//! which takes the place of the host: it has the links, the routes and the rules. One slirp4netns connects the hub to the
+//! real host. Both end with the process.
+#![expect(clippy::disallowed_methods, reason = "the kernel and the agent control these paths")]
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use libactor::sync::lock;
+use linux::netlink::route;
+use nix::sched::{CloneFlags, unshare};
+use protocol::directory::PortTransport;
+use protocol::wire::v1::NetworkInfo;
+use serde::{Deserialize, Serialize};
+
+use super::state::HostNetwork;
+use super::surroundings::NetworkConflict;
+use crate::host::context::{During, StepError};
+use crate::host::namespace::{in_namespace, on_own_thread};
+use crate::network::slirp::{self, ForwardedPort, Slirp};
+use crate::provisioner::state::path_for_launcher;
+
+/// The hub of this process, with the descriptor that keeps its namespace.
+static SHARED: Mutex<Option<(RootlessHub, File)>> = Mutex::new(None);
+/// Runs from the first container on.
+static UPLINK: Mutex<Option<Slirp>> = Mutex::new(None);
+
+/// The namespace that replaces the host's network for agents without root. Their child processes can use it too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RootlessHub {
+    namespace: PathBuf,
+    /// Contains the socket of slirp4netns.
+    directory: PathBuf,
+}
+
+impl RootlessHub {
+    /// Returns the hub of this process. The first call creates it, and chooses the directory for its files.
+    pub fn shared(directory: &Path) -> io::Result<Self> {
+        let mut shared = lock(&SHARED);
+        if let Some((hub, _)) = &*shared {
+            return Ok(hub.clone());
+        }
+        let namespace = on_own_thread(|| {
+            unshare(CloneFlags::CLONE_NEWNET)?;
+            route::set_up("lo")?;
+            File::open("/proc/thread-self/ns/net")
+        })?;
+        let hub = Self { namespace: path_for_launcher(&namespace), directory: directory.to_owned() };
+        *shared = Some((hub.clone(), namespace));
+        Ok(hub)
+    }
+
+    /// Runs work that would otherwise change the network of the host.
+    pub(crate) fn enter<T: Send>(
+        &self,
+        work: impl FnOnce() -> Result<T, StepError> + Send,
+    ) -> Result<T, StepError> {
+        File::open(&self.namespace)
+            .and_then(|namespace| in_namespace(&namespace, || Ok(work())))
+            .during("cannot enter the network of the local cluster")?
+    }
+
+    /// Starts slirp4netns, unless it runs.
+    pub(crate) fn connect(&self) -> Result<(), StepError> {
+        let mut uplink = lock(&UPLINK);
+        if !uplink.as_mut().is_some_and(Slirp::is_running) {
+            *uplink = Some(Slirp::start(&self.directory, &self.namespace, &NetworkInfo::default())?);
+        }
+        Ok(())
+    }
+
+    /// Forwards the mapped ports of a container to the same ports of the hub.
+    pub(crate) fn forward(&self, request: &NetworkInfo) -> Result<(), StepError> {
+        request
+            .port_mappings
+            .iter()
+            .try_for_each(|one| ForwardedPort::of(one).add(&self.directory, one.host_port))
+    }
+
+    /// Frees the mapped ports of a container on the host.
+    pub(crate) fn release(&self, request: &NetworkInfo) -> io::Result<()> {
+        request.port_mappings.iter().try_for_each(|one| ForwardedPort::of(one).remove(&self.directory))
+    }
+
+    /// Forwards the service ports that have backends, and frees the others in `published`. All agents do the same.
+    pub(super) fn publish(
+        &self,
+        network: &HostNetwork,
+        published: &mut BTreeSet<ForwardedPort>,
+    ) -> io::Result<Vec<NetworkConflict>> {
+        let mut wanted = BTreeSet::new();
+        for port in network.service_ports.iter().filter(|port| !port.targets.backends.is_empty()) {
+            let protocol = if port.targets.transport == PortTransport::Udp { "udp" } else { "tcp" };
+            let host_addr = if port.is_loopback_only { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+            wanted.insert(ForwardedPort {
+                proto: protocol.to_owned(),
+                host_addr,
+                host_port: port.targets.port.into(),
+            });
+        }
+        // Without the lock, another agent could add a port between the listing and the change.
+        let turn = File::create(self.directory.join("ports.lock"))?;
+        turn.lock()?;
+        for port in published.difference(&wanted) {
+            port.remove(&self.directory)?;
+        }
+        *published = wanted;
+        let existing = slirp::forwarded_ports(&self.directory)?;
+        let missing = published.iter().filter(|port| !existing.contains_key(*port));
+        let failures = missing.filter_map(|port| port.add(&self.directory, port.host_port).err());
+        Ok(failures.map(|error| NetworkConflict::NotForwarded(error.to_string())).collect())
+    }
+}
+
+/// Returns the network as it appears from within the hub.
+pub(super) fn seen_from_hub(network: &HostNetwork) -> HostNetwork {
+    let mut inside = network.clone();
+    for port in &mut inside.service_ports {
+        port.is_loopback_only = false;
+    }
+    let backends = inside.team_ports.iter_mut().flat_map(|port| &mut port.targets.backends);
+    for backend in backends.filter(|backend| backend.ip().is_loopback()) {
+        *backend = SocketAddrV4::new(slirp::HOST_LOOPBACK, backend.port());
+    }
+    inside
+}
