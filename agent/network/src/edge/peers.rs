@@ -27,7 +27,10 @@ pub(super) async fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     };
     let enlarged = setsockopt(&socket, sockopt::RcvBufForce, &SOCKET_BUFFER_BYTES)
         .and_then(|()| setsockopt(&socket, sockopt::SndBufForce, &SOCKET_BUFFER_BYTES));
-    if let Err(error) = enlarged {
+    // A local cluster may lack the right, and has few agents.
+    if let Err(error) = enlarged
+        && !address.ip().is_loopback()
+    {
         tracing::warn!(%error, "cannot enlarge the buffers for announcements; a large cluster may lose some");
     }
     socket.writable().await?;

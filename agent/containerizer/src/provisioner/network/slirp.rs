@@ -69,7 +69,9 @@ impl Slirp {
         command.args(["--configure", "--mtu=65520", "--ready-fd=0", "--exit-fd=1", "--api-socket", SOCKET]);
         command.arg("--netns-type=path").arg(namespace).arg("eth0");
         command.stdin(OwnedFd::from(ready)).stdout(OwnedFd::from(remote));
-        command.stderr(File::create(directory.join(LOG))?).current_dir(directory).process_group(0);
+        let log = File::options().create(true).append(true).open(directory.join(LOG))?;
+        log.set_len(0)?;
+        command.stderr(log).current_dir(directory).process_group(0);
         let child = session::start_awaited(|| {
             let child = command.spawn()?;
             let pid = child.id().cast_signed();
@@ -167,6 +169,8 @@ struct SlirpEntry {
 fn call(directory: &Path, request: &SlirpRequest) -> io::Result<Vec<SlirpEntry>> {
     let mut socket = terminal::with_short_path(&directory.join(SOCKET), UnixStream::connect)?;
     socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    // The program logs each request, so its log would grow without limit.
+    File::create(directory.join(LOG))?;
     // The program reads only once, so the request must arrive in one piece.
     socket.write_all(&serde_json::to_vec(request)?)?;
     socket.shutdown(Shutdown::Write)?;
