@@ -336,6 +336,7 @@ impl ApiCall<'_> {
             | Obstacle::NoClusterNetwork
             | Obstacle::InClusterRange
             | Obstacle::NoSubnet
+            | Obstacle::VolumeNeighbor(_)
             | Obstacle::OlderRelease => "UnfulfilledConstraint",
             Obstacle::Volume(_)
             | Obstacle::Lender(_)
