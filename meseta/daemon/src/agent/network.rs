@@ -22,7 +22,7 @@ pub(super) fn prepare(config: &mut ProcessConfig) -> Option<Arc<NetworkKeeper>> 
     if !nix::unistd::geteuid().is_root() {
         return None;
     }
-    if rootless::is_active() {
+    if rootless::current().is_some() {
         let hub = RootlessHub::shared(&network_folder(&config.work_dir)).inspect_err(|error| {
 tracing::error!(%error, "cannot create a namespace for the network 'cluster'; start the cluster as root");
 });
