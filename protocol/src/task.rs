@@ -53,7 +53,7 @@ pub struct TaskInfo {
     pub problem: Option<String>,
     /// The configuration files that a built-in executor writes before the command starts. Not in Mesos.
     #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub files: Since<167, Option<Box<TaskFiles>>>,
+    pub files: Since<66, Option<Box<TaskFiles>>>,
 }
 
 impl TaskInfo {

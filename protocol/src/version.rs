@@ -51,7 +51,39 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 37 | `LaunchPlan::device_groups` |
 /// | 38 | the GPUs of a task that has survived a restore |
 /// | 39 | `Assignment::order` |
-pub const PROTOCOL: u32 = 199;
+/// | 40 | `JobSpec::application` |
+/// | 41 | `JobSpec::every_agent` |
+/// | 42 | `JobSpec::before_update` |
+/// | 43 | `RestartPolicy::attempts` |
+/// | 44 | `RestartPolicy::window` |
+/// | 45 | `RestartPolicy::on` |
+/// | 46 | `JobRecord::preparing_run` |
+/// | 47 | `Retry::limit` |
+/// | 48 | `CheckSpec::program` |
+/// | 49 | `CheckSpec::unready_interval` |
+/// | 50 | `CheckSpec::tolerated_failures` |
+/// | 51 | `JobSpec::runtime`, uploaded images, the size of a tmpfs |
+/// | 52 | `VolumeSpec::name` |
+/// | 53 | `VolumeSpec::subpath` |
+/// | 54 | `VolumeSpec::local` |
+/// | 55 | `VolumeSpec::upload` |
+/// | 56 | `VolumeSpec::scratch` |
+/// | 57 | `VolumeSpec::no_copy` |
+/// | 58 | `LaunchPlan::tuning` |
+/// | 59 | `NodeVersion::network`, `AgentEvent::Directory`, and the messages and records of the network `cluster` on agents |
+/// | 60 | `AgentCapacity::network` |
+/// | 61 | `JobSpec::discovery`, the network `cluster`, `StoredRecord::Subnet`, `StoredRecord::VirtualAddress` |
+/// | 62 | `PortSpec::loopback` |
+/// | 63 | `PortSpec::on_host` |
+/// | 64 | `JobSpec::files` |
+/// | 65 | `JobSpec::on_change` |
+/// | 66 | `TaskInfo::files`, `AgentEvent::Files` |
+/// | 67 | `JobRecord::inputs` |
+/// | 68 | `PortSpec::route` |
+/// | 69 | `JobSpec::ingress` |
+/// | 70 | `JobSpec::autoscale` |
+/// | 71 | `JobRecord::scaled_to` |
+pub const PROTOCOL: u32 = 71;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 5;
@@ -90,7 +122,7 @@ pub struct NodeVersion {
     pub gpus: HintSince<33, Vec<GpuStock>>,
     /// Present if the agent can join the network `cluster`.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub network: HintSince<160, Option<Box<crate::directory::NetworkAbility>>>,
+    pub network: HintSince<59, Option<Box<crate::directory::NetworkAbility>>>,
 }
 
 impl NodeVersion {

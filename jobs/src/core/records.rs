@@ -339,7 +339,7 @@ pub struct JobRecord {
     pub stable: Option<u64>,
     /// Services: the number of instances that the autoscaler has chosen.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub scaled_to: HintSince<191, Option<u32>>,
+    pub scaled_to: HintSince<71, Option<u32>>,
     /// Services: present until all instances of the current version are ready.
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
@@ -348,7 +348,7 @@ pub struct JobRecord {
     pub update_failure: Option<String>,
     /// Services: the number of the run that precedes the tasks of the current version, once it exists.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) preparing_run: HintSince<116, Option<u64>>,
+    pub(super) preparing_run: HintSince<46, Option<u64>>,
     /// Delays after failures: by template and position for a service, and by element for a batch job.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
@@ -366,7 +366,7 @@ pub struct JobRecord {
     pub disk_generations: Since<10, BTreeMap<u32, u64>>,
     /// Services: the secrets and addresses that the tasks should have.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) inputs: HintSince<168, Option<Box<super::configuration::SeenInputs>>>,
+    pub(super) inputs: HintSince<67, Option<Box<super::configuration::SeenInputs>>>,
     /// Present if a recovery of the cluster concerns the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<Box<super::recovery::JobRecovery>>,
@@ -482,7 +482,7 @@ pub struct Retry {
     pub agents: Vec<AgentId>,
     /// Services: the use of the limit for restarts.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) limit: HintSince<117, super::restarts::RestartCount>,
+    pub(super) limit: HintSince<47, super::restarts::RestartCount>,
 }
 
 /// A sign in a status update that the task is not at fault.

@@ -97,7 +97,7 @@ pub struct AgentCapacity {
     /// Present if the agent can join the network `cluster`.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     #[schema(ignore, value_type = Option<Object>)]
-    pub network: HintSince<161, Option<protocol::directory::NetworkAbility>>,
+    pub network: HintSince<60, Option<protocol::directory::NetworkAbility>>,
 }
 
 impl From<Capacity> for AgentCapacity {

@@ -59,7 +59,7 @@ pub struct LaunchPlan {
     pub device_groups: HintSince<37, Vec<u32>>,
     /// The options of a container with an image.
     #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub tuning: Since<137, KernelTuning>,
+    pub tuning: Since<58, KernelTuning>,
 }
 
 impl LaunchPlan {

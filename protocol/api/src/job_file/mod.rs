@@ -120,7 +120,7 @@ pub struct JobSpec {
     /// The application that the job belongs to. 'meseta up' sets it.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub application: Since<110, Option<String>>,
+    pub application: Since<40, Option<String>>,
     /// The job type (required). A service runs until it is stopped, a batch job runs to completion, and a
     /// scheduled job starts batch runs on a schedule.
     #[serde(rename = "type")]
@@ -166,14 +166,14 @@ pub struct JobSpec {
     /// Capabilities, kernel parameters, devices and other settings for the container of an image.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
-    pub runtime: Since<130, Sparse<RuntimeSpec>>,
+    pub runtime: Since<51, Sparse<RuntimeSpec>>,
     /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
     /// network. Default: the host network.
     pub network: Option<String>,
     /// Services in the network "cluster": further names, and other teams that may connect.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
-    pub discovery: Since<162, Sparse<DiscoverySpec>>,
+    pub discovery: Since<61, Sparse<DiscoverySpec>>,
     /// Additional CNI networks to join. Port mappings apply only to the first network.
     #[serde(skip_serializing_if = "is_default")]
     pub extra_networks: Vec<String>,
@@ -225,11 +225,11 @@ pub struct JobSpec {
     /// Configuration files for each task. Their templates can use secrets, variables and addresses.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Vec<JobFileEntry>"))]
-    pub files: Since<165, Sparse<Vec<JobFileEntry>>>,
+    pub files: Since<64, Sparse<Vec<JobFileEntry>>>,
     /// Services: what to do when a file, a secret or an address in a template changes. Default: "update".
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "ChangeReaction"))]
-    pub on_change: Since<166, ChangeReaction>,
+    pub on_change: Since<65, ChangeReaction>,
     /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
     pub labels: BTreeMap<String, String>,
     /// Files to download into the sandbox.
@@ -276,26 +276,26 @@ pub struct JobSpec {
     /// Services: let the load decide the number of tasks. Use this instead of `instances`.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<AutoscaleSpec>"))]
-    pub autoscale: Since<190, Option<Box<AutoscaleSpec>>>,
+    pub autoscale: Since<70, Option<Box<AutoscaleSpec>>>,
     /// Services: how to roll out a new version.
     #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
     pub update: Sparse<UpdatePolicy>,
     /// Services: a task that must succeed before the first start and before each update, such as a migration.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<BeforeUpdate>"))]
-    pub before_update: Since<112, Option<Box<BeforeUpdate>>>,
+    pub before_update: Since<42, Option<Box<BeforeUpdate>>>,
     /// Services: run one task on every agent that meets the constraints, including agents that join later. These
     /// tasks stay on an agent that is drained.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "bool"))]
-    pub every_agent: Since<111, bool>,
+    pub every_agent: Since<41, bool>,
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
     /// SIGTERM. Default: 2s if the service has ports, or is in the network "cluster".
     pub shutdown_delay: Option<Written<Span>>,
     /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<IngressSpec>"))]
-    pub ingress: Since<181, Option<Box<IngressSpec>>>,
+    pub ingress: Since<69, Option<Box<IngressSpec>>>,
     /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     /// task gets its index in MESETA_INDEX.
     pub array: Option<Written<Array>>,
@@ -469,15 +469,15 @@ pub struct PortSpec {
     /// In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "bool"))]
-    pub loopback: Since<163, bool>,
+    pub loopback: Since<62, bool>,
     /// In the network "cluster": also take any free port of the agent, as all ports in other networks do.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "bool"))]
-    pub on_host: Since<164, bool>,
+    pub on_host: Since<63, bool>,
     /// Services: the host names and paths under which the ingress serves this port over HTTPS.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<RouteSpec>"))]
-    pub route: Since<180, Option<Box<RouteSpec>>>,
+    pub route: Since<68, Option<Box<RouteSpec>>>,
     /// "tcp" (the default), "udp" or "udp,tcp".
     pub protocol: Option<String>,
     /// Labels for service discovery.
@@ -530,28 +530,28 @@ pub struct VolumeSpec {
     /// on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your team.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub name: Since<131, Option<String>>,
+    pub name: Since<52, Option<String>>,
     /// Mount only this directory of the named volume.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub subpath: Since<132, Option<String>>,
+    pub subpath: Since<53, Option<String>>,
     /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
     /// is the first content of that volume.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub local: Since<133, Option<String>>,
+    pub local: Since<54, Option<String>>,
     /// The hash of the uploaded `local` files. The command line sets it; remove it to upload them again.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub upload: Since<134, Option<Box<ChunkHash>>>,
+    pub upload: Since<55, Option<Box<ChunkHash>>>,
     /// Mount a directory on the disk that lasts as long as the task.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "bool"))]
-    pub scratch: Since<135, bool>,
+    pub scratch: Since<56, bool>,
     /// Do not fill an empty named volume or scratch directory with the image's files at `path`.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "bool"))]
-    pub no_copy: Since<136, bool>,
+    pub no_copy: Since<57, bool>,
 }
 
 /// The fields of a volume that is a network disk.

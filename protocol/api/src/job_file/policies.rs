@@ -31,7 +31,7 @@ pub struct CheckSpec {
     /// Like `command`, but a program and its arguments as a list, for images that have no shell.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub program: Since<120, Vec<String>>,
+    pub program: Since<48, Vec<String>>,
     /// The name of one of the job's ports, or a number. Default: the first port.
     pub port: Option<Written<String>>,
     /// Time before the first probe.
@@ -49,11 +49,11 @@ pub struct CheckSpec {
     /// Readiness checks: time between probes while the task is not ready. Default: the same as `interval`.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
-    pub unready_interval: Since<121, Option<Written<Span>>>,
+    pub unready_interval: Since<49, Option<Written<Span>>>,
     /// Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "u32"))]
-    pub tolerated_failures: Since<122, u32>,
+    pub tolerated_failures: Since<50, u32>,
 }
 
 impl CheckSpec {
@@ -145,15 +145,15 @@ pub struct RestartPolicy {
     /// Services: give up on an instance that fails again after this many restarts. Default: no limit.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<u32>"))]
-    pub attempts: Since<113, Option<u32>>,
+    pub attempts: Since<43, Option<u32>>,
     /// Services: the period in which the attempts are counted, from the first failure on. Default: until the next update.
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
-    pub window: Since<114, Option<Written<Span>>>,
+    pub window: Since<44, Option<Written<Span>>>,
     /// Services: restart after every "exit" (the default), or only after a "failure".
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "RestartCondition"))]
-    pub on: Since<115, RestartCondition>,
+    pub on: Since<45, RestartCondition>,
 }
 
 impl Default for RestartPolicy {

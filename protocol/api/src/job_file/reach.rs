@@ -12,7 +12,7 @@ use super::validate::{Validity, require};
 use super::{JobKind, JobSpec, PortSpec};
 
 /// The first protocol version whose masters manage the network `cluster`.
-pub const CLUSTER_NETWORK_PROTOCOL: u32 = 162;
+pub const CLUSTER_NETWORK_PROTOCOL: u32 = 61;
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
 /// Maximum length of one part of a name in DNS, in bytes.

@@ -13,7 +13,7 @@ use super::{JobSpec, Notation, SpecError, ValueError, Written, is_default};
 use crate::jobs::TaskSignal;
 
 /// The protocol version that has added uploaded images and the size of a tmpfs.
-pub const RUNTIME_PROTOCOL: u32 = 130;
+pub const RUNTIME_PROTOCOL: u32 = 51;
 
 crate::share_defaults!(RuntimeSpec);
 
