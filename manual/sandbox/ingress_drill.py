@@ -136,7 +136,7 @@ async def streams():
     shell(f"curl -si -H Host:other.test localhost:{HTTP}", "404")
     context = ssl.create_default_context(cafile="ca.pem")
     peer = await websockets.connect(
-        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, ping_interval=None
+        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, server_hostname="web.test", ping_interval=None
     )
     channel = grpc.aio.secure_channel(f"localhost:{HTTPS}", grpc.ssl_channel_credentials(Path("ca.pem").read_bytes()))
     call = channel.stream_stream("/Echo/Talk")()
@@ -178,7 +178,7 @@ async def sleep():
     shell("meseta plan web.json && meseta submit web.json --wait", "0 to start")
     context = ssl.create_default_context(cafile="ca.pem")
     peer = await websockets.connect(
-        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, ping_interval=None, open_timeout=60
+        "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, server_hostname="web.test", ping_interval=None, open_timeout=60
     )
     # After this reload, only the previous process of HAProxy knows of the stream.
     routes[1]["hosts"].append("reload.test")

@@ -56,20 +56,21 @@ pub enum ProxyError {
     )]
     Rejected(String),
     /// HAProxy has ended or does not respond, or a descriptor cannot be created.
-    #[error("cannot control HAProxy: {0}")]
+    #[error("cannot control HAProxy: {0}; its log has the details")]
     Control(#[from] io::Error),
 }
 
 /// Replaces this process by HAProxy, which reads its configuration from the standard input. Returns only on
 /// failure.
 pub fn become_haproxy(program: &str) -> io::Error {
+    let program = locate(program);
+    let absolute = std::path::absolute(&program).ok().filter(|_| program.contains('/'));
+    let mut command = Command::new(absolute.unwrap_or_else(|| program.into()));
+    // HAProxy fails in a directory that its user cannot enter, such as the sandbox of a task of root.
+    command.args(OPTIONS).current_dir("/");
+    command.env_remove(protocol::job_access::TOKEN_VARIABLE).env_remove("MESETA_TOKEN");
     match prepare_child() {
-        Ok(()) => Command::new(locate(program))
-            .args(OPTIONS)
-            .arg("-q")
-            .env_remove(protocol::job_access::TOKEN_VARIABLE)
-            .env_remove("MESETA_TOKEN")
-            .exec(),
+        Ok(()) => command.exec(),
         Err(error) => error.into(),
     }
 }
