@@ -176,6 +176,7 @@ async def sleep():
     shell("meseta ingress authority > ca.pem")
     until(lambda: "sleeps" in status())
     shell("meseta plan web.json && meseta submit web.json --wait", "0 to start")
+    until(lambda: "not ready" not in status())
     context = ssl.create_default_context(cafile="ca.pem")
     peer = await websockets.connect(
         "wss://web.test/socket", host="127.0.0.1", port=HTTPS, ssl=context, server_hostname="web.test", ping_interval=None, open_timeout=60
