@@ -44,10 +44,15 @@ impl Jobs {
         Err(Refusal::Conflict(format!("the job '{name}' {problem}")))
     }
 
-    fn change_by(&self, version: &JobVersion) -> MemberChange {
+    /// Reports whether instances have an old secret or address, because the update for the new one has failed.
+    fn has_failed_inputs(&self, name: &JobId) -> bool {
+        self.tables.jobs[name].update_failure.is_some() && self.inputs_warning(name).is_some()
+    }
+
+    fn change_by(&self, version: &JobVersion, is_retry: bool) -> MemberChange {
         let name = version.spec.name.clone();
         let has_finished = self.is_finished_member(&name) && self.current(&name).spec == version.spec;
-        if has_finished || self.is_current(version) {
+        if has_finished || (self.is_current(version) && !is_retry) {
             return MemberChange {
                 version: self.current(&name).number,
                 name,
@@ -88,9 +93,15 @@ impl Jobs {
         let mut leaving: BTreeSet<JobId> = self.application_jobs(application).into_iter().collect();
         let mut changes = Vec::new();
         let mut differing = Vec::new();
-        for version in self.next_versions(submissions)? {
+        for mut version in self.next_versions(submissions)? {
+            let is_retry = self.is_current(&version) && self.has_failed_inputs(&version.spec.name);
+            if is_retry {
+                version.template = version.number;
+                version.configured_at = version.at;
+                "restarted".clone_into(&mut version.note);
+            }
             leaving.remove(&version.spec.name);
-            let change = self.change_by(&version);
+            let change = self.change_by(&version, is_retry);
             if change.effect != MemberEffect::Unchanged {
                 differing.push(version);
             }
@@ -112,14 +123,27 @@ impl Jobs {
         application: &JobId,
         submissions: Vec<Submission>,
     ) -> Result<Vec<MemberChange>, Refusal> {
-        let changes = self.compare_application(application, submissions, Self::install)?;
+        let mut changes = self.compare_application(application, submissions, Self::install)?;
         self.apply_removals(&changes);
-        for change in changes.iter().filter(|change| change.effect == MemberEffect::Unchanged) {
+        for change in changes.iter_mut().filter(|change| change.effect == MemberEffect::Unchanged) {
             if self.is_active(&change.name) {
                 self.adopt_at_submission(&change.name, false);
+                self.resume_member(change);
             }
         }
         Ok(changes)
+    }
+
+    /// Lets an unchanged job try again, because the request may have repaired a sibling. Reports an update that a
+    /// secret has caused.
+    fn resume_member(&mut self, change: &mut MemberChange) {
+        let name = &change.name;
+        if self.is_failing(name) && self.unfinished_size(name) == self.size(name) {
+            self.reset_backoff(name);
+        }
+        if self.fallback(name).is_some() {
+            change.effect = MemberEffect::Updated;
+        }
     }
 
     /// Returns the effects that [`Self::start_application`] would have.

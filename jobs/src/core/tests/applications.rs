@@ -88,3 +88,32 @@ fn plan_counts_the_jobs_together() {
     let plan = cluster.jobs.at(cluster.now).plan_application(&id("shop"), submissions).unwrap();
     assert_eq!(Vec::from_iter(plan.plans.iter().map(|job| job.fits)), [true, true, false]);
 }
+
+#[test]
+fn failed_update_for_a_secret_is_tried_again() {
+    let mut cluster = ModelCluster::new(1);
+    let api = ["api", "service", "command='api';secrets.KEY='key';update.deadline='5s'"];
+    for stamp in [1, 2] {
+        let mut secrets = crate::core::SecretIndex::default();
+        secrets.insert(Default::default(), "key", stamp, Default::default());
+        cluster.jobs.at(cluster.now).set_secrets(secrets.into());
+        cluster.pulls_hang = stamp == 2;
+        up(&mut cluster, &[api]).unwrap();
+    }
+    cluster.pulls_hang = false;
+    cluster.run(10);
+    assert_eq!(up(&mut cluster, &[api]).unwrap(), [Updated]);
+    assert_eq!(cluster.jobs.inputs_warning(&id("shop/api")), None);
+    assert_eq!(up(&mut cluster, &[api]).unwrap(), [Unchanged]);
+}
+
+#[test]
+fn crashing_service_tries_again_without_its_delay() {
+    let mut cluster = ModelCluster::new(1);
+    let api = ["api", "service", "command='exit 1'"];
+    up(&mut cluster, &[api]).unwrap();
+    cluster.run(300);
+    let before = cluster.launched.len();
+    assert_eq!(up(&mut cluster, &[api]).unwrap(), [Unchanged]);
+    assert!(cluster.launched.len() > before);
+}

@@ -33,6 +33,7 @@ fn application_survives_a_failed_migration_and_finds_its_data_again() {
     std::fs::write(directory.path().join("password"), "sesame").unwrap();
     let file = path.to_str().unwrap();
 
+    user.expect(&["submit", file, "--cpus=1"], 64, "is an application");
     user.expect(&["up", "-d", "-f", file], 0, "application shop is ready");
     user.expect(&["submit", file], 0, "job shop/api is unchanged");
     user.expect(&["plan", file, "--var=status=3"], 0, "job shop/api would change");

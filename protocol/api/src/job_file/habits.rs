@@ -250,7 +250,7 @@ pub(super) fn foreign_format(text: &str) -> Option<FileProblem> {
         let start = if head.starts_with(sign) { 0 } else { head.find(&format!("\n{sign}"))? + 1 };
         let message = format!("this looks like {format}, but a job file is TOML or JSON");
         let remedy = if sign == "services:" {
-            "start it with 'meseta up FILE', which takes none of the flags for single jobs"
+            "start it with 'meseta up FILE'"
         } else {
             "'meseta job init' writes a file to start from, and docs/job-files.md translates the fields"
         };

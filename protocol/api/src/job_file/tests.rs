@@ -205,7 +205,7 @@ fn mistakes_are_marked_and_get_a_remedy() {
         ("after = 'db'", "'db'", r#"write ["db"]"#),
         ("time_limit = '2-12:00:00'", "'2-12:00:00'", "2d12h"),
         ("image = nginx", "nginx", r#"image = "nginx""#),
-        ("# a\nservices:\n  web:", "services:", "meseta job init"),
+        ("# a\nservices:\n  web:", "services:", "meseta up FILE"),
         (
             "\n {\"cwd\": null, \"command\": \"a:\\\"\\/\",\n\"ports\": [{}, {\"to\": 1}]}",
             "\"to\"",

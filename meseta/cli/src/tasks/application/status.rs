@@ -23,8 +23,8 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
     let serving = || job.tasks.iter().filter(|task| task.healthy == Some(true) && !task.outdated);
     for (index, port) in job.spec.ports.iter().enumerate() {
         if let Some(number) = port.service_port.filter(|_| job.spec.joins_cluster_network()) {
-            let host =
-                serving().next().filter(|_| !*port.loopback).map_or("127.0.0.1", |task| task.host.as_str());
+            let Some(task) = serving().next() else { continue };
+            let host = if *port.loopback { "127.0.0.1" } else { &task.host };
             addresses.push(format!("{host}:{number} (every agent serves this port)"));
         } else if !job.spec.is_routed(index) {
             let of_tasks = serving().filter_map(|task| {

@@ -51,6 +51,11 @@ impl<'a> JobFile<'a> {
         let text = read_description(path).map_err(|error| {
             usage(format!("cannot read the job file {shown}: {error}; put -- before a command"))
         })?;
+        if crate::tasks::application::is_application_file(path) {
+            return Err(usage(format!(
+                "{shown} is an application, so only the flags of 'meseta up' apply to it"
+            )));
+        }
         if text.starts_with("#!") {
             return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
         }
