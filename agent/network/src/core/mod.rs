@@ -88,6 +88,8 @@ pub(crate) struct NetworkMachine {
     reviewed_at: Time,
     /// The time before which no peer is demoted, because its announcements may wait in this host's socket.
     patient_until: Time,
+    /// Whether the last review has followed a stall. Reports of executors may wait, so the host announces nothing yet.
+    is_catching_up: bool,
 }
 
 impl NetworkMachine {
@@ -103,6 +105,7 @@ impl NetworkMachine {
             has_changed: true,
             reviewed_at: now,
             patient_until: now,
+            is_catching_up: false,
         };
         machine.set_directory(now, catalog);
         machine
@@ -139,6 +142,17 @@ impl NetworkMachine {
         }
     }
 
+    fn has_stalled(&self, now: Time) -> bool {
+        now.since(self.reviewed_at) >= STALL
+    }
+
+    fn receive(&mut self, now: Time, from: Ipv4Net, announcement: HostAnnouncement, out: &mut Vec<Output>) {
+        let may_reply = !self.is_catching_up && !self.has_stalled(now);
+        if let Some(peer) = self.peers.get_mut(&from) {
+            self.has_changed |= peer.receive(now, &self.local, announcement, may_reply, out);
+        }
+    }
+
     /// Announces the local containers, and changes the kernel, only once the facts are complete. Otherwise each restart
     /// of this process would interrupt the traffic.
     fn settle(&mut self, now: Time) {
@@ -166,11 +180,7 @@ impl Machine for NetworkMachine {
             Input::Directory(catalog) => self.set_directory(now, catalog),
             Input::Attached { serial, containers } => self.set_containers(now, serial, containers),
             Input::Reported { container_id, report } => self.record_report(container_id, report),
-            Input::Received { from, announcement } => {
-                if let Some(peer) = self.peers.get_mut(&from) {
-                    self.has_changed |= peer.receive(now, &self.local, announcement, out);
-                }
-            }
+            Input::Received { from, announcement } => self.receive(now, from, announcement, out),
             Input::Responded { host, at } => {
                 if let Some(peer) = self.peers.get_mut(&host) {
                     peer.responded_at = peer.responded_at.max(Some(at));
@@ -187,14 +197,18 @@ impl Machine for NetworkMachine {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
-        if now.since(self.reviewed_at) >= STALL {
+        // A host that stalls all the time must still announce itself.
+        self.is_catching_up = self.has_stalled(now) && !self.is_catching_up;
+        if self.has_stalled(now) {
             self.patient_until = now + STALL;
         }
         self.reviewed_at = now;
         self.settle(now);
         for peer in self.peers.values_mut() {
             self.has_changed |= peer.judge(now, now >= self.patient_until);
-            peer.contact(now, &self.local, out);
+            if !self.is_catching_up {
+                peer.contact(now, &self.local, out);
+            }
         }
         if std::mem::take(&mut self.has_changed) {
             out.push(Output::Publish(self.view()));

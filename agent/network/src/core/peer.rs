@@ -94,6 +94,7 @@ impl PeerExchange {
         now: Time,
         local: &LocalHost,
         message: HostAnnouncement,
+        may_reply: bool,
         out: &mut Vec<Output>,
     ) -> bool {
         let echo = message.echo.filter(|echo| echo.run == local.run);
@@ -117,7 +118,7 @@ impl PeerExchange {
         if run.complete.is_some() && run.complete == run.version {
             self.confirmed_at = self.confirmed_at.max(Some(sent_after));
         }
-        if wants_reply || completed.is_some() {
+        if may_reply && (wants_reply || completed.is_some()) {
             self.send(now, local, false, out);
         }
         let Some(containers) = completed else { return false };

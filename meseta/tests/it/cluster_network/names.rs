@@ -29,7 +29,10 @@ fn in_client(site: &ThreeHosts, script: &str) -> String {
 }
 
 fn responders(site: &ThreeHosts) -> String {
-    in_client(site, "(curl -s --fail-early -m 5 http://web/?[1-20] || echo failure) | sort -u | xargs")
+    in_client(
+        site,
+        "(curl -s --fail-early --connect-timeout 1 -m 5 http://web/?[1-20] || echo failure) | sort -u | xargs",
+    )
 }
 
 fn check_names(site: &ThreeHosts) {
@@ -70,6 +73,8 @@ constraints = ["hostname UNLIKE n0", "hostname UNIQUE"]"#;
 
     kill_network_process(&site, 2);
     kill_network_process(&site, 0);
+    let lookup = in_client(&site, "dig +tries=1 +timeout=1 web || true");
+    assert!(lookup.contains("timed out"), "a client does not repeat a refused lookup: {lookup}");
     site.start_agent(0);
     site.router.shell(&format!("touch /proc/{server}/cwd/ready"));
     wait_until("new processes must take over", || responders(&site) == "n1 n2");

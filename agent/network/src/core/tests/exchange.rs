@@ -58,6 +58,19 @@ fn silent_host_gets_no_connections_while_another_instance_is_ready() {
 }
 
 #[test]
+fn host_does_not_confirm_an_old_state_after_a_stall() {
+    let mut world = with_database();
+    world.set(1, 1, Serving::Ready);
+    world.hosts[2].condition = HostCondition::Stalled;
+    world.set(2, 0, Serving::NotReady);
+    world.run(3000);
+    world.hosts[2].condition = HostCondition::Running;
+    world.run(20);
+    world.hosts[2].condition = HostCondition::CutOff;
+    world.run_checking(1000, |world| assert_eq!(world.hosts[0].backends, [address(1, 1)]));
+}
+
+#[test]
 fn replayed_announcements_do_not_revive_a_dead_host() {
     let mut world = with_database();
     world.replays = 1000;

@@ -21,7 +21,7 @@ fn seeds() -> Range<u64> {
 }
 
 /// Checks that no virtual address leads for too long to an instance that is not ready.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct StalenessChecker {
     /// The last time at which each instance was ready on a living host.
     ready_at: BTreeMap<Ipv4Addr, u64>,
@@ -29,6 +29,8 @@ struct StalenessChecker {
     absent_at: [u64; HOSTS],
     /// The last time at which the kernel of each host could be reached.
     reachable_at: [u64; HOSTS],
+    /// The last time at which each host was cut off. A probe may pass just before an announcement does.
+    cut_off_at: [u64; HOSTS],
 }
 
 impl StalenessChecker {
@@ -43,6 +45,8 @@ impl StalenessChecker {
                 if host.process_runs() { self.absent_at[number].max(host.started_millis) } else { now };
             if host.is_reachable() {
                 self.reachable_at[number] = now;
+            } else {
+                self.cut_off_at[number] = now;
             }
         }
         let is_recent = |at: u64| now - at <= LIMIT_MILLIS;
@@ -56,10 +60,16 @@ impl StalenessChecker {
                 .all(|one| one.service.is_none() || one.serving != Serving::Ready);
             for backend in &host.backends {
                 let owner = usize::from(backend.octets()[2]);
-                let is_excused = is_last_resort && is_recent(self.absent_at[owner]);
+                let silenced_at =
+                    self.absent_at[owner].max(self.cut_off_at[owner]).max(self.cut_off_at[number]);
+                let is_excused = is_last_resort && is_recent(silenced_at);
                 let is_reachable = owner == number || is_recent(self.reachable_at[owner]);
                 let is_valid = is_reachable && (is_recent(self.ready_at[backend]) || is_excused);
-                assert!(is_valid, "seed {seed}: host {number} leads to {backend} at {now} ms");
+                assert!(
+                    is_valid,
+                    "seed {seed}: host {number} leads to {backend} at {now} ms: {self:?} {:?}",
+                    host.view.containers[backend]
+                );
             }
         }
     }

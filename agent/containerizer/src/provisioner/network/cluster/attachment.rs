@@ -168,7 +168,13 @@ fn configure(address: Ipv4Addr, gateway: Ipv4Addr) -> io::Result<()> {
     let redirect = Term::Redirect(server.into(), Some(DNS_LISTENER.port()));
     let rules = [UDP, TCP]
         .map(|protocol| vec![Term::To(server.into()), Term::ToPorts(protocol, DNS_PORT, DNS_PORT), redirect]);
-    replace_table(IpVersion::V4, "meseta_dns", &[(Chain::OUTPUT, rules.to_vec())])
+    // While the network process restarts, "port unreachable" would fail a lookup. Without it, the client asks again.
+    let silence = vec![Term::From(server.into()), Term::Protocol(nix::libc::IPPROTO_ICMP as u8), Term::Drop];
+    replace_table(
+        IpVersion::V4,
+        "meseta_dns",
+        &[(Chain::OUTPUT, rules.to_vec()), (Chain::LOCAL, vec![silence])],
+    )
 }
 
 /// Withdraws a container from the rules and the names, if it is in the network. The removal of its link must follow.
