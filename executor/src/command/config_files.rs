@@ -137,6 +137,9 @@ fn write(path: &Path, description: &ConfiguredFile, content: &[u8]) -> io::Resul
     file.set_len(content.len() as u64)?;
     file.set_permissions(Permissions::from_mode(description.mode))?;
     fchown(&file, description.uid, description.gid).map_err(|error| {
-        io::Error::new(error.kind(), format!("{error}; only root in an image can choose 'uid' and 'gid'"))
+        io::Error::new(
+            error.kind(),
+            format!("{error}; only root in an image on an agent with root can choose 'uid' and 'gid'"),
+        )
     })
 }

@@ -82,10 +82,17 @@ impl Jobs {
             return;
         }
         let watch = self.configuration.watches.entry(name.clone()).or_default();
-        if std::mem::replace(&mut watch.version, version.number) != version.number {
+        let previous = std::mem::replace(&mut watch.version, version.number);
+        if previous != version.number {
             watch.needs = Arc::new(spec.file_needs());
         }
         let needs = watch.needs.clone();
+        if previous != version.number
+            && self.find_version(name, previous).is_some_and(|old| old.spec.files != spec.files)
+        {
+            // A corrected text need not make a new kind of task, which would start without the delays of the old one.
+            self.tables.jobs.edit(name).clear_delays();
+        }
         for written in needs.services.union(&needs.instances) {
             let followed = templates::resolve(name, written);
             let state = self.address_state(&followed);
@@ -180,6 +187,9 @@ impl Jobs {
     pub(crate) fn inputs_warning(&self, name: &JobId) -> Option<String> {
         let job = &self.tables.jobs[name];
         let inputs = job.inputs.as_deref().filter(|_| job.rollout.is_none())?;
+        if inputs.has_failed_rewrite && job.update_failure.is_some() && job.is_active() {
+            return Some("has instances with outdated files".to_owned());
+        }
         let mut tasks = self.tables.tasks.of(name);
         let is_outdated =
             tasks.any(|(key, task)| key.serial <= inputs.outdated_until && task.kill_at.is_none());

@@ -134,3 +134,17 @@ fn task_before_an_update_can_render_the_ports_of_its_service() {
     );
     assert_eq!(variable(&cluster.launched[0], "PORT"), "0");
 }
+
+#[test]
+fn corrected_text_ends_the_delay_after_failures() {
+    let cluster = &mut ModelCluster::new(1);
+    let file = |text| {
+        format!(
+            "command='exit 1';restart.delay=100;on_change='rewrite';files=[{{path='f',content='{text}'}}]"
+        )
+    };
+    cluster.submit("web", "service", &file("a"), 10);
+    let before = cluster.launched.len();
+    cluster.submit("web", "service", &file("b"), 2);
+    assert!(cluster.launched.len() > before);
+}
