@@ -37,6 +37,10 @@ pub const OUTPUT_FILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time between two attempts to reach the network process of the host. A new one waits a second for the executors.
 pub const SERVING_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Maximum output of each stream of a failed quiet check that is logged, in bytes.
+pub const MAX_CHECK_OUTPUT_BYTES: usize = 1024;
+/// Maximum wait for the rest of that output. A process that has escaped the check could keep its pipes open.
+pub const CHECK_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum time between two probes of a check: an interval of zero would be a busy loop.
 pub const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum time between two reports of a check. Changes in between are reported together.

@@ -5,6 +5,7 @@
 //! | `machine` | schedules probes and judges their results, as plain data |
 //! | `checker` | runs the machine with a clock and probes |
 //! | `probe` | probes a task with a command, an HTTP request or a TCP connection |
+//! | `output` | retains the output of a command until its result is known |
 //! | `grpc` | judges the reply of the health service of gRPC |
 //! | `http` | requests a path, and follows redirects on this host |
 
@@ -12,6 +13,7 @@ mod checker;
 mod grpc;
 mod http;
 mod machine;
+mod output;
 mod probe;
 
 pub(crate) use checker::{CheckReport, Checker, TaskChecks};

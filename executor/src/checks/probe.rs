@@ -16,7 +16,9 @@ use tokio::net::TcpStream;
 use super::grpc;
 use super::http::{self, Target};
 use super::machine::ProbeResult;
+use super::output::{ProbeOutput, has_quiet_checks};
 use crate::command::launch::{LaunchContext, launch_check};
+use crate::limits::CHECK_OUTPUT_TIMEOUT;
 use crate::process::{self, TaskScope};
 
 /// A running probe. Dropping it aborts the probe and kills the processes that it has started.
@@ -127,12 +129,14 @@ pub(crate) fn command_result(status: Option<ExitStatus>) -> ProbeResult {
 async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> ProbeResult {
     // Identifies the processes of the check, also those that have left its process group.
     let mark = ("MESETA_CHECK", format!("{:016x}", seed()));
-    let mut launched = match launch_check(&info, &prober.task, &prober.context, &mark) {
+    let is_quiet = has_quiet_checks(&prober.task);
+    let mut launched = match launch_check(&info, &prober.task, &prober.context, &mark, is_quiet) {
         Ok(launched) => launched,
         Err(error) => return ProbeResult::Failed(error.to_string()),
     };
     let group = KillGroupOnDrop(launched.pid);
     let scope = TaskScope::Marked(format!("{}={}", mark.0, mark.1));
+    let mut output = ProbeOutput::of(&mut launched.child);
     let result = tokio::select! {
         biased;
         exited = launched.child.wait() => match exited {
@@ -143,10 +147,21 @@ async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> Pro
             process::kill_tree(launched.pid, &scope).await;
             return timeout.result();
         }
+        never = output.read_forever::<ProbeResult>() => never,
     };
     drop(group);
     if prober.scope == TaskScope::AllDescendants {
         process::kill_adopted(&scope).await;
+    }
+    if is_quiet && result != ProbeResult::Exited(0) {
+        tokio::select! {
+            biased;
+            () = prober.clock.sleep(CHECK_OUTPUT_TIMEOUT) => {}
+            () = output.read() => {}
+        }
+        if let Err(error) = output.log(&prober.context.output) {
+            tracing::warn!(%error, "cannot log the output of a failed check");
+        }
     }
     result
 }

@@ -121,7 +121,7 @@ fn for_runtime(
 }
 
 /// Launches the command of a check like the task's command: in its environment and sandbox, and as its user. The check
-/// may set further variables and another user. Its output goes to the task's standard error.
+/// may set further variables and another user. Its output goes to the task's standard error, or to pipes if it `is_quiet`.
 ///
 /// `mark` is an environment variable that identifies the processes of the check.
 pub(crate) fn launch_check(
@@ -129,6 +129,7 @@ pub(crate) fn launch_check(
     task: &TaskInfo,
     context: &LaunchContext,
     mark: &(&str, String),
+    is_quiet: bool,
 ) -> Result<LaunchedProcess, LaunchFailure> {
     let own_user = task.command.as_ref().and_then(|own| own.user.as_ref());
     if context.runtime != TaskRuntime::Host && info.user.as_ref().is_some_and(|user| Some(user) != own_user) {
@@ -141,6 +142,7 @@ pub(crate) fn launch_check(
             for_runtime(prepare(&as_task, &variables, task, context, mode)?, info, context, true)?;
         command.env(mark.0, &mark.1);
         match &context.output {
+            _ if is_quiet => command.stdout(Stdio::piped()).stderr(Stdio::piped()),
             TaskOutput::Files { stderr, .. } => command.stdout(duplicate(stderr)?).stderr(duplicate(stderr)?),
             TaskOutput::Inherited => {
                 let stderr = std::io::stderr().as_fd().try_clone_to_owned();

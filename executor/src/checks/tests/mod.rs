@@ -253,3 +253,19 @@ async fn a_timeout_closes_the_connection() {
     server.await.unwrap();
     assert_eq!(closed.load(Ordering::SeqCst), 1);
 }
+
+#[tokio::test]
+async fn only_failed_checks_reach_the_log_of_a_task_with_the_defaults_of_docker() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let options =
+        protocol::container_options::ContainerOptions { docker_defaults: true, ..Default::default() };
+    let mut prober = Prober { scope: TaskScope::Marked("TASK=none".to_owned()), ..prober() };
+    Arc::make_mut(&mut prober.task).labels.extend(options.to_label());
+    let output = TaskOutput::Files { stdout: log.reopen().unwrap(), stderr: log.reopen().unwrap() };
+    Arc::get_mut(&mut prober.context).unwrap().output = output;
+    for (command, status) in [("head -c 200000 /dev/zero", 0), ("echo down >&2; exit 3", 3)] {
+        let probe = Probe::Command(CommandInfo::shell(command));
+        assert_eq!(prober.probe(&probe, None).await, ProbeResult::Exited(status));
+    }
+    assert_eq!(std::fs::read_to_string(log.path()).unwrap(), "check failed: down\n");
+}
