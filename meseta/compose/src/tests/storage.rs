@@ -56,3 +56,9 @@ fn secrets_and_configs_become_files() {
         [SecretOrigin::Value("shell".to_owned())]
     );
 }
+
+#[test]
+fn a_plan_names_only_the_mount_that_changes() {
+    let changes = job("tmpfs: [/a, /c]").changes_since(&job("tmpfs: [/a, /b]"));
+    assert_eq!(changes, [r#"volumes[1].path: "/b" -> "/c""#]);
+}

@@ -106,6 +106,15 @@ fn compare(path: &str, old: &Value, new: &Value, lines: &mut Vec<String>) {
         for name in before.keys().chain(added) {
             compare(&format!("{path}.{name}"), &old[name], &new[name], lines);
         }
+    } else if let Value::Array(before) = old
+        && let Value::Array(after) = new
+        && before.len() == after.len()
+        && before.get(1).is_some_and(Value::is_object)
+    {
+        // One change among several tables would be hard to find in the whole list.
+        for (index, (old, new)) in before.iter().zip(after).enumerate() {
+            compare(&format!("{path}[{index}]"), old, new, lines);
+        }
     } else if old != new {
         lines.push(format!("{}: {} -> {}", path.trim_start_matches('.'), show(old), show(new)));
     }
