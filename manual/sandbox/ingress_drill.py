@@ -24,10 +24,14 @@ HTTPS = 443 + OFFSET
 
 
 class Echo(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
     def do_POST(self):
+        body = f"{os.environ['VERSION']} {self.path} {self.headers['X-Forwarded-Proto']}".encode()
         self.send_response(200)
+        self.send_header("Content-Length", len(body))
         self.end_headers()
-        self.wfile.write(f"{os.environ['VERSION']} {self.path} {self.headers['X-Forwarded-Proto']}".encode())
+        self.wfile.write(body)
 
 
 async def serve():
@@ -95,14 +99,18 @@ def serial(host, roots):
 
 @contextmanager
 def load(host, roots):
-    """Sends requests that HAProxy may not repeat, and fails if one of them does."""
+    """Sends requests that HAProxy may not repeat, on new and on reused connections, and fails if one of them does."""
     done = threading.Event()
 
     def send():
         count = 0
+        reused = http.client.HTTPConnection(host)
         while not done.wait(0.02):
             response = post(host, roots)
             assert response.startswith("200"), response
+            reused.sock = reused.sock or connect(host, roots)
+            reused.request("POST", "/")
+            assert reused.getresponse().read().startswith(b"v")
             count += 1
         return count
 

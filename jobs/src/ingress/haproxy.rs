@@ -13,7 +13,7 @@ use super::routing::{BackendPool, Routing};
 const DEFAULTS: &str = "defaults
   retries 10
   option redispatch 1
-  default-server check inter 2s downinter 500ms rise 1 observe layer4 error-limit 1 on-error mark-down tcp-ut 60s
+  default-server check inter 2s downinter 500ms rise 1 observe layer4 error-limit 3 on-error mark-down tcp-ut 60s
   option tcpka
   clitcpka-idle 60s
   clitcpka-intvl 10s

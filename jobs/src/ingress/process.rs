@@ -18,7 +18,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
-use nix::unistd::{Pid, Uid, setgid, setgroups, setsid, setuid};
+use nix::unistd::{Pid, Uid, setgid, setgroups, setuid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::balancer::BalancerSettings;
@@ -65,7 +65,11 @@ pub enum ProxyError {
 pub fn become_haproxy(program: &str) -> io::Error {
     let program = locate(program);
     let absolute = std::path::absolute(&program).ok().filter(|_| program.contains('/'));
-    let mut command = Command::new(absolute.unwrap_or_else(|| program.into()));
+    // Executors and systemd send SIGTERM to all processes, and HAProxy would drop its open requests. Its parent stops it.
+    let mut command = Command::new("/bin/sh");
+    command
+        .args(["-c", r#"trap '' TERM INT; exec "$0" "$@""#])
+        .arg(absolute.unwrap_or_else(|| program.into()));
     // HAProxy fails in a directory that its user cannot enter, such as the sandbox of a task of root.
     command.args(OPTIONS).current_dir("/");
     command.env_remove(protocol::job_access::TOKEN_VARIABLE).env_remove("MESETA_TOKEN");
@@ -76,8 +80,6 @@ pub fn become_haproxy(program: &str) -> io::Error {
 }
 
 fn prepare_child() -> nix::Result<()> {
-    // A SIGTERM for the parent's process group would make HAProxy drop its connections.
-    setsid()?;
     if Uid::effective().is_root() {
         setgroups(&[])?;
         setgid(PROXY_USER.into())?;

@@ -178,9 +178,13 @@ impl IngressStartArgs {
             spec.constraints = self.constraint;
         }
         spec.name = job_name();
-        let receipt = client
-            .submit_job(SubmitRequest::new(spec))
-            .context("cannot start the ingress, which needs an administrator")?;
+        let result = client.submit_job(SubmitRequest::new(spec));
+        let is_denied = result.as_ref().is_err_and(|error| error.is_denied());
+        let receipt = result.context(if is_denied {
+            "only an administrator may start the ingress"
+        } else {
+            "cannot start the ingress"
+        })?;
         let is_running = poll(&client, || has_started(&client, receipt.version), |has_started| *has_started)?;
         poll(
             &client,
