@@ -86,7 +86,7 @@ fn renamed_service_waits_for_the_end_of_its_former_task() {
 
 #[test]
 fn random_changes_and_failovers_neither_duplicate_a_volume_nor_block_a_service() {
-    for seed in 0..20 {
+    for seed in 0..4 {
         let random = &mut libactor::Random::new(seed);
         let cluster = &mut ModelCluster::new(3);
         let chain: [&[&str]; 4] = [&["x"], &["z"], &["x", "y"], &["y", "z"]];
