@@ -21,7 +21,7 @@ add_system() {
 # pack NAME:TAG SETTINGS: writes the archive. SETTINGS are the JSON fields of the image's configuration.
 pack() {
     tar -C root -cf layer.tar .
-    printf '{"os":"linux","architecture":"%s","config":{%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"history":[{}]}' \
+    printf '{"os":"linux","architecture":"%s","config":{%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"history":[{"created":"2024-01-01T00:00:00Z"}]}' \
         "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')" "$2" "$(openssl sha256 -r layer.tar | cut -d ' ' -f 1)" >config.json
     printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "$1" >manifest.json
     tar -cf "./$1.tar" manifest.json config.json layer.tar
