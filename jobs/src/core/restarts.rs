@@ -56,9 +56,13 @@ impl Jobs {
         let has_finished = *policy.on == RestartCondition::Failure
             && task.state == TaskState::Finished
             && task.kill_at.is_none()
-            && !task.failed
-            && !self.agent(&task.agent_id).is_some_and(|agent| agent.draining);
-        let is_counted = task.failed && task.fault_sign.is_none() && policy.attempts.is_some();
+            && !task.failed;
+        // An agent that shuts down gives no reason for its kills. An executor kills after a failed check or sidecar.
+        let is_killed_from_outside = task.state == TaskState::Killed
+            && task.healthy != Some(false)
+            && self.version(name, task.version).spec.sidecars.is_empty();
+        let is_counted =
+            task.failed && !is_killed_from_outside && task.fault_sign.is_none() && policy.attempts.is_some();
         if !has_finished && !is_counted {
             return;
         }

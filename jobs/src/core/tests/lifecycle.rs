@@ -192,3 +192,15 @@ fn service_can_wait_for_the_start_of_another() {
     cluster.run(2);
     assert_eq!(cluster.census(command), "sick v1");
 }
+
+#[test]
+fn shutdown_of_an_agent_uses_up_no_restart_but_a_failed_health_check_does() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("api", "service", "command='v1';health.command='true';restart.attempts=0", 5);
+    cluster.report(&cluster.first_task(), TaskState::Killed, |_| {});
+    cluster.run(5);
+    assert_eq!(cluster.census(command), "v1");
+    cluster.report(&cluster.first_task(), TaskState::Killed, |status| status.healthy = Some(false));
+    cluster.run(5);
+    assert_eq!(cluster.result("api"), Some(JobResult::Failed));
+}
