@@ -84,6 +84,8 @@ constraints = ["hostname UNLIKE n0", "hostname UNIQUE"]"#;
     site.router.shell(&format!("ip link set v2 master switch; kill -9 {server}"));
     wait_until("the returned host must replace the dead task", || responders(&site) == "n2");
 
+    // An agent that shuts down waits for a master.
+    site.start_master();
     site.start_agent(1).wait_for("listening on ");
     site.shut_down();
     for (index, host) in site.hosts.iter().enumerate() {

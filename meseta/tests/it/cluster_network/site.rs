@@ -87,11 +87,8 @@ impl ThreeHosts {
             host.shell(&format!("ip address add 192.0.2.{}/24 dev eth0; ip link set eth0 up; ip route add default via {MASTER_IP}", index + 1));
             host
         });
-        let work_dir = format!("--work_dir={}/master", directory.path().display());
-        let mut master =
-            Meseta::start_as(router.command(PROGRAM), &["master", &work_dir, "--ip", MASTER_IP], &[]);
-        master.wait_for("listening on ");
-        let mut site = Self { router, hosts, master: Some(master), agents: [None, None, None], directory };
+        let mut site = Self { router, hosts, master: None, agents: [None, None, None], directory };
+        site.start_master();
         wait_until("the master must write its token", || site.token().exists());
         for index in 0..site.hosts.len() {
             site.start_agent(index);
@@ -100,6 +97,13 @@ impl ThreeHosts {
             agent.wait_for("registered agent_id=");
         }
         site
+    }
+
+    pub(super) fn start_master(&mut self) {
+        let work_dir = format!("--work_dir={}/master", self.directory.path().display());
+        let arguments = ["master", &work_dir, "--ip", MASTER_IP];
+        let master = Meseta::start_as(self.router.command(PROGRAM), &arguments, &[]);
+        self.master.insert(master).wait_for("listening on ");
     }
 
     fn token(&self) -> PathBuf {
