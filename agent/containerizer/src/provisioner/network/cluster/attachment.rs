@@ -1,7 +1,7 @@
 //! Connects containers to the network.
 //!
 //! Each container has a link of its own to the host, which routes all of its packets. The link is named after the
-//! container's address, so the kernel is the only record of the addresses in use, and no crash leaks one.
+//! container's address, so the kernel assigns no address twice, and no crash leaks one.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -76,9 +76,12 @@ impl ClusterAttachment {
 
 /// Returns the connected containers of the agent with this work directory.
 pub fn attachments(work_dir: &Path) -> io::Result<Vec<ClusterAttachment>> {
-    let parent = records(work_dir);
+    attachments_in(&records(work_dir))
+}
+
+fn attachments_in(parent: &Path) -> io::Result<Vec<ClusterAttachment>> {
     let mut all = Vec::new();
-    for name in files::names(&parent)? {
+    for name in files::names(parent)? {
         let directory = &parent.join(&name);
         let container = ContainerNetwork { container_id: &name.into(), directory };
         if container.mounted_namespace().is_some() {
@@ -106,7 +109,11 @@ pub(crate) fn attach(
     }
     let subnet = host.subnet().during("this agent has no subnet")?;
     let mtu = layout::inner_mtu(settings.bridge_mtu).during("cannot read the MTU of the host")?;
-    let address = connect(subnet, namespace, mtu)?;
+    // A container with NET_ADMIN can delete its link. Its team would then share the address with the next owner.
+    let others =
+        attachments_in(&container.directory.with_file_name("")).during("cannot read the addresses in use")?;
+    let taken: Vec<_> = others.iter().map(|other| other.address).collect();
+    let address = connect(subnet, &taken, namespace, mtu)?;
     let attachment = ClusterAttachment {
         container_id: container.container_id.clone(),
         address,
@@ -129,9 +136,14 @@ pub(super) fn forget_connections(address: Ipv4Addr) -> io::Result<()> {
 }
 
 /// Creates the link of a namespace, with the free address that has been unused for the longest time.
-pub(super) fn connect(subnet: Subnet, namespace: &File, mtu: u32) -> Result<Ipv4Addr, NetworkError> {
+pub(super) fn connect(
+    subnet: Subnet,
+    taken: &[Ipv4Addr],
+    namespace: &File,
+    mtu: u32,
+) -> Result<Ipv4Addr, NetworkError> {
     let released = lock(&RELEASED).clone();
-    for address in by_age(subnet, &released) {
+    for address in by_age(subnet, &released).into_iter().filter(|address| !taken.contains(address)) {
         let name = &layout::container_interface(address);
         let owner = PairOwner::Router(subnet.gateway());
         let pair = InterfacePair { name, owner, peer: INTERFACE, namespace: namespace.as_fd(), address, mtu };
@@ -182,17 +194,21 @@ pub(crate) fn detach(container: &ContainerNetwork<'_>, settings: &NetworkSetting
     let path = container.directory.join(RECORD);
     let recorded = files::read_optional(&path).during("cannot read its address in the cluster")?;
     let Some(ClusterAttachment { container_id, address, .. }) = recorded else { return Ok(()) };
+    remember_release(address);
     files::remove(&path).during("cannot release its address in the cluster")?;
     // The next owner of the address does not start before a refresh has succeeded.
     if let Some(Err(error)) = settings.cluster.as_ref().map(|host| host.refresh()) {
         tracing::warn!(%container_id, %address, %error, "the rules of an ended container will be removed later");
     }
+    Ok(())
+}
+
+fn remember_release(address: Ipv4Addr) {
     let mut released = lock(&RELEASED);
     if released.len() == MAX_RELEASED {
         released.pop_front();
     }
     released.push_back(address);
-    Ok(())
 }
 
 #[cfg(test)]

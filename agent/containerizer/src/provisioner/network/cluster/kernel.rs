@@ -250,6 +250,7 @@ fn dismantle(plan: &TunnelPlan) -> io::Result<()> {
     {
         route::remove(&name)?;
     }
+    mapped::remove_all(plan.subnet)?;
     firewall::close(plan.subnet)?;
     replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])
 }

@@ -3,6 +3,7 @@
 //! The kernel translates the destination of a connection only once, so a virtual address cannot lead to a mapped port of
 //! the same host. The port may belong to any agent on the host, and only the rules in the kernel know them all.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -11,18 +12,20 @@ use nix::libc;
 
 use super::state::TeamPort;
 use super::surroundings::Surroundings;
+use crate::network::Subnet;
 use crate::network::bridge::{MappedPorts, TABLE_PREFIX};
-use crate::network::nftables::read_objects;
+use crate::network::nftables::{IpVersion, read_objects, replace_table};
 
 /// A rule that maps ports to a container.
 struct MappingRule {
+    table: String,
     ports: MappedPorts,
     container: Ipv4Addr,
 }
 
 impl MappingRule {
     /// Parses a rule of `bridge::map_ports` by the order of its constants.
-    fn parse(rule: &[u8]) -> Option<Self> {
+    fn parse(table: &str, rule: &[u8]) -> Option<Self> {
         let expressions = find(rule, 4)?;
         let constants = |name: &'static [u8], attribute: u16| {
             let named = values(expressions).filter(move |one| find(one, 1) == Some(name));
@@ -38,7 +41,7 @@ impl MappingRule {
             last: port(compared.next()?)?,
             container_port: loaded.next().and_then(port),
         };
-        Some(Self { ports, container })
+        Some(Self { table: table.to_owned(), ports, container })
     }
 
     fn translate(&self, protocol: u8, port: u16) -> Option<SocketAddrV4> {
@@ -51,9 +54,10 @@ fn read_rules() -> io::Result<Vec<MappingRule>> {
     let mut all = Vec::new();
     for table in read_objects("", libc::NFT_MSG_GETTABLE, DUMP, &[])? {
         let name = String::from_utf8_lossy(find(&table, 1).unwrap_or_default());
+        let name = name.trim_end_matches('\0');
         if name.starts_with(TABLE_PREFIX) {
-            let rules = read_objects(name.trim_end_matches('\0'), libc::NFT_MSG_GETRULE, DUMP, &[])?;
-            all.extend(rules.iter().filter_map(|rule| MappingRule::parse(rule)));
+            let rules = read_objects(name, libc::NFT_MSG_GETRULE, DUMP, &[])?;
+            all.extend(rules.iter().filter_map(|rule| MappingRule::parse(name, rule)));
         }
     }
     Ok(all)
@@ -73,4 +77,11 @@ pub(super) fn resolve(ports: &mut [TeamPort], host: &Surroundings) -> io::Result
         }
     }
     Ok(())
+}
+
+/// Removes the mapped ports of all containers in a subnet, which a killed agent has left.
+pub(super) fn remove_all(subnet: Subnet) -> io::Result<()> {
+    let own = read_rules()?.into_iter().filter(|rule| subnet.contains(rule.container));
+    let tables: BTreeSet<_> = own.map(|rule| rule.table).collect();
+    tables.iter().try_for_each(|table| replace_table(IpVersion::V4, table, &[]))
 }

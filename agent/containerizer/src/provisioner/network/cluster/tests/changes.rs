@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use super::hosts::{PORT, ROUTER, TestSwitch, VIRTUAL, host_address};
+use super::traffic::map_port;
 use crate::network::cluster::NetworkConflict;
 
 #[test]
@@ -11,6 +12,7 @@ fn next_process_removes_what_a_killed_one_has_left() {
     let mut site = TestSwitch::new(&[0, 1, 2]);
     let before = site.hosts[0].snapshot();
     let web = site.start(0, "shop", "web");
+    map_port(&site.hosts[0], 31000, web.address.into());
     site.balance(&[&web]);
     site.agents[0].restart();
     site.remove(2);

@@ -225,7 +225,7 @@ impl TestSwitch {
         let KernelAgent { host, entry, .. } = &self.agents[agent];
         let network = TestNetwork::new();
         let address = host.run(|| {
-            attachment::connect(entry.subnet, &network.file, layout::inner_mtu(None).unwrap()).unwrap()
+            attachment::connect(entry.subnet, &[], &network.file, layout::inner_mtu(None).unwrap()).unwrap()
         });
         self.desired.members.insert(
             address,

@@ -1,11 +1,18 @@
 //! Attempts to reach the containers of another team.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use protocol::TeamName;
+use protocol::container::CLUSTER_NETWORK;
+use protocol::wire::v1::NetworkInfo;
 
 use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
-use crate::network::Subnet;
-use crate::network::cluster::{Audience, attachment, layout};
+use crate::host::namespace::unshare_mounts;
+use crate::network::cluster::{Audience, ClusterHost, attachment, layout};
+use crate::network::container::ContainerNetwork;
+use crate::network::{NetworkSettings, Subnet};
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
@@ -153,4 +160,41 @@ fn clusters_on_the_same_hosts_neither_meet_nor_harm_each_other() {
     second.remove(0);
     own[0].send("own", own[1].address);
     assert_eq!(own[1].receive(), "own");
+}
+
+/// A host whose subnet has room for one container.
+#[derive(Debug)]
+struct SingleAddress;
+
+impl ClusterHost for SingleAddress {
+    fn subnet(&self) -> io::Result<Subnet> {
+        Ok("10.200.0.0/30".parse().unwrap())
+    }
+
+    fn refresh(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn container_that_deletes_its_link_keeps_its_address_until_it_ends() {
+    let parent = tempfile::tempdir().unwrap();
+    let directories = [(); 3].map(|()| tempfile::tempdir_in(parent.path()).unwrap());
+    let container_id = &"container".into();
+    let [first, second, third] =
+        directories.each_ref().map(|one| ContainerNetwork { container_id, directory: one.path() });
+    let settings = NetworkSettings { cluster: Some(Arc::new(SingleAddress)), ..NetworkSettings::default() };
+    let requests = [NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ..NetworkInfo::default() }];
+    let join = |container: &ContainerNetwork<'_>| {
+        container.create(&settings, &TeamName::default(), &requests, "name")
+    };
+    TestNetwork::new().run(|| {
+        unshare_mounts().unwrap();
+        join(&first).unwrap();
+        linux::netlink::route::remove(&layout::container_interface(Ipv4Addr::new(10, 200, 0, 2))).unwrap();
+        assert!(join(&second).unwrap_err().to_string().contains("no address is free"));
+        first.remove(&settings).unwrap();
+        join(&third).unwrap();
+    });
 }

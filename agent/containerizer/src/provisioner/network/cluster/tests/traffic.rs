@@ -107,7 +107,7 @@ fn service_ports_yield_to_the_host_and_can_be_limited_to_loopback() {
     );
 }
 
-fn map_port(host: &TestNetwork, host_port: u32, address: std::net::IpAddr) {
+pub(super) fn map_port(host: &TestNetwork, host_port: u32, address: std::net::IpAddr) {
     let added = NetworkInfo {
         ip_addresses: vec![describe_address(address)],
         port_mappings: vec![PortMapping { host_port, container_port: PORT.into(), protocol: None }],
