@@ -9,6 +9,8 @@ use protocol::task_files::{FilesOrder, FilesReceipt};
 use super::*;
 use crate::core::SecretIndex;
 
+const CRASH: LaunchFailure = LaunchFailure { starts: true, state: protocol::TaskState::Failed, reason: None };
+
 fn rotate(cluster: &mut ModelCluster, stamp: u64) {
     let mut index = SecretIndex::default();
     index.insert(TeamName::default(), "db", stamp, Default::default());
@@ -63,10 +65,10 @@ fn failed_rotation_stays_visible_and_is_not_repeated() {
         "command='x';secrets.A='db';update={deadline=30,auto_rollback=true}",
         30,
     );
-    cluster.pulls_hang = true;
+    cluster.launch_failure = Some(CRASH);
     rotate(cluster, 2);
     cluster.run(100);
-    assert_eq!(cluster.launched.len(), 2);
+    assert_eq!(cluster.jobs.current(&id("web")).number, 3);
     assert!(cluster.jobs.tables.jobs["web"].update_failure.is_some());
     assert!(cluster.jobs.inputs_warning(&id("web")).unwrap().contains("before the secret 'db' changed"));
 }
@@ -116,9 +118,10 @@ fn corrected_secret_resumes_a_paused_rotation() {
         "command='x';secrets.A='db';update={deadline=30,auto_rollback=false}",
         30,
     );
-    cluster.pulls_hang = true;
+    cluster.launch_failure = Some(CRASH);
     rotate(cluster, 2);
-    cluster.pulls_hang = false;
+    assert!(cluster.jobs.is_paused(&id("web")));
+    cluster.launch_failure = None;
     rotate(cluster, 3);
     assert_eq!(cluster.jobs.tables.jobs["web"].stable, Some(3));
 }
