@@ -164,10 +164,12 @@ fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> O
         let own = &jobs.version(name, task.version).service_ports;
         position = own.iter().position(|own| *own == current.service_ports[position])?;
     }
-    Some(SocketAddr::new(task.ip.parse().ok()?, *task.ports.get(position)?))
+    // In the network of the cluster, a task that has started without a route has no port on its host.
+    let port = task.ports.get(position).filter(|port| **port != 0)?;
+    Some(SocketAddr::new(task.ip.parse().ok()?, *port))
 }
 
-pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
+pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
     let version = jobs.current(name);
     let spec = &version.spec;
     let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());

@@ -13,7 +13,7 @@ use api::jobs::ServiceEndpoints;
 use client::Client;
 use tokio::sync::watch;
 
-use super::haproxy::{self, BoundPort, Frontends, ServerLines};
+use super::haproxy::{self, BoundPort, ProxyFrontends, ServerLines};
 use super::limits::{POLL_INTERVAL, REPORT_INTERVAL};
 use super::process::{ProxyError, check};
 use super::proxy::Haproxy;
@@ -69,10 +69,10 @@ pub async fn configuration(settings: &BalancerSettings, client: &Client) -> Resu
     let shared = routing.has_hosts().then_some(settings.http_port.unwrap_or(HTTP_PORT));
     let plain =
         routing.pools.iter().filter(|pool| !pool.rules.secures_service_port() && pool.own_port != shared);
-    let frontends = Frontends {
+    let frontends = ProxyFrontends {
         http: shared.map(|number| BoundPort { number, socket: socket(number) }),
         own: plain.filter_map(|pool| pool.own_port).map(|number| (number, socket(number))).collect(),
-        ..Frontends::default()
+        ..ProxyFrontends::default()
     };
     Ok(haproxy::configuration(&routing, &frontends, ServerLines::Included))
 }

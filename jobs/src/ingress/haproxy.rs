@@ -57,7 +57,7 @@ pub(super) struct BoundPort {
 
 /// The parts of the configuration that do not come from jobs.
 #[derive(Debug, Default)]
-pub(super) struct Frontends {
+pub(super) struct ProxyFrontends {
     pub(super) http: Option<BoundPort>,
     pub(super) https: Option<BoundPort>,
     /// The rest of the line `bind` for each service port that is open.
@@ -80,7 +80,11 @@ pub(super) fn slot_count(instances: usize) -> usize {
 }
 
 /// Returns all sections except `global`.
-pub(super) fn configuration(routing: &Routing<'_>, frontends: &Frontends, servers: ServerLines) -> String {
+pub(super) fn configuration(
+    routing: &Routing<'_>,
+    frontends: &ProxyFrontends,
+    servers: ServerLines,
+) -> String {
     let mut lines = vec![DEFAULTS.to_owned(), format!("  timeout http-keep-alive {}s", KEEP_ALIVE.as_secs())];
     if frontends.http.is_some() || frontends.https.is_some() {
         add_sites(&mut lines, routing, frontends);
@@ -104,7 +108,7 @@ pub(super) fn configuration(routing: &Routing<'_>, frontends: &Frontends, server
 }
 
 /// Adds the frontend that chooses a backend by the host name and the path.
-fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &Frontends) {
+fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &ProxyFrontends) {
     lines.push("\nfrontend sites".to_owned());
     lines.extend(frontends.http.iter().chain(&frontends.https).map(|port| format!("  bind {}", port.socket)));
     lines.extend([HTTP_FRONTEND, SITE_VARIABLES].map(str::to_owned));
@@ -146,7 +150,7 @@ fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &Fronten
     lines.extend(["  default_backend unknown", UNKNOWN_SITE].map(str::to_owned));
 }
 
-fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &Frontends) {
+fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &ProxyFrontends) {
     let rules = &pool.rules;
     let route = &rules.route;
     lines.push(HTTP_BACKEND.to_owned());

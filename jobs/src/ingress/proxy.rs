@@ -11,7 +11,7 @@ use api::jobs::ServiceEndpoints;
 use libactor::Time;
 
 use super::balancer::BalancerSettings;
-use super::haproxy::{BoundPort, Frontends, ServerLines, configuration};
+use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
 use super::key_files::KeyFiles;
 use super::limits::{MAX_DRAINING, RELOAD_PAUSE};
 use super::process::{ProxyError, ProxyProcess};
@@ -23,7 +23,7 @@ use super::waiting_room::WaitingRooms;
 /// The ports after an attempt to open all of them.
 #[derive(Default)]
 struct OpenedPorts {
-    frontends: Frontends,
+    frontends: ProxyFrontends,
     /// The reason why the port for HTTP or for HTTPS is closed.
     shared_problem: Option<String>,
     /// The reasons why service ports are closed.

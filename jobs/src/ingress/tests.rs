@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 use api::jobs::ServiceEndpoints;
 use serde_json::{Value, json};
 
-use super::haproxy::{BoundPort, Frontends, ServerLines, configuration};
+use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
 use super::process::{BackendSlots, locate_in};
 use super::routing::Routing;
 
@@ -14,10 +14,10 @@ fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
 
 fn text_for(services: &[ServiceEndpoints], groups: &[String]) -> String {
     let routing = Routing::new(services, groups);
-    let frontends = Frontends {
+    let frontends = ProxyFrontends {
         http: Some(BoundPort { number: 80, socket: ":80".to_owned() }),
         own: routing.own_ports().into_iter().map(|port| (port, format!(":{port}"))).collect(),
-        ..Frontends::default()
+        ..ProxyFrontends::default()
     };
     configuration(&routing, &frontends, ServerLines::Included)
 }

@@ -117,3 +117,16 @@ fn replaced_instance_finishes_its_streams_within_a_limit() {
         assert_eq!(cluster.census(command), "v2");
     }
 }
+
+#[test]
+fn task_without_a_port_on_its_host_is_no_endpoint() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", &routed("x", "hsts=true"), 5);
+    let key = cluster.jobs.task_keys[&cluster.first_task()].clone();
+    for (port, count) in [(31_000, 1), (0, 0)] {
+        let task = cluster.jobs.tables.tasks.edit(&key);
+        task.ip = "10.0.0.1".to_owned();
+        task.ports[0] = port;
+        assert_eq!(crate::http::views::endpoints(&cluster.jobs, &id("web")).ports[0].addresses.len(), count);
+    }
+}

@@ -227,8 +227,8 @@ fn ports_respect_the_claims_and_grants_of_other_teams() {
         client.by("alice").submit(200, name, json!({ "ports": [{}] }));
         assert_eq!(client.job(name)["service_ports"], json!([port]));
     }
-    let many: Vec<String> = (20..1100).map(|number| format!("1{number:04}")).collect();
-    client.by("eve").submit(409, "greedy", routed("PORT", &many.join(",")));
+    let many: Vec<String> = (20..1100).map(|number| format!("{number}.eve.example")).collect();
+    client.by("eve").submit(409, "greedy", routed("VHOST", &many.join(",")));
 }
 
 #[test]
