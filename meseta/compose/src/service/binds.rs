@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use api::job_file::VolumeSpec;
 
 use super::ComposeService;
-use super::mounts::{ComposeMount, ComposeMountSource};
+use super::mounts::{ComposeMount, ComposeMountSource, container_path};
 use crate::key::ComposeKey;
 use crate::project::ComposeProject;
 
@@ -87,6 +87,17 @@ fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
     let upwards = "parent.".repeat(relative.split('/').filter(|part| *part == "..").count());
     *volume.name = Some(format!("{upwards}dir.{}", volume_word(first)));
     *volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
+}
+
+/// Stores `~/data` in a volume. As a host path, the data would depend on the teammate who runs `meseta up`.
+pub(super) fn bind_home(rest: &str, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
+    let inside = container_path(&format!("{rest}/{}", volume.subpath.take().unwrap_or_default()));
+    store_in_volume(&format!(".{inside}"), volume);
+    *volume.name = volume.name.take().map(|name| format!("home.{name}"));
+    *volume.no_copy = true;
+    key.warn(&format!(
+        "replaces ~/{rest} by a volume that starts empty: write an absolute path for files on the agent"
+    ));
 }
 
 pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {

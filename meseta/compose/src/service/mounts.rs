@@ -20,6 +20,8 @@ pub(super) enum ComposeMountSource {
     Complete,
     /// A volume without a name.
     Anonymous,
+    /// A directory below `~`, by the rest of its path.
+    Home(String),
     /// A file or directory, by its absolute path.
     Bind { path: PathBuf, is_in_project: bool },
 }
@@ -38,6 +40,9 @@ pub(super) fn container_path(text: &str) -> String {
 
 fn bind(text: &str, key: &ComposeKey<'_>, project: &ComposeProject<'_>) -> ComposeMountSource {
     let path = key.file().resolve(text);
+    if let Some(rest) = text.strip_prefix("~/").filter(|rest| !rest.is_empty() && !path.is_file()) {
+        return ComposeMountSource::Home(rest.to_owned());
+    }
     // Many files write "${PWD}/data" for "./data".
     let is_inside = path.starts_with(project.directory()) && project.directory().parent().is_some();
     let is_in_project = !text.starts_with('~') && (is_inside || !text.starts_with('/'));
@@ -215,6 +220,7 @@ impl ComposeService<'_> {
         let ComposeMount { key, source, mut volume } = mount;
         match source {
             ComposeMountSource::Complete => {}
+            ComposeMountSource::Home(rest) => super::binds::bind_home(&rest, &mut volume, &key),
             ComposeMountSource::Bind { path, is_in_project } => {
                 let path = without_dots(&path.join(volume.subpath.take().unwrap_or_default()));
                 *volume.no_copy = false;

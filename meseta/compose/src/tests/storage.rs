@@ -11,6 +11,7 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
         ("old:/x:ro", "name = '/old', read_only = true"),
         ("/x", "name = 'anonymous.web', subpath = '_2f_x'"),
         ("./new/db:/x", "name = 'dir.new', subpath = 'db', no_copy = true"),
+        ("~/new/db/:/x", "name = 'home.dir.new', subpath = 'db', no_copy = true"),
         ("../new:/x", "name = 'parent.dir.new', no_copy = true"),
         ("./conf:/x", "name = 'dir.conf', local = './conf'"),
         ("./conf:/x:ro", "local = './conf', read_only = true"),
