@@ -15,10 +15,12 @@ mod edge;
 mod files;
 mod keeper;
 mod limits;
+mod teardown;
 
 pub use edge::{NetworkProcessError, serve};
 pub use files::network_folder;
 pub use keeper::NetworkKeeper;
+pub use teardown::tear_down;
 
 /// The hidden command of the program that calls [`serve`]. Its argument is the agent's work directory.
 pub const COMMAND: &str = "network-process";

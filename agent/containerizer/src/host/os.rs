@@ -3,15 +3,23 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::time::Duration;
 
 use nix::sys::signal::{self, Signal};
 use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{self, Pid, SysconfVar};
 
+use super::{rootless, syscalls};
+
 /// Returns whether this process runs as root, of the host or of a [user namespace](super::rootless).
 pub(crate) fn is_root() -> bool {
     unistd::geteuid().is_root()
+}
+
+/// Returns whether this process runs as root outside of a user namespace of its own.
+pub fn is_root_of_host() -> bool {
+    is_root() && !rootless::is_active()
 }
 
 /// Starts a new session with this process as its leader.
@@ -54,6 +62,17 @@ pub(crate) fn stop(pid: i32) {
 /// Sends SIGKILL to a process. Does nothing if the process does not exist.
 pub(crate) fn kill(pid: i32) {
     let _ = signal::kill(Pid::from_raw(pid), Signal::SIGKILL);
+}
+
+/// Kills a process if it exists, and waits at most for this time until it has ended.
+pub fn kill_and_wait(pid: i32, patience: Duration) -> io::Result<()> {
+    let process = match syscalls::open_process(pid) {
+        Err(error) if error.raw_os_error() == Some(nix::libc::ESRCH) => return Ok(()),
+        opened => opened?,
+    };
+    syscalls::signal_process(process.as_fd(), Signal::SIGKILL);
+    syscalls::wait_readable(&[process.as_fd()], Some(patience))?.ok_or(io::ErrorKind::TimedOut)?;
+    Ok(())
 }
 
 /// Returns the pid of a zombie child, if there is one, without reaping it.

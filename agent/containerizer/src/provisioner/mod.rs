@@ -31,4 +31,5 @@ pub(crate) mod state;
 
 pub use crate::plan::layout::records;
 pub use plugins::csi_node_attributes;
+pub use release::disconnect_containers;
 pub use settings::{ProvisionerSettings, SANDBOX_DIRECTORY};

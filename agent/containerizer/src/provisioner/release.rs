@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::docker::daemon::{DockerDaemon, OwnContainer, container_name, first_process};
 use super::error::ProvisionError;
 use super::image::store::catalog::StoredImage;
+use super::network::NetworkSettings;
 use super::network::container::ContainerNetwork;
 use super::state::{
     DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, IMAGES_FILE, Provisioner, recorded_host_id,
@@ -21,7 +23,7 @@ use crate::host::files::{self, executor_socket};
 use crate::host::os;
 use crate::host::threads::on_thread;
 use crate::plan::Overlay;
-use crate::plan::layout::directories;
+use crate::plan::layout::{directories, records};
 
 /// Time for which the end of a container waits for its release, which then continues in the background. Not in Mesos.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
@@ -194,6 +196,19 @@ impl Provisioner {
         }
         Ok(())
     }
+}
+
+/// Removes the networks of all containers in a work directory, whose agent and tasks must have ended. May block.
+pub fn disconnect_containers(work_dir: &Path) -> Result<(), StepError> {
+    let parent = records(work_dir);
+    for name in files::names(&parent).during("cannot list the containers")? {
+        let directory = &parent.join(&name);
+        let container_id = &recorded_host_id(directory, &name.into())?;
+        ContainerNetwork { container_id, directory }
+            .remove(&NetworkSettings::default())
+            .during(container_id)?;
+    }
+    Ok(())
 }
 
 /// Runs work now and at an interval, as long as the provisioner exists.

@@ -17,7 +17,7 @@ use client::contexts::local_cluster_directory;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, dup2_stderr, dup2_stdout, setsid};
 
-use super::directory::{self, LOCK_FILE, open_if_locked, running_cluster};
+use super::directory::{self, ClusterDirectory, LOCK_FILE, open_if_locked, running_cluster};
 use super::flags::{self, LocalFlags};
 use super::remembered::RememberedFlags;
 use super::summary::LocalSummary;
@@ -184,6 +184,10 @@ impl LocalStopFlags {
     pub fn run(self) -> Result<ExitCode> {
         let work_dir = work_dir_or_default(self.work_dir)?;
         let was_running = stop(&work_dir)?;
+        if was_running {
+            // Opening the directory removes the networks that the tasks have left.
+            ClusterDirectory::new(Some(work_dir.clone()))?;
+        }
         print(if was_running {
             "The local cluster has stopped.\n"
         } else {

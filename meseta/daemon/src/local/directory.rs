@@ -105,7 +105,7 @@ pub(super) struct ClusterDirectory {
 struct TemporaryDirectory(PathBuf);
 
 impl ClusterDirectory {
-    /// Locks the directory, and waits for the tasks of a previous process that was killed.
+    /// Locks the directory, waits for the tasks of a previous process that was killed, and removes their networks.
     pub(super) fn new(given: Option<PathBuf>) -> Result<Self> {
         let is_temporary = given.is_none();
         let path = match given {
@@ -114,6 +114,11 @@ impl ClusterDirectory {
         };
         let work_dir = WorkDir::lock(&path, "local")?;
         await_tasks(work_dir.path())?;
+        for agent in existing_agents(work_dir.path()) {
+            if let Err(error) = host_network::tear_down(&agent) {
+                tracing::warn!(agent = %agent.display(), %error, "cannot remove the networks of the previous run");
+            }
+        }
         let temporary = is_temporary.then(|| TemporaryDirectory(path));
         Ok(Self { published: RefCell::default(), work_dir, _temporary: temporary })
     }

@@ -24,7 +24,7 @@ fn await_service_port(site: &ThreeHosts) {
 #[test]
 #[ignore = "system test: needs root, BusyBox, ip and iptables"]
 fn tasks_on_other_hosts_reach_a_service_only_if_its_team_allows_that() {
-    let mut site = ThreeHosts::start();
+    let site = ThreeHosts::start();
     site.router.shell("meseta team create guests --accounts=nobody");
     site.submit("--wait", WEB);
     await_service_port(&site);
@@ -45,7 +45,6 @@ fn tasks_on_other_hosts_reach_a_service_only_if_its_team_allows_that() {
     wait_until("the doctor must name the firewall", || report().contains("drops forwarded packets"));
     site.hosts[2]
         .shell("iptables-nft -I FORWARD -i meseta+ -j ACCEPT; iptables-nft -I FORWARD -o meseta+ -j ACCEPT");
-    site.master = None;
     await_service_port(&site);
 }
 
@@ -71,4 +70,19 @@ fn agent_that_is_killed_while_it_connects_containers_leaves_nothing() {
     for (host, before) in site.hosts.iter().zip(before) {
         wait_until("the host must be as it was before", || host.snapshot() == before);
     }
+}
+
+#[test]
+#[ignore = "system test: needs root, ip and nft"]
+fn stopped_local_cluster_leaves_the_host_as_it_was_and_can_be_deleted() {
+    let host = PrivateNetwork::new();
+    let before = host.snapshot();
+    let state = tempfile::tempdir().unwrap();
+    let run = |script: &str| {
+        host.shell(&format!("unset MESOS_MASTER; export XDG_STATE_HOME={}; {script}", state.path().display()))
+    };
+    run("meseta local start --agents=1; trap 'meseta local stop' EXIT
+        meseta submit --wait --name=web --instances=1 --network=cluster --host_port=31000:80 sleep 1000");
+    assert_eq!(host.snapshot(), before);
+    run("meseta local stop --delete");
 }

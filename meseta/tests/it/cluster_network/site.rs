@@ -20,7 +20,7 @@ const MASTER_IP: &str = "192.0.2.254";
 pub(super) struct PrivateNetwork(File);
 
 impl PrivateNetwork {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let thread = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).unwrap();
             File::open("/proc/thread-self/ns/net").unwrap()
