@@ -347,6 +347,9 @@ impl TaskContext<'_> {
         if self.version.is_session() {
             labels.insert(protocol::idle::SESSION_LABEL.to_owned(), "true".to_owned());
         }
+        if self.version.spec.ingress.is_some() {
+            labels.insert(protocol::job_access::ANY_PORT_LABEL.to_owned(), "true".to_owned());
+        }
         if self.version.spec.steps.is_some() || self.version.spec.ingress.is_some() {
             labels.insert(protocol::job_access::PROGRAM_LABEL.to_owned(), "true".to_owned());
         }

@@ -63,6 +63,12 @@ pub fn authorize_task(
     if subject.is_admin() {
         return Ok(AuthorizedOwner { team: owner.team, subject });
     }
+    let mut labels = task.labels.iter().chain(executor.into_iter().flat_map(|executor| &executor.labels));
+    if labels.any(|label| label.key == protocol::job_access::ANY_PORT_LABEL) {
+        return Err(Invalid(
+            "Only an administrator may run the ingress, or use its label meseta.any_port".to_owned(),
+        ));
+    }
     let mut of_task = task.details.as_ref().and_then(|details| details.read().container);
     if let Some(container) = of_task.as_mut().filter(|_| has_disk) {
         // The scheduler has chosen this volume, so the owner needs no right to name volumes of plugins.

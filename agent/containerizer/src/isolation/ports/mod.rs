@@ -36,6 +36,8 @@ pub use super::settings::PortsSettings;
 /// Not in Mesos.
 const PAUSE: Duration = Duration::from_millis(1);
 const FILES_PER_PAUSE: usize = 2000;
+/// The stored state of a container that may listen on any port.
+const EXEMPT: Value = Value::Bool(true);
 
 /// Detects containers that listen on ports of others.
 pub struct PortsIsolator {
@@ -89,6 +91,15 @@ impl Isolator for PortsIsolator {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        if container
+            .spec
+            .executor
+            .labels
+            .iter()
+            .any(|label| label.key == protocol::job_access::ANY_PORT_LABEL)
+        {
+            return Ok(EXEMPT);
+        }
         let listener = Listener { ports: container.spec.resources.ranges("ports"), ..Listener::default() };
         self.inner.lock().insert(container.spec.container_id.clone(), listener);
         Ok(Value::Null)
@@ -102,6 +113,9 @@ impl Isolator for PortsIsolator {
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        if *container.state == EXEMPT {
+            return Ok(());
+        }
         let pid = Some(container.pid);
         let ports = container.resources.ranges("ports");
         let listener = Listener { pid, ports, ..Listener::default() };
