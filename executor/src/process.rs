@@ -154,13 +154,28 @@ pub(crate) fn become_subreaper() -> Result<(), Errno> {
     nix::sys::prctl::set_child_subreaper(true)
 }
 
+/// Reports whether a task expects the behavior of a Docker container.
+pub(crate) fn has_docker_defaults(task: &protocol::TaskInfo) -> bool {
+    protocol::container_options::ContainerOptions::from_labels(&task.labels)
+        .is_ok_and(|options| options.docker_defaults)
+}
+
+fn signal_or_default(stop_signal: Option<i32>) -> Signal {
+    stop_signal.and_then(|number| number.try_into().ok()).unwrap_or(Signal::SIGTERM)
+}
+
+/// Sends the stop signal only to the first process of a task, which ends its workers in its own order. Source: Docker.
+pub(crate) fn terminate_first(first: i32, stop_signal: Option<i32>) {
+    signal_process(first, signal_or_default(stop_signal).as_str());
+}
+
 /// Asks a task to terminate: sends its stop signal, or else SIGTERM, to the process group of its first process, and to
 /// descendants that have left the group.
 ///
 /// It finds descendants by the kernel's lists of children only. A scan of all processes of the host would make it slow
 /// to kill many tasks.
 pub(crate) fn terminate(first: i32, scope: &TaskScope, stop_signal: Option<i32>) {
-    let signal = stop_signal.and_then(|number| number.try_into().ok()).unwrap_or(Signal::SIGTERM);
+    let signal = signal_or_default(stop_signal);
     let mut pending = match scope {
         TaskScope::AllDescendants => children(own_pid()),
         TaskScope::Marked(_) => children(first),

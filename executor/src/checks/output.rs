@@ -2,18 +2,11 @@
 
 use std::io::{self, Write};
 
-use protocol::TaskInfo;
-use protocol::container_options::ContainerOptions;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
 use crate::command::TaskOutput;
 use crate::limits::MAX_CHECK_OUTPUT_BYTES;
-
-/// Reports whether only the failed checks of a task write to its log.
-pub(super) fn has_quiet_checks(task: &TaskInfo) -> bool {
-    ContainerOptions::from_labels(&task.labels).is_ok_and(|options| options.docker_defaults)
-}
 
 /// The end of one stream of a probe.
 struct ProbeStream<R> {

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use super::grpc;
 use super::http::{self, Target};
 use super::machine::ProbeResult;
-use super::output::{ProbeOutput, has_quiet_checks};
+use super::output::ProbeOutput;
 use crate::command::launch::{LaunchContext, launch_check};
 use crate::limits::CHECK_OUTPUT_TIMEOUT;
 use crate::process::{self, TaskScope};
@@ -129,7 +129,7 @@ pub(crate) fn command_result(status: Option<ExitStatus>) -> ProbeResult {
 async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> ProbeResult {
     // Identifies the processes of the check, also those that have left its process group.
     let mark = ("MESETA_CHECK", format!("{:016x}", seed()));
-    let is_quiet = has_quiet_checks(&prober.task);
+    let is_quiet = crate::process::has_docker_defaults(&prober.task);
     let mut launched = match launch_check(&info, &prober.task, &prober.context, &mark, is_quiet) {
         Ok(launched) => launched,
         Err(error) => return ProbeResult::Failed(error.to_string()),

@@ -383,6 +383,9 @@ impl Runner {
         let pid = task.process.pid;
         match &self.context.runtime {
             TaskRuntime::Host => process::terminate(pid, &self.scope, None),
+            TaskRuntime::Image(image) if process::has_docker_defaults(&task.info) => {
+                process::terminate_first(pid, image.stop_signal)
+            }
             TaskRuntime::Image(image) => process::terminate(pid, &self.scope, image.stop_signal),
             // The proxy passes the signal on. Its descendants belong to the runtime, which must outlive the task.
             TaskRuntime::Docker { .. } => process::send_named_signal(pid, "SIGTERM"),
