@@ -116,7 +116,9 @@ fn is_raised(limit: &RLimit) -> bool {
     // Source: the defaults of Linux. Those for processes and signals depend on the memory; these are for 1 GB.
     let usual = match limit.r#type() {
         Unknown | RlmtNice | RlmtRtprio => 0,
-        RlmtNofile | RlmtNproc | RlmtSigpending => 4096,
+        // Source: systemd. Tasks inherit this limit from their agent anyway.
+        RlmtNofile => 524_288,
+        RlmtNproc | RlmtSigpending => 4096,
         RlmtMemlock => 8 << 20,
         RlmtMsgqueue => 819_200,
         RlmtAs | RlmtCore | RlmtCpu | RlmtData | RlmtFsize | RlmtLocks | RlmtRss | RlmtRttime | RlmtStack => {
@@ -223,7 +225,8 @@ mod tests {
             (path("/"), vec![MountHostPath, UseDevice]),
             (json!({"mesos": {"image": image}}), vec![UseImage]),
             (volume("image", image), vec![UseImage]),
-            (limit(json!({"type": "RLMT_NOFILE", "soft": 64, "hard": 64})), vec![]),
+            (limit(json!({"type": "RLMT_NOFILE", "soft": 65535, "hard": 65535})), vec![]),
+            (limit(json!({"type": "RLMT_NOFILE", "soft": 64, "hard": 524_289})), vec![RaiseLimits]),
             (limit(json!({"type": "RLMT_RTPRIO", "soft": 0, "hard": 1})), vec![RaiseLimits]),
             (limit(json!({"type": "RLMT_MEMLOCK"})), vec![RaiseLimits]),
             (json!({"linux_info": {"seccomp": {"profile_name": "lax"}}}), vec![RunPrivileged]),
