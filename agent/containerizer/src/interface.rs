@@ -33,7 +33,7 @@ pub trait Containerizer: Send + 'static {
     /// Creates the sandbox and starts the executor.
     fn launch(&mut self, spec: ContainerSpec);
     /// Changes the resources of a container. If they cannot be applied, the container is killed with a
-    /// limitation (`REASON_CONTAINER_UPDATE_FAILED`).
+    /// limitation (`REASON_CONTAINER_UPDATE_FAILED`). If all of them are volumes, only their sizes change.
     fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
         let _ = (container_id, resources);
     }

@@ -148,10 +148,10 @@ pub enum Output {
         /// Whether the host has rebooted since they were launched, so that none of them can be running.
         rebooted: bool,
     },
-    /// Apply new resource limits to a container, because the set of its executor's tasks has changed.
+    /// Apply new resource limits to a container, because its executor's tasks have changed or a volume has grown.
     UpdateContainer {
         container_id: ContainerId,
-        /// Sum of the executor's and all its tasks' resources.
+        /// Sum of the executor's and all its tasks' resources. For a command executor, only its volumes.
         resources: Resources,
     },
     /// Create or erase the directories of persistent volumes; [`Input::VolumesChanged`] follows. May be repeated after a

@@ -121,10 +121,14 @@ async fn serve_requests(inner: &Arc<Inner>, process: &mut MainProcess, control: 
 
 async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {
     inner.steps.enter(&process.record.container_id, ContainerStep::UpdateLimits);
-    process.record.resources = resources.clone();
+    // A full update would replace the limits of a command task by its resources.
+    let has_only_volumes = !resources.is_empty() && resources.iter().all(|one| one.volume().is_some());
+    let retained = process.record.resources.filtered(|one| has_only_volumes && one.volume().is_none());
+    process.record.resources = retained + resources.clone();
     let is_running = || identity::is_running(process.record.pid, process.record.start_time);
     let in_docker = tokio::select! {
         biased;
+        () = std::future::ready(()), if has_only_volumes => Ok(()),
         updated = inner.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
         () = control.must_kill() => Ok(()),
     };
@@ -136,6 +140,9 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
             tracing::error!(%container_id, %error, "failed to record the new resources of a container");
         }
         let container_id = &record.container_id;
+        if has_only_volumes {
+            return inner.isolators.update_disks(container_id, &record.resources);
+        }
         inner.provisioner.update_networks(container_id, &record.resources)?;
         inner.family.with_own_share(container_id, &record.resources, |share| {
             inner.isolators.update(container_id, share)

@@ -297,6 +297,16 @@ impl Isolators {
         self.of(container_id).try_for_each(|isolator| isolator.update(container_id, resources))
     }
 
+    /// As [`Self::update`], but changes only the limits for disk space.
+    pub(crate) fn update_disks(
+        &self,
+        container_id: &ContainerId,
+        resources: &Resources,
+    ) -> Result<(), IsolationError> {
+        let mut of_disks = self.of(container_id).filter(|isolator| isolator.name().starts_with("disk/"));
+        of_disks.try_for_each(|isolator| isolator.update(container_id, resources))
+    }
+
     /// Returns the limit that a container has exceeded: see [`Isolator::limitation`].
     pub fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
         self.of(container_id).find_map(|isolator| isolator.limitation(container_id))

@@ -319,8 +319,8 @@ impl Agent {
         self.frameworks.get(framework_id)?.executors.get(executor_id)
     }
 
-    /// Updates the resource limits of a custom executor's container if they have changed. During a launch, this is
-    /// postponed until the container is running.
+    /// Updates the resource limits of an executor's container if they have changed. During a launch, this is
+    /// postponed until the container is running. For a command executor, only the sizes of volumes can change.
     pub(in crate::core) fn update_container_resources(
         &mut self,
         container_id: &ContainerId,
@@ -328,10 +328,17 @@ impl Agent {
     ) {
         let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
         let executor = &self.frameworks[framework_id].executors[executor_id];
-        if executor.command_executor || executor.os_pid.is_none() {
+        if executor.os_pid.is_none() {
             return;
         }
-        let resources = executor.task_resources.total().clone() + executor.info.resources.clone();
+        let resources = self.with_grown_volumes(if executor.command_executor {
+            executor.volumes.clone()
+        } else {
+            executor.task_resources.total().clone() + executor.info.resources.clone()
+        });
+        if executor.command_executor && resources == executor.volumes {
+            return;
+        }
         if let Some(executor) = self.executor_mut(container_id)
             && executor.container_resources != resources
         {

@@ -75,6 +75,9 @@ impl Agent {
         let completed = pending.is_none();
         self.operations.volume_changes.extend(pending);
         self.persist_resources();
+        if matches!(change, ResourceChange::Reserve { .. }) {
+            self.update_volume_limits(out);
+        }
         if completed {
             return self.operation_completed(now, result, out);
         }

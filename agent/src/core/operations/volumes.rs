@@ -2,8 +2,9 @@
 
 use libactor::Time;
 use protocol::messages::{OperationOutcome, OperationResult};
+use protocol::resources::Value;
 use protocol::validate::Invalid;
-use protocol::{ResourceChange, Resources, Uuid};
+use protocol::{Resource, ResourceChange, Resources, Uuid};
 
 use super::is_same_volume;
 use crate::core::checkpoint::{ResourcesRecord, VolumeChange, VolumeChangeKind};
@@ -54,6 +55,33 @@ impl Agent {
     fn executors_with(&self, volumes: &Resources) -> impl Iterator<Item = &Executor> {
         let executors = self.frameworks.values().flat_map(|framework| framework.executors.values());
         executors.filter(|executor| has_any_of(&executor.volumes, volumes))
+    }
+
+    /// Returns the resources of a container, in which each volume has its size with all additions.
+    pub(in crate::core) fn with_grown_volumes(&self, resources: Resources) -> Resources {
+        if resources.iter().all(|one| one.volume().is_none()) {
+            return resources;
+        }
+        let grow = |mut resource: Resource| {
+            let size =
+                resource.volume().map(|volume| self.latest_total().volume_size(&resource.role(), &volume.id));
+            if let Value::Scalar(amount) = &mut resource.value
+                && let Some(size) = size
+            {
+                *amount = size.max(*amount);
+            }
+            resource
+        };
+        resources.into_iter().map(grow).collect()
+    }
+
+    /// Raises the limits of the running containers whose volumes have grown.
+    pub(super) fn update_volume_limits(&mut self, out: &mut Vec<Output>) {
+        let users = self.executors_with(self.latest_total());
+        let containers: Vec<_> = users.map(|executor| executor.container_id.clone()).collect();
+        for container_id in containers {
+            self.update_container_resources(&container_id, out);
+        }
     }
 
     /// Checks that no container will continue to use these volumes. Those of terminating executors end soon.

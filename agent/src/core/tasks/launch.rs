@@ -17,12 +17,12 @@ use protocol::{
     StatusUpdate, Task, TaskId, TaskInfo, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
-use crate::core::Output;
 use crate::core::executors::command_executor_info;
 use crate::core::limits::MAX_TASKS;
 use crate::core::state::{Agent, Executor, ExecutorState, Framework};
 use crate::core::status_updates::TaskTermination;
 use crate::core::tasks::TaskOrGroup;
+use crate::core::{ContainerSpec, Output};
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries for an executor that
 /// never started. Source: Mesos.
@@ -333,6 +333,7 @@ impl Agent {
         }
         info.remove_secret_values();
         tracing::info!(%executor_id, %framework_id, %container_id, "launching executor");
+        let resources = self.with_grown_volumes(spec.resources.clone());
         let executor = Executor {
             info,
             command_executor,
@@ -354,13 +355,13 @@ impl Agent {
             reregistration_timeout: Duration::ZERO,
             task_resources: live,
             volumes: spec.resources.filtered(|one| one.volume().is_some()),
-            container_resources: spec.resources.clone(),
+            container_resources: resources.clone(),
         };
         let framework = self.frameworks.get_mut(framework_id).expect("ensure_framework was called before");
         framework.executors.insert(executor_id.clone(), executor);
         self.containers.insert(container_id.clone(), (framework_id.clone(), executor_id));
         self.persist_executor(&container_id);
-        self.launch_container(spec, out);
+        self.launch_container(ContainerSpec { resources, ..spec }, out);
     }
 }
 

@@ -198,3 +198,25 @@ fn sandboxes_of_ended_tasks_are_not_charged_to_their_pod_and_are_removed() {
     let (status, _, stderr) = cluster.meseta(&["logs", "p+big"]).wait();
     assert!(status.code() == Some(66) && stderr.concat().contains("was removed"), "{stderr:?}");
 }
+
+#[test]
+fn grown_size_of_a_volume_applies_to_running_and_later_tasks() {
+    let cluster = PodCluster::start(&["--enforce_container_disk_quota"]);
+    let file = cluster.path("job.toml");
+    let run = |arguments: &[&str]| {
+        let (status, _, stderr) = cluster.meseta(arguments).wait();
+        assert!(status.success(), "{stderr:?}");
+    };
+    let grown_volumes =
+        || cluster.call("GET_CONTAINERS", json!({})).1.matches("\"limit_bytes\":8388608").count();
+    for (index, sidecars) in ["", FIRST_CONTAINER].into_iter().enumerate() {
+        let name = format!("db{index}");
+        let fields = "type = 'service'\nupdate.min_healthy_time = 0\nvolumes = [{ path = 'data', size = 2 }]";
+        fs::write(&file, format!("name = '{name}'\n{fields}\n{SLEEPER}{sidecars}")).unwrap();
+        run(&["submit", "--wait", file.to_str().unwrap()]);
+        run(&["volume", "grow", &name, "8MB"]);
+        eventually(index + 1, grown_volumes);
+        run(&["restart", "--wait", &name]);
+        eventually(index + 1, grown_volumes);
+    }
+}
