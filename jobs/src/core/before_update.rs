@@ -12,8 +12,8 @@ impl Jobs {
     pub(super) fn prepare_update(&mut self, name: &JobId) -> bool {
         let version = self.current(name).clone();
         let job = &self.tables.jobs[name];
-        let has_stable_tasks = job.stable.is_some() && self.fallback(name).is_none();
-        let Some(task) = version.spec.before_update.as_deref().filter(|_| !has_stable_tasks) else {
+        let Some(task) = version.spec.before_update.as_deref().filter(|_| !self.continues_rollback(name))
+        else {
             return true;
         };
         if job.is_overdue() {
@@ -39,6 +39,25 @@ impl Jobs {
             self.store_digests(&version, &digests);
         }
         true
+    }
+
+    /// Reports whether a service has returned to an older description, and has only been restarted since. Its
+    /// migration would reject the newer database, and so no new secret could reach the service.
+    fn continues_rollback(&self, name: &JobId) -> bool {
+        let mut first = self.current(name);
+        if first.spec.force_pull && first.digests.by_name.is_empty() {
+            // The restart may bring a newer build.
+            return false;
+        }
+        let fields = first.spec.task_fields();
+        for (_, earlier) in self.tables.versions.of(name).rev() {
+            if earlier.spec.task_fields() != fields {
+                return first.template < earlier.template
+                    && self.tables.jobs[name].stable >= Some(first.number);
+            }
+            first = earlier;
+        }
+        false
     }
 
     fn preparing_run(&self, name: &JobId) -> Option<JobId> {

@@ -152,6 +152,11 @@ impl Jobs {
         if self.tables.jobs[name].released {
             return true;
         }
+        // The stable tasks have met their conditions. A sibling that has failed since must not block their return.
+        if self.tables.jobs[name].stable.is_some() && self.fallback(name).is_none() {
+            self.tables.jobs.edit(name).released = true;
+            return true;
+        }
         let version = self.current(name).clone();
         let mut is_released = begin_of(&version.spec) <= Some(self.now);
         if let Some(earlier) = self.earlier_namesake(name).cloned() {

@@ -117,3 +117,22 @@ fn crashing_service_tries_again_without_its_delay() {
     assert_eq!(up(&mut cluster, &[api]).unwrap(), [Unchanged]);
     assert!(cluster.launched.len() > before);
 }
+
+#[test]
+fn rolled_back_service_replaces_its_instances_despite_a_failed_sibling() {
+    let mut cluster = ModelCluster::new(1);
+    up(
+        &mut cluster,
+        &[["seed", "batch", "command='exit 0'"], ["api", "service", "command='v1';after=['shop/seed']"]],
+    )
+    .unwrap();
+    up(
+        &mut cluster,
+        &[["seed", "batch", "command='exit 1'"], ["api", "service", "command='v2';after=['shop/seed']"]],
+    )
+    .unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None).unwrap();
+    cluster.report(&cluster.first_task(), protocol::TaskState::Failed, |_| {});
+    cluster.run(20);
+    assert_eq!(cluster.census(command), "v1");
+}

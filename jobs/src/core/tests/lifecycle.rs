@@ -204,3 +204,16 @@ fn shutdown_of_an_agent_uses_up_no_restart_but_a_failed_health_check_does() {
     cluster.run(5);
     assert_eq!(cluster.result("api"), Some(JobResult::Failed));
 }
+
+#[test]
+fn restart_after_a_rollback_runs_no_old_migration() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("api", "service", "command='v1';before_update.command='exit 0'", 10);
+    cluster.submit("api", "service", "command='v2';before_update.command='exit 0'", 10);
+    cluster.jobs.at(cluster.now).roll_back(&id("api"), None).unwrap();
+    cluster.run(10);
+    cluster.jobs.at(cluster.now).restart(&id("api")).unwrap();
+    cluster.run(10);
+    cluster.submit("api", "service", "command='v2';before_update.command='exit 0'", 10);
+    assert_eq!(launched_commands(&cluster)[4..], ["v1", "v1", "exit 0", "v2"]);
+}
