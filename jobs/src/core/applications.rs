@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::application::{ApplicationPlan, MemberChange, MemberEffect};
-use api::job_file::{JobId, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec};
 
 use super::{JobResult, JobVersion, Jobs, Refusal, Submission};
 
@@ -17,7 +17,7 @@ impl Jobs {
         grouped.filter(is_member).cloned().collect()
     }
 
-    /// Reports whether a job of an application has done its work. It stays in the history, so that it runs only once.
+    /// Reports whether a job of an application has done its work. It stays in the history, so that a batch job runs only once.
     pub(super) fn is_finished_member(&self, name: &JobId) -> bool {
         let Some(job) = self.tables.jobs.get(name).filter(|job| !job.purge && !name.is_run()) else {
             return false;
@@ -51,7 +51,9 @@ impl Jobs {
 
     fn change_by(&self, version: &JobVersion, is_retry: bool) -> MemberChange {
         let name = version.spec.name.clone();
-        let has_finished = self.is_finished_member(&name) && self.current(&name).spec == version.spec;
+        let has_finished = version.spec.kind() == JobKind::Batch
+            && self.is_finished_member(&name)
+            && self.current(&name).spec == version.spec;
         if has_finished || (self.is_current(version) && !is_retry) {
             return MemberChange {
                 version: self.current(&name).number,

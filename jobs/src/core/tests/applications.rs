@@ -136,3 +136,14 @@ fn rolled_back_service_replaces_its_instances_despite_a_failed_sibling() {
     cluster.run(20);
     assert_eq!(cluster.census(command), "v1");
 }
+
+#[test]
+fn service_that_has_exited_cleanly_starts_again() {
+    let mut cluster = ModelCluster::new(1);
+    let db = ["db", "service", "command='db';restart.on='failure'"];
+    up(&mut cluster, &[db]).unwrap();
+    cluster.report(&cluster.first_task(), protocol::TaskState::Finished, |_| {});
+    cluster.run(5);
+    assert_eq!(up(&mut cluster, &[db]).unwrap(), [Started]);
+    assert_eq!(cluster.census(command), "db");
+}
