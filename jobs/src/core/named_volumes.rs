@@ -99,11 +99,17 @@ impl Jobs {
         specs.filter(move |spec| spec.mounts_of(name).next().is_some())
     }
 
+    /// Returns the named volumes that a job needs, also for the rollback of an unfinished update.
+    fn needed_volumes(&self, job: &JobId) -> BTreeSet<JobId> {
+        let versions = std::iter::once(self.current(job)).chain(self.fallback(job));
+        versions.flat_map(|version| version.spec.named_volumes()).collect()
+    }
+
     /// Returns the active jobs that need a volume.
     pub(super) fn volume_users(&self, name: &JobId) -> Vec<JobId> {
         let team = name.team();
         let active = self.tables.jobs.keys_in(&team).filter(|job| !job.is_run() && self.is_active(job));
-        active.filter(|job| self.current(job).spec.mounts_of(name).next().is_some()).cloned().collect()
+        active.filter(|job| self.needed_volumes(job).contains(name)).cloned().collect()
     }
 
     /// Returns the group of a job. It searches the job's application only while the job has no volume yet.
@@ -280,7 +286,7 @@ impl Jobs {
     /// Destroys the volumes of an application as soon as no task uses them, except those that an active job needs.
     pub fn release_application_volumes(&mut self, team: &TeamName, application: &str) {
         let active = self.tables.jobs.keys_in(team).filter(|job| !job.is_run() && self.is_active(job));
-        let needed: BTreeSet<JobId> = active.flat_map(|job| self.current(job).spec.named_volumes()).collect();
+        let needed: BTreeSet<JobId> = active.flat_map(|job| self.needed_volumes(job)).collect();
         for name in self.application_volumes(team, application) {
             if !needed.contains(&name) {
                 self.release_volume(&VolumeKey::Named(name));

@@ -108,3 +108,13 @@ fn random_changes_and_failovers_neither_duplicate_a_volume_nor_block_a_service()
         assert_eq!(cluster.jobs.waiting_jobs().len(), 0, "seed {seed}");
     }
 }
+
+#[test]
+fn volume_remains_while_an_update_can_return_to_it() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("shop/db", "service", &mounting(&["old"]), 10);
+    cluster.pulls_hang = true;
+    cluster.submit("shop/db", "service", &mounting(&["new"]), 10);
+    let old = volumes(cluster).into_iter().find(|volume| volume.name == Some(id("shop/old"))).unwrap();
+    assert!(cluster.jobs.change_volume(&old, VolumeAction::Remove { together_with: Vec::new() }).is_err());
+}
