@@ -34,7 +34,9 @@ impl Jobs {
     ) -> Result<(), Refusal> {
         let growing =
             versions.iter().filter(|version| is_listed(&version.spec) && !self.is_shrinking(version));
-        let specs: Vec<&JobSpec> = growing.map(|version| &version.spec).collect();
+        let mut specs: Vec<&JobSpec> = growing.map(|version| &version.spec).collect();
+        // A shared secret restarts many services at once, and each check visits all services of the team.
+        specs.retain(|spec| !self.is_active(&spec.name) || self.current(&spec.name).spec != **spec);
         if specs.is_empty() {
             return Ok(());
         }
