@@ -28,3 +28,9 @@ fn volumes_are_filled_and_shared_and_options_are_applied() {
 fn volumes_are_filled_and_shared_on_an_agent_without_root() {
     run(include_str!("container_options/volumes.sh"), "nobody");
 }
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn stop_signal_reaches_only_the_first_process_with_the_defaults_of_docker() {
+    run(include_str!("container_options/stop.sh"), "root");
+}
