@@ -82,7 +82,7 @@ fn stopped_local_cluster_leaves_the_host_as_it_was_and_can_be_deleted() {
         host.shell(&format!("unset MESOS_MASTER; export XDG_STATE_HOME={}; {script}", state.path().display()))
     };
     run("meseta local start --agents=1; trap 'meseta local stop' EXIT
-        meseta submit --wait --name=web --instances=1 --network=cluster --host_port=31000:80 sleep 1000");
+        meseta submit --wait --name=web --instances=1 --network=cluster --host_port=31000:80 -- sleep 1000");
     assert_eq!(host.snapshot(), before);
     run("meseta local stop --delete");
 }
