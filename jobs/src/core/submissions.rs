@@ -326,6 +326,8 @@ impl Jobs {
             version.spec.task_fields() == fields
                 && version.origin.framework() == submission.origin.framework()
                 && version.sets_image_user == submission.sets_image_user
+                // New files get the secrets and the rights of whoever has launched the task.
+                && (!spec.on_change.rewrites() || version.principal == submission.principal)
                 && (!spec.force_pull || is_resized || self.is_in_service(version))
         })
     }

@@ -151,3 +151,23 @@ fn corrected_text_ends_the_delay_after_failures() {
     cluster.submit("web", "service", &file("b"), 2);
     assert!(cluster.launched.len() > before);
 }
+
+#[test]
+fn template_of_a_teammate_never_reaches_the_tasks_of_an_administrator() {
+    let cluster = &mut ModelCluster::new(1);
+    let file = |text| format!("{};on_change='rewrite'", with_template(text));
+    cluster.submit("web@ml", "service", &file("1"), 30);
+    let of_administrator = answer_last_order(cluster, None).task_id;
+    // The first submission changes only the size and the submitter.
+    for text in ["1", "secret('ingress/authority')"] {
+        let mut of_bob = submission("web@ml", "service", &format!("{};instances=2", file(text)));
+        of_bob.principal = Some("bob".to_owned());
+        cluster.jobs.at(cluster.now).submit(vec![of_bob]).unwrap();
+    }
+    cluster.run(30);
+    assert!(!cluster.messages.is_empty());
+    for call in &cluster.messages {
+        let Call::Message { data, .. } = call else { continue };
+        assert_ne!(serde_json::from_slice::<FilesOrder>(data).unwrap().task_id, of_administrator);
+    }
+}
