@@ -102,6 +102,7 @@ impl Jobs {
             if let Some(settings) = spec.ingress.as_deref() {
                 for name in self.catalog().services_after(None).filter(|name| self.is_active(name)) {
                     check_ports(&self.current(name).spec, settings)?;
+                    self.check_opened_ports(&self.current(name).spec)?;
                 }
             }
             let is_new = !self.keeps_routes(spec);
@@ -171,6 +172,27 @@ impl Jobs {
                 crate::ingress::NO_ACME
             )));
         }
-        check_ports(spec, settings)
+        check_ports(spec, settings)?;
+        self.check_opened_ports(spec)
+    }
+
+    /// Rejects a team's port that the ingress would take from a daemon or a task. The team would get their traffic,
+    /// even on the agents where it may run nothing.
+    fn check_opened_ports(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        if spec.name.team().is_default() {
+            return Ok(());
+        }
+        let opened = spec.ports.iter().filter(|port| port.has_tcp() && !is_served_by_agents(spec, port));
+        let labeled = spec.balanced_ports().filter_map(|port| port.port);
+        for number in opened.filter_map(|port| port.service_port).chain(labeled) {
+            if let Some(holder) = self.use_of_host_port(number) {
+                return Err(Refusal::Conflict(format!(
+                    "the ingress would open the port {number} of '{}' on its hosts, but that port is needed for \
+                     {holder}; give the service another one",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
     }
 }

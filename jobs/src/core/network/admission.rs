@@ -115,7 +115,7 @@ impl Jobs {
     }
 
     /// Returns the purpose for which some host needs a port.
-    fn use_of_host_port(&self, port: u16) -> Option<String> {
+    pub(in crate::core) fn use_of_host_port(&self, port: u16) -> Option<String> {
         if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
             return Some((*purpose).to_owned());
         }

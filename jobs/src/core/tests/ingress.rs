@@ -130,3 +130,20 @@ fn task_without_a_port_on_its_host_is_no_endpoint() {
         assert_eq!(crate::http::views::endpoints(&cluster.jobs, &id("web")).ports[0].addresses.len(), count);
     }
 }
+
+#[test]
+fn team_cannot_capture_the_ports_of_agents_and_tasks_through_the_ingress() {
+    let ingress = "command='x';ingress={}";
+    for ports in ["ports=[{service_port=31005}]", "ports=[{}];labels.HAPROXY_0_PORT='5051'"] {
+        let thief = format!("command='x';{ports}");
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("ingress", "service", ingress, 1);
+        let late = cluster.try_submit("thief@ml", "service", &thief);
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("thief@ml", "service", &thief, 1);
+        let early = cluster.try_submit("ingress", "service", ingress);
+        for refusal in [late, early].map(|result| result.unwrap_err().to_string()) {
+            assert!(refusal.contains("is needed for the agent"), "{refusal}");
+        }
+    }
+}
