@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::limits::{KEEP_ALIVE, SPARE_SLOTS};
+use super::limits::{KEEP_ALIVE, MAX_CLIENT_CONNECTIONS, SPARE_SLOTS};
 use super::routing::{BackendPool, Routing};
 
 /// Streams may be idle for HAProxy's longest timeout. TCP's probes detect the peers that have vanished.
@@ -23,7 +23,15 @@ const DEFAULTS: &str = "defaults
   timeout client 24d
   timeout server 24d
   timeout client-fin 1m
-  timeout http-request 15s";
+  timeout http-request 15s
+.if version_atleast(2.9)
+  timeout client-hs 15s
+.endif";
+/// Counts the connections of each address, for all ports together.
+const CLIENT_TABLE: &str = "\nbackend clients\n  stick-table type ipv6 size 100k expire 10s store conn_cur";
+/// The networks in which one address may be a load balancer that brings all clients.
+const PRIVATE_NETWORKS: &str =
+    "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 172.16.0.0/12 192.168.0.0/16 ::1 fc00::/7";
 /// The option lets a previous process answer one more request on an idle connection, rather than race with it.
 const HTTP_FRONTEND: &str = "  mode http\n  option idle-close-on-response";
 /// With a final slash in the variable, one comparison matches `/api` and `/api/users`, but not `/apis`.
@@ -86,12 +94,14 @@ pub(super) fn configuration(
     servers: ServerLines,
 ) -> String {
     let mut lines = vec![DEFAULTS.to_owned(), format!("  timeout http-keep-alive {}s", KEEP_ALIVE.as_secs())];
+    lines.push(CLIENT_TABLE.to_owned());
     if frontends.http.is_some() || frontends.https.is_some() {
         add_sites(&mut lines, routing, frontends);
     }
     for (number, socket) in &frontends.own {
         let Some(pool) = routing.owner_of(*number) else { continue };
         lines.push(format!("\nfrontend port_{number}\n  bind {socket}\n  default_backend {}", pool.name));
+        limit_clients(&mut lines);
         lines.extend(pool.is_http().then(|| HTTP_FRONTEND.to_owned()));
     }
     for pool in &routing.pools {
@@ -107,10 +117,20 @@ pub(super) fn configuration(
     lines.join("\n") + "\n"
 }
 
+/// Keeps one client from occupying all connections, which may be idle for weeks.
+fn limit_clients(lines: &mut Vec<String>) {
+    lines.extend([
+        format!("  tcp-request connection accept if {{ src {PRIVATE_NETWORKS} }}"),
+        "  tcp-request connection track-sc0 src table clients".to_owned(),
+        format!("  tcp-request connection reject if {{ sc0_conn_cur gt {MAX_CLIENT_CONNECTIONS} }}"),
+    ]);
+}
+
 /// Adds the frontend that chooses a backend by the host name and the path.
 fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &ProxyFrontends) {
     lines.push("\nfrontend sites".to_owned());
     lines.extend(frontends.http.iter().chain(&frontends.https).map(|port| format!("  bind {}", port.socket)));
+    limit_clients(lines);
     lines.extend([HTTP_FRONTEND, SITE_VARIABLES].map(str::to_owned));
     if let Some(thumbprint) = frontends.thumbprint.as_ref().filter(|_| !frontends.acme_hosts.is_empty()) {
         lines.extend(

@@ -23,6 +23,8 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(30);
 pub(crate) const MAX_DRAINING: usize = 128;
 /// Maximum number of client connections of one process.
 pub(crate) const MAX_CONNECTIONS: u64 = 30_000;
+/// Maximum number of these connections from one public address.
+pub(crate) const MAX_CLIENT_CONNECTIONS: u64 = 2000;
 /// Maximum number of threads of one process.
 pub(crate) const MAX_THREADS: usize = 8;
 /// Minimum number of further instances that a backend can get without a reload.

@@ -70,3 +70,11 @@ fn balancer_searches_system_directories_after_the_path() {
     assert_eq!(locate("sh", "/bin"), "sh");
     assert_eq!(locate("./sh", "/nowhere"), "./sh");
 }
+
+#[test]
+fn every_port_limits_the_connections_of_one_client() {
+    let text = text_for(&[service("web", &json!({ "HAPROXY_0_VHOST": "a.example" }), &Value::Null)], &[]);
+    let frontends = text.split("\n\n").filter(|section| section.starts_with("frontend"));
+    let limited = frontends.map(|section| section.contains("reject if { sc0_conn_cur"));
+    assert_eq!(Vec::from_iter(limited), [true, true], "{text}");
+}
