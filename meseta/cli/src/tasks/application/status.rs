@@ -1,20 +1,35 @@
 //! The state and the addresses of an application.
 
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::time::Duration;
+
 use api::application::ApplicationStatus;
 use api::job_file::JobKind;
 use api::jobs::{JobDetails, JobId};
 use client::Client;
+use protocol::features::FIRST_UNPRIVILEGED_PORT;
 
 use crate::output::{Listing, single_line};
 use crate::tasks::job::jobs_table;
 
 /// Number of instances whose addresses are listed for a port.
 const SHOWN_INSTANCES: usize = 3;
+/// Time for a connection to a port of this host.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the names of the application's services that have not ended.
 pub(super) fn services(status: &ApplicationStatus) -> Vec<JobId> {
     let active = status.jobs.iter().filter(|job| job.kind == JobKind::Service && !job.state.has_ended());
     active.map(|job| job.name.exact()).collect()
+}
+
+/// Returns whether an agent is on this host, and a TCP port that needs root is closed there.
+fn is_closed_low_port(agent_host: &str, port: u16) -> bool {
+    port < FIRST_UNPRIVILEGED_PORT
+        && nix::unistd::gethostname().is_ok_and(|own| own == agent_host)
+        && TcpStream::connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)), PROBE_TIMEOUT)
+            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Returns the ways to reach a service.
@@ -25,7 +40,13 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
         if let Some(number) = port.service_port.filter(|_| job.spec.joins_cluster_network()) {
             let Some(task) = serving().next() else { continue };
             let host = if *port.loopback { "127.0.0.1" } else { &task.host };
-            addresses.push(format!("{host}:{number} (every agent serves this port)"));
+            let remark =
+                if port.protocols().any(|name| name == "tcp") && is_closed_low_port(&task.host, number) {
+                    "refuses connections; a cluster without root needs a port from 1024 on"
+                } else {
+                    "every agent serves this port"
+                };
+            addresses.push(format!("{host}:{number} ({remark})"));
         } else if !job.spec.is_routed(index) {
             let of_tasks = serving().filter_map(|task| {
                 Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
