@@ -27,3 +27,20 @@ fn a_project_is_built_and_updated_and_retains_its_data() {
     let output = sandbox.args([PROGRAM, include_str!("compose_files/project.sh"), "0"]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }
+
+/// Returns the error of a command in a directory with this `app.yaml`. No master can be reached.
+fn error_in_project(file: &str, arguments: &str) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("app.yaml"), file).unwrap();
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments.split(' ')).current_dir(directory.path());
+    let output = command.env_clear().env("MESOS_MASTER", "127.0.0.1:1").output().unwrap();
+    assert!(!output.status.success());
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn yaml_file_among_the_arguments_of_a_program_is_no_application() {
+    let error = error_in_project("rate: 1", "submit python train.py app.yaml");
+    assert!(error.contains("-- <PROGRAM>"), "{error}");
+}

@@ -16,18 +16,19 @@ pub(super) fn redirect(root: &Command, selection: Selection) -> Selection {
         return selection;
     };
     let mut further_flag = Some(if is_plan { "--dry_run" } else { "--no-wait" });
+    let mut words = Vec::new();
     let mut files = Vec::new();
     for item in scan(up, &selection.arguments) {
         match item.kind {
-            // This argument decides, because a single job may send a file in YAML with `--file`.
-            ItemKind::Positional => files.insert(0, selection.arguments[item.position].clone()),
+            ItemKind::Positional => words.push(selection.arguments[item.position].clone()),
             ItemKind::Flag(used) if used.flag.get_id() == "file" => files.extend(used.value),
             ItemKind::Flag(used) if used.flag.get_id() == "wait" && !is_plan => further_flag = None,
             ItemKind::Flag(_) => {}
             ItemKind::UnknownFlag | ItemKind::Rest => return selection,
         }
     }
-    let is_application = match files.first() {
+    // The first word decides, because a single job may have a file in YAML as an argument, or in `--file`.
+    let is_application = match words.first().or(files.first()) {
         Some(path) => is_application_file(Path::new(path)),
         None => is_plan && !default_files().is_empty(),
     };
