@@ -64,6 +64,11 @@ impl<'a> ComposeKey<'a> {
         }
     }
 
+    /// Reports whether the value is empty because its variables could not be substituted.
+    pub(crate) fn lacks_variable(&self) -> bool {
+        self.raw() == Some("") && self.log.has_problem_at(&self.file().path, self.place.line)
+    }
+
     /// Refuses the project. The problem continues a sentence that starts with the key, and ends with a remedy.
     pub(crate) fn refuse(&self, problem: &str) {
         self.log.refuse(self.place.remark(format!("'{}' {problem}", self.name)));

@@ -66,6 +66,10 @@ impl RemarkLog {
         self.problems.borrow().len()
     }
 
+    pub(crate) fn has_problem_at(&self, file: &std::path::Path, line: usize) -> bool {
+        self.problems.borrow().iter().any(|problem| problem.file == file && problem.line == line)
+    }
+
     /// Accounts for memory. Returns `None` and refuses the project if it has become too large.
     pub(crate) fn charge(&self, file: &std::path::Path, bytes: usize) -> Option<()> {
         self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));

@@ -59,10 +59,14 @@ impl ComposeSources {
     /// Returns an application with only its name and its team, also if its services lack variables or files.
     ///
     /// # Errors
-    /// A file cannot be read as YAML.
+    /// A file cannot be read, or the name or the team lacks a required variable.
     pub fn identity(&self) -> Result<Application, ComposeError> {
         let log = RemarkLog::default();
         let context = self.context(&log);
+        // With a default in place of the intended name, `meseta down` would remove another application.
+        if log.problem_count() > 0 {
+            return Err(log.into_error());
+        }
         self.find_identity(&context, &log).ok_or_else(|| log.into_error())
     }
 
@@ -93,6 +97,11 @@ impl ComposeSources {
             let file = ComposeFile { path: path.clone(), ..context.clone() };
             let tree = ProjectReader { log, depth: 0 }.read_file(file)?;
             let root = ComposeKey::new(&tree, "", log);
+            if (self.name.is_none() && root.get("name").lacks_variable())
+                || root.get("x-meseta").get("team").lacks_variable()
+            {
+                return None;
+            }
             name = root.get("name").text().map_or(name, str::to_lowercase);
             if root.get("x-meseta").get("team").is_used() {
                 team = Some(root.get("x-meseta").get("team").parse()?);

@@ -44,3 +44,16 @@ fn yaml_file_among_the_arguments_of_a_program_is_no_application() {
     let error = error_in_project("rate: 1", "submit python train.py app.yaml");
     assert!(error.contains("-- <PROGRAM>"), "{error}");
 }
+
+#[test]
+fn down_does_not_guess_a_name_whose_variables_are_missing() {
+    for (file, flags, expected) in [
+        ("name: shop-${STAGE:?}", "--volumes", "STAGE is required"),
+        ("x-meseta:\n  team: ${TEAM:?}", "--volumes", "TEAM is required"),
+        ("name: ${STAGE:-production}", "--env_file=typo.env", "typo.env: cannot read"),
+        ("services:\n  web:\n    image: ${IMAGE:?}", "--volumes", "no master"),
+    ] {
+        let error = error_in_project(file, &format!("down app.yaml {flags}"));
+        assert!(error.contains(expected), "{file}: {error}");
+    }
+}
