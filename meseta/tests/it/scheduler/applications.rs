@@ -66,3 +66,17 @@ fn service_follows_a_new_agent_and_outlasts_its_drain() {
     user.until("batch", |job| job["running"] == 0);
     assert_eq!(user.json(&["status", "logs", "--json"])["tasks"], before["tasks"]);
 }
+
+#[test]
+fn limit_for_mounted_files_can_be_changed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let path = directory.path().join("compose.yaml");
+    std::fs::write(&path, "services: {web: {image: nginx, volumes: ['./page:/page:ro']}}").unwrap();
+    std::fs::write(directory.path().join("page"), [0; 2000]).unwrap();
+    JobsUser::of(&address).expect(
+        &["up", path.to_str().unwrap(), "--upload_limit=1KB"],
+        64,
+        "exceeds --upload-limit=1KB",
+    );
+}

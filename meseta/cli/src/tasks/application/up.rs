@@ -8,6 +8,7 @@ use anyhow::ensure;
 use api::application::{ApplicationPlan, MemberChange, MemberEffect, UpRequest};
 use clap::Args;
 use client::Client;
+use protocol::notation::ByteSize;
 
 use super::secrets::LocalSecrets;
 use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain, request_name};
@@ -35,6 +36,9 @@ pub struct UpArgs {
     /// Fail if the application is not ready after this time; its jobs continue
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     wait_timeout: Option<Duration>,
+    /// Refuse to upload a mounted directory that is larger than this (default: 500MB)
+    #[arg(long, value_name = "SIZE")]
+    upload_limit: Option<ByteSize>,
     /// Leave the application running in the background, as is always the case
     #[arg(id = "detach", short = 'd', long = "detach")]
     _detach: bool,
@@ -119,7 +123,7 @@ impl UpArgs {
     fn prepare(&self, loaded: &mut LoadedApplication, client: &Client) -> anyhow::Result<()> {
         let named = self.report.scheduler.team_flag().or(loaded.application.team.as_ref()).cloned();
         let mode = if self.dry_run { UploadMode::Preview } else { UploadMode::Verbose };
-        let mut uploader = Uploader::new(client, named.clone(), mode);
+        let mut uploader = Uploader::new(client, named.clone(), mode, self.upload_limit);
         if self.dry_run {
             loaded.assume_unchanged_images(client, named.as_ref())?;
         } else {

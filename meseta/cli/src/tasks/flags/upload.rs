@@ -62,8 +62,7 @@ impl TaskFlags {
         client: &Client,
         mode: UploadMode,
     ) -> anyhow::Result<()> {
-        let mut uploader = Uploader::new(client, spec.named_team(), mode);
-        uploader.limit = self.transfer.upload_limit.unwrap_or(DEFAULT_LIMIT);
+        let mut uploader = Uploader::new(client, spec.named_team(), mode, self.transfer.upload_limit);
         uploader
             .send_mounts(spec, self.job_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")))?;
         if spec.is_shared() && !spec.results.is_empty() {
@@ -101,12 +100,17 @@ pub(in crate::tasks) struct Uploader<'a> {
 
 impl<'a> Uploader<'a> {
     /// Prepares uploads for a team, or else for the selected one.
-    pub(in crate::tasks) fn new(client: &'a Client, team: Option<TeamName>, mode: UploadMode) -> Self {
+    pub(in crate::tasks) fn new(
+        client: &'a Client,
+        team: Option<TeamName>,
+        mode: UploadMode,
+        limit: Option<ByteSize>,
+    ) -> Self {
         let owner = UploadQuery { team: team.or_else(|| client.selected_team().cloned()) };
         Self {
             target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner)),
             mode,
-            limit: DEFAULT_LIMIT,
+            limit: limit.unwrap_or(DEFAULT_LIMIT),
         }
     }
 
