@@ -1,7 +1,7 @@
 //! Brings the kernel to a desired state, and removes that state again.
 //!
 //! The subnet and the tunnels are recorded before they reach the kernel. So the next process finds everything that a
-//! killed one has left.
+//! killed one has left. If the disk is full, the tunnels change all the same, and their record follows later.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -46,8 +46,9 @@ pub struct ClusterKernel {
 /// A subnet that this process maintains.
 struct ClaimedSubnet {
     _claim: UnixDatagram,
-    /// The content of the record.
     plan: TunnelPlan,
+    /// Whether the record has that plan.
+    is_recorded: bool,
     /// The peers that this process has added to the tunnels.
     connected: BTreeSet<PeerHost>,
     /// Selects the peer whose routes are renewed next, in case that another program has removed them.
@@ -125,7 +126,7 @@ impl ClusterKernel {
         let claimed = self.claimed.insert(claimed);
         // The rules come first, because they guard the tunnels.
         claimed.set_rules(network, host)?;
-        if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record) {
+        if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record, &mut conflicts) {
             conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
         }
         conflicts
@@ -180,6 +181,7 @@ impl ClusterKernel {
         Ok(ClaimedSubnet {
             _claim: claim,
             plan,
+            is_recorded: true,
             connected: BTreeSet::new(),
             turn: 0,
             installed: None,
@@ -224,11 +226,18 @@ impl ClaimedSubnet {
         plan: TunnelPlan,
         private_key: Option<[u8; 32]>,
         record: &Path,
+        conflicts: &mut Vec<NetworkConflict>,
     ) -> Result<(), StepError> {
         if plan != self.plan {
             self.plan.shrink_to(&plan).during("cannot remove a tunnel")?;
-            files::write_json(record, &plan).during("cannot record the tunnels")?;
             self.plan = plan;
+            self.is_recorded = false;
+        }
+        if !self.is_recorded {
+            match files::write_json(record, &self.plan) {
+                Ok(()) => self.is_recorded = true,
+                Err(error) => conflicts.push(NetworkConflict::NotRecorded(error.to_string())),
+            }
         }
         self.plan.establish(private_key, &mut self.connected)?;
         self.turn = (self.turn + 1) % self.connected.len().max(1);

@@ -41,6 +41,9 @@ pub enum NetworkConflict {
     /// The tunnels could not be set up, for this reason.
     #[error("containers cannot reach other hosts: {0}")]
     NoTunnel(String),
+    /// The tunnels could not be recorded, for this reason.
+    #[error("cannot record the tunnels, so a crash could leave routes behind; repair --work_dir: {0}")]
+    NotRecorded(String),
 }
 
 /// A socket of the host on the number of a service port.

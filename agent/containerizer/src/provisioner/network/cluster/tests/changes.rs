@@ -95,3 +95,21 @@ fn thousands_of_services_are_added_and_removed_at_once() {
     site.apply();
     assert_eq!(site.hosts[0].snapshot(), before);
 }
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn host_with_a_full_disk_reaches_a_new_host() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let client = site.start(0, "shop", "client");
+    let web = site.start(1, "shop", "web");
+    let late = site.agents.remove(1);
+    site.apply();
+    let next_record = site.agents[0].directory.path().join("tunnels.new");
+    site.router.shell(&format!("ln -s /dev/full {}", next_record.display()));
+    site.agents.push(late);
+    assert!(matches!(site.apply_on(0)[..], [NetworkConflict::NotRecorded(_)]));
+    site.apply_on(1);
+    assert_eq!(client.call(web.address), "web");
+    site.router.shell(&format!("rm {}", next_record.display()));
+    site.apply();
+}
