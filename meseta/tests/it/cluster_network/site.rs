@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::support::{Meseta, wait_until};
+use crate::support::{Meseta, processes_with, wait_until};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
 const MASTER_IP: &str = "192.0.2.254";
@@ -160,8 +160,14 @@ impl ThreeHosts {
 
 impl Drop for ThreeHosts {
     fn drop(&mut self) {
-        self.shut_down();
-        for pid in (0..self.hosts.len()).filter_map(|index| self.network_process(index)) {
+        // Without a master, the shutdown would time out, and a second panic aborts all tests.
+        if !std::thread::panicking() {
+            self.shut_down();
+        }
+        self.agents = [None, None, None];
+        let tasks = processes_with(&format!("MESOS_SANDBOX={}/", self.directory.path().display()));
+        let networks = (0..self.hosts.len()).filter_map(|index| self.network_process(index));
+        for pid in tasks.into_iter().map(Pid::from_raw).chain(networks) {
             // The process may have ended meanwhile.
             kill(pid, Signal::SIGKILL).ok();
         }
