@@ -91,6 +91,8 @@ pub struct ModelCluster {
     pub(crate) witnesses: recovery::Witnesses,
     /// The agents that cannot join the network `cluster`.
     pub(crate) without_network: BTreeSet<AgentId>,
+    /// The facts with which all other agents apply for it.
+    pub(crate) network_ability: protocol::directory::NetworkAbility,
     /// The messages for executors and agents, which tests answer.
     pub(crate) messages: Vec<Call>,
     /// If present, it gets every input and output of the machine.
@@ -184,6 +186,7 @@ impl ModelCluster {
             launch_failure: None,
             witnesses: recovery::Witnesses::default(),
             without_network: BTreeSet::new(),
+            network_ability: Default::default(),
             messages: Vec::new(),
             observer: None,
         };
@@ -258,7 +261,7 @@ impl ModelCluster {
             unavailability: self.windows.get(id).copied(),
             draining: self.draining.contains(id),
             deactivated: self.draining.contains(id),
-            network: (!self.without_network.contains(id)).then(Default::default),
+            network: (!self.without_network.contains(id)).then_some(self.network_ability),
             ..Capacity::idle(self.agents[id].clone().into(), format!("10.0.0.{}:5051", &id.as_str()[1..]))
         }
     }

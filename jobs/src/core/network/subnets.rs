@@ -71,6 +71,12 @@ impl Jobs {
     fn release_subnets(&mut self, applicants: &BTreeMap<AgentId, ListedHost>) {
         let now = self.now;
         let addresses: BTreeSet<SocketAddr> = applicants.values().map(|host| host.address).collect();
+        // WireGuard has one address for each key, so the old entry of a host that has moved would divert its traffic.
+        let keys: BTreeSet<_> = applicants
+            .values()
+            .filter(|host| host.identity.wireguard)
+            .map(|host| host.identity.public_key)
+            .collect();
         let with_abandoned: BTreeSet<AgentId> =
             self.tables.abandoned.values().map(|task| task.agent_id.clone()).collect();
         let earlier = std::mem::take(&mut self.network.absent);
@@ -80,7 +86,8 @@ impl Jobs {
             let lease = &self.tables.subnets[&id];
             let since = earlier.get(&id).map_or(now, |since| now.min(*since));
             let is_empty = self.tasks_on(&id).next().is_none() && !with_abandoned.contains(&id);
-            let has_successor = addresses.contains(&lease.host.address);
+            let has_successor =
+                addresses.contains(&lease.host.address) || keys.contains(&lease.host.identity.public_key);
             match lease.released_at {
                 Some(at) if at + SUBNET_REST <= now => {
                     self.tables.subnets.remove(&id);

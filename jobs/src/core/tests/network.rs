@@ -149,3 +149,14 @@ fn vip_takes_effect_when_the_last_master_is_upgraded() {
     cluster.run(2);
     assert!(cluster.jobs.reach_of(&id("web")).is_some());
 }
+
+#[test]
+fn absent_agent_leaves_at_once_if_its_key_for_wireguard_has_another_address() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.network_ability.identity.wireguard = true;
+    cluster.submit("db", "service", &format!("{DB};single=true;constraints=['hostname == a1']"), 2);
+    cluster.partition("a1", |cluster| {
+        cluster.run(5);
+        assert!(cluster.jobs.tables.subnets[&AgentId::from("a1")].released_at.is_some());
+    });
+}
