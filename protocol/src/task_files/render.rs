@@ -6,7 +6,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, Value};
 
-use super::{ConfiguredFile, FileBody, MAX_RENDERED_BYTES, TaskFiles};
+use super::{ConfiguredFile, FileBody, MAX_RENDERED_BYTES, TaskFiles, TemplateService};
 
 /// Maximum number of steps for one template.
 const MAX_TEMPLATE_STEPS: u64 = 1_000_000;
@@ -38,6 +38,23 @@ fn add_lookup(engine: &mut Environment<'_>, function: &'static str, values: BTre
 
 fn to_values<T: serde::Serialize>(entries: &BTreeMap<String, T>) -> BTreeMap<String, Value> {
     entries.iter().map(|(name, value)| (name.clone(), Value::from(Serde(value)))).collect()
+}
+
+/// A service without ports. Its `port` is undefined, because an empty option would be rendered as a word.
+#[derive(serde::Serialize)]
+struct PortlessService<'a> {
+    host: &'a str,
+    ip: &'a str,
+    ports: &'a BTreeMap<String, u16>,
+}
+
+fn service_value(service: &TemplateService) -> Value {
+    let TemplateService { host, ip, port, ports } = service;
+    if port.is_some() {
+        Value::from(Serde(service))
+    } else {
+        Value::from(Serde(&PortlessService { host, ip, ports }))
+    }
 }
 
 impl TaskFiles {
@@ -77,7 +94,8 @@ impl TaskFiles {
             Some((name.clone(), Value::from(text)))
         });
         add_lookup(&mut engine, "secret", texts.collect());
-        add_lookup(&mut engine, "service", to_values(&self.services));
+        let services = self.services.iter().map(|(name, service)| (name.clone(), service_value(service)));
+        add_lookup(&mut engine, "service", services.collect());
         add_lookup(&mut engine, "instances", to_values(&self.instances));
         engine
     }

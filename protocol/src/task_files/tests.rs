@@ -9,6 +9,7 @@ fn render(text: &str) -> Result<String, RenderError> {
     let files = TaskFiles {
         secrets: [("db".to_owned(), Some(SecretBytes("hunter 2".into())))].into(),
         instances: [("api".to_owned(), vec![instance(0), instance(1)])].into(),
+        services: [("db".to_owned(), TemplateService::default())].into(),
         ..TaskFiles::default()
     };
     let file = ConfiguredFile {
@@ -82,4 +83,10 @@ fn only_the_arguments_of_calls_are_renamed() {
         name.insert_str(0, "shop/")
     });
     assert_eq!(renamed, "ä secret('a') {{ secret( 'shop/a' ) ~ 'a' }}");
+}
+
+#[test]
+fn port_of_a_service_without_ports_is_undefined() {
+    render("{{ service('db').port }}").unwrap_err();
+    assert_eq!(render("{{ service('db').port | default(5432) }}").unwrap(), "5432");
 }
