@@ -176,6 +176,7 @@ pub(super) fn value_remedy(field: &str, value: &Value) -> Option<String> {
         "resources.cpus" | "limits.cpus" => millicores(&text),
         "ports" => port_mapping(&text),
         "volumes" => value.as_str().and_then(mount),
+        "ports.route" if value.is_string() => Some(format!("write route = {{ hosts = [{value}] }}")),
         "time_limit" => clock_time(&text),
         "schedule" if value.is_string() => Some(format!("write schedule = {{ cron = {value} }}")),
         "restart" => Some("remove it, because services always restart by default; restart = { attempts = 3 } limits that".to_owned()),
@@ -203,12 +204,9 @@ fn port_mapping(text: &str) -> Option<String> {
     let mut numbers = text.split('/').next()?.rsplit(':').map(str::parse::<u16>);
     let inner = numbers.next()?.ok()?;
     let outer = numbers.next().unwrap_or(Ok(inner)).ok()?;
-    // The load balancer forwards only TCP.
-    let field = if protocol.is_empty() { "service_port" } else { "host_port" };
     Some(format!(
-        "write ports = [{{ {field} = {outer}, container_port = {inner}{protocol} }}] and network = \"bridge\"\n\
-         a service_port is opened by 'meseta lb', and a host_port on the task's agent\n\
-         a program that listens on $PORT needs neither container_port nor network"
+        "write ports = [{{ service_port = {outer}, container_port = {inner}{protocol} }}] and network = \"cluster\"\n\
+         every agent then serves the port {outer}"
     ))
 }
 
@@ -220,10 +218,15 @@ fn mount(text: &str) -> Option<String> {
     let mode = if parts.next() == Some("ro") { ", read_only = true" } else { "" };
     Some(if source.starts_with('/') {
         format!("write {{ path = {path}, host_path = {}{mode} }}", Value::from(source))
-    } else if source.starts_with(['.', '~']) {
+    } else if source.starts_with('.') {
+        format!(
+            "write {{ path = {path}, local = {}, read_only = true }} to upload these files",
+            Value::from(source)
+        )
+    } else if source.starts_with('~') {
         format!("write {{ path = {path}, host_path = \"/...\"{mode} }}, with an absolute path on the agent")
     } else {
-        format!("write {{ path = {path}, size = \"1GB\" }} for a persistent volume")
+        format!("write {{ path = {path}, name = {}{mode} }} for a persistent volume", Value::from(source))
     })
 }
 
