@@ -195,6 +195,11 @@ fn host_path(text: &str) -> Result<String, Invalid> {
     if !text.starts_with('/') || text.contains('*') || text.split('/').any(|part| part == "..") {
         return Err(Invalid(format!("the path '{text}' must be absolute, without '..' and '*'")));
     }
+    if text.ends_with(":ro") || text.ends_with(":rw") {
+        return Err(Invalid(format!(
+            "the path '{text}' must have no mode, because a team may mount its paths in both modes"
+        )));
+    }
     Ok(text.to_owned())
 }
 
@@ -251,6 +256,7 @@ mod tests {
             (r#""add": {"privileges": ["all"]}"#, "root, devices"),
             (r#""add": {"capabilities": ["NET"]}"#, "not a Linux capability"),
             (r#""add": {"host_paths": ["data"]}"#, "must be absolute"),
+            (r#""add": {"host_paths": ["/data:ro"]}"#, "must have no mode"),
             (r#""add": {"images": ["*/a"]}"#, "a final '*'"),
             (r#""add": {"host_names": ["*example"]}"#, "must be a host name"),
             (r#""add": {"ports": ["9-1"]}"#, "range of ports"),
