@@ -17,7 +17,7 @@ const MAX_INLINE_BYTES: usize = 32 << 10;
 
 /// A secret or a config that a service uses.
 struct GrantedFile<'a> {
-    name: &'a str,
+    name: String,
     definition: ComposeKey<'a>,
     /// The file in the container. It has a source only if the definition is external.
     file: JobFileEntry,
@@ -54,7 +54,31 @@ impl<'a> ComposeService<'a> {
         };
         let name = item.short_or("source").required()?;
         file.path = container_path(&Path::new(directory).join(target.unwrap_or(name)).to_string_lossy());
-        let definition = self.project.definition(section, name, item)?;
+        self.define(section, name, item, file)
+    }
+
+    /// Adds the secrets of the project that only `x-meseta` uses, such as a certificate.
+    pub(super) fn read_further_secrets(&self, secrets: &mut BTreeMap<String, SecretOrigin>) {
+        let mut names = self.job.file_needs().secrets;
+        names.extend(self.job.certificate_secrets());
+        names.extend(self.job.startup_secrets().chain(&self.job.pull_secret).cloned());
+        names.retain(|name| !secrets.contains_key(name));
+        let defined = self.project.root.get("secrets");
+        for name in names.iter().filter(|name| defined.entry(name).is_some()) {
+            if let Some(granted) = self.define("secrets", name, &self.key, JobFileEntry::default()) {
+                self.secret(granted, secrets);
+            }
+        }
+    }
+
+    fn define(
+        &self,
+        section: &'static str,
+        name: &str,
+        user: &ComposeKey<'a>,
+        mut file: JobFileEntry,
+    ) -> Option<GrantedFile<'a>> {
+        let definition = self.project.definition(section, name, user)?;
         definition.unsupported(
             &["driver", "driver_opts"],
             "store the value with 'meseta secret set', and write 'external: true'",
@@ -73,7 +97,7 @@ impl<'a> ComposeService<'a> {
             return definition
                 .fail("needs one source: set either 'file', 'environment', 'content' or 'external'");
         }
-        Some(GrantedFile { name, definition, file })
+        Some(GrantedFile { name: name.to_owned(), definition, file })
     }
 
     fn secret(
@@ -90,8 +114,8 @@ impl<'a> ComposeService<'a> {
         } else {
             SecretOrigin::Value(inline_text(&definition)?)
         };
-        secrets.insert(name.to_owned(), origin);
-        Some(JobFileEntry { secret: Some(name.to_owned()), ..file })
+        secrets.insert(name.clone(), origin);
+        Some(JobFileEntry { secret: Some(name), ..file })
     }
 
     fn config(&mut self, granted: GrantedFile<'_>, item: &ComposeKey<'_>) -> Option<JobFileEntry> {

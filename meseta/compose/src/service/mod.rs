@@ -63,6 +63,7 @@ impl<'a> ComposeService<'a> {
         self.read_files(secrets);
         self.read_update();
         self.read_extension();
+        self.read_further_secrets(secrets);
         self.check_other_keys();
         self.job.network.take_if(|name| name == HOST_NETWORK);
         if self.key.log.problem_count() == earlier_problems {

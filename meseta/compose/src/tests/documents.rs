@@ -107,3 +107,13 @@ fn cycles_and_explosive_files_are_refused() {
     }
     assert_refused(&aliases, "expands to more than");
 }
+
+#[test]
+fn secrets_that_only_the_extension_uses_are_stored() {
+    let service = super::with_keys(
+        "x-meseta: {secrets: {A: key, B: of_team}, routes: {80: {hosts: [a.b], certificate: 'secret:tls'}}}",
+    );
+    let text = service + "secrets: {key: {content: a}, tls: {content: b}, unused: {content: c}}";
+    let names: Vec<String> = load(&text).unwrap().application.secrets.into_keys().collect();
+    assert_eq!(names, ["key", "tls"]);
+}
