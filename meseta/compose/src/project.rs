@@ -17,12 +17,16 @@ pub struct ComposeApplication {
     pub application: Application,
     /// The images to build, by the names of their jobs. Until then, these jobs name an image that may not exist.
     pub builds: BTreeMap<JobId, ImageBuild>,
+    /// The services whose profiles are not enabled. They have no job in the application.
+    pub disabled: BTreeSet<String>,
 }
 
 pub(crate) struct ComposeProject<'a> {
     pub root: ComposeKey<'a>,
     /// The services of the enabled profiles.
     pub services: BTreeMap<&'a str, ComposeKey<'a>>,
+    /// The names of the other services.
+    disabled: BTreeSet<String>,
     /// The services for whose end another one waits.
     pub one_shots: BTreeSet<&'a str>,
     /// The further names that `links` give to each service.
@@ -39,6 +43,7 @@ impl<'a> ComposeProject<'a> {
         if services.len() > MAX_SERVICES {
             return key.fail(&format!("has more than {MAX_SERVICES} entries: split the project"));
         }
+        let mut disabled: BTreeSet<String> = services.keys().copied().map(str::to_owned).collect();
         let mut unused = profiles.clone();
         services.retain(|_, service| {
             // `entry` leaves the other keys of a disabled service unchecked.
@@ -48,6 +53,7 @@ impl<'a> ComposeProject<'a> {
                 || profiles.contains("*")
                 || own.iter().any(|name| profiles.contains(name.as_str()))
         });
+        disabled.retain(|name| !services.contains_key(name.as_str()));
         for name in unused {
             key.warn(&format!("has no service with the profile '{name}'"));
         }
@@ -69,7 +75,7 @@ impl<'a> ComposeProject<'a> {
                 linked_names.entry(name).or_default().insert(alias.to_owned());
             }
         }
-        Some(Self { root, services, one_shots, linked_names })
+        Some(Self { root, services, disabled, one_shots, linked_names })
     }
 
     pub(crate) fn directory(&self) -> &'a Path {
@@ -111,7 +117,7 @@ impl<'a> ComposeProject<'a> {
             application.jobs.push(service.translate(&written, &mut application.secrets));
         }
         self.root.refuse_unknown_keys();
-        ComposeApplication { application, builds }
+        ComposeApplication { application, builds, disabled: self.disabled.clone() }
     }
 
     fn builds(&self) -> BTreeMap<JobId, ImageBuild> {

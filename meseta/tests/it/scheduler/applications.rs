@@ -80,3 +80,19 @@ fn limit_for_mounted_files_can_be_changed() {
         "exceeds --upload-limit=1KB",
     );
 }
+
+#[test]
+fn job_of_a_disabled_profile_stays_until_it_leaves_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("compose.yaml");
+    let file = path.to_str().unwrap();
+    let base = "name: shop\nservices:\n  web: {image: a}\n";
+    std::fs::write(&path, format!("{base}  debug: {{image: b, profiles: [debug], depends_on: [web]}}"))
+        .unwrap();
+    user.expect(&["up", file, "--no-wait", "--profile=debug"], 0, "job shop/debug is submitted");
+    user.expect(&["up", file, "--no-wait"], 0, "job shop/debug is unchanged");
+    std::fs::write(&path, base).unwrap();
+    user.expect(&["up", file, "--no-wait"], 0, "job shop/debug is removed");
+}

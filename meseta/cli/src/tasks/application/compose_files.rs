@@ -1,6 +1,6 @@
 //! Reads Compose files, and `meseta convert`, which prints their translation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -95,9 +95,19 @@ impl ApplicationFlags {
         let sources = self.compose_sources(&directory, paths)?;
         if extent == ReadExtent::Identity {
             let application = sources.identity().map_err(report)?;
-            return Ok(LoadedApplication { application, directory, builds: BTreeMap::new() });
+            return Ok(LoadedApplication {
+                application,
+                directory,
+                builds: BTreeMap::new(),
+                disabled: BTreeSet::new(),
+            });
         }
         let translated = sources.load().map_err(report)?;
-        Ok(LoadedApplication { application: translated.application, directory, builds: translated.builds })
+        Ok(LoadedApplication {
+            application: translated.application,
+            directory,
+            builds: translated.builds,
+            disabled: translated.disabled,
+        })
     }
 }

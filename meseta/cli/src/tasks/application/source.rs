@@ -1,6 +1,6 @@
 //! Finds and reads the files of an application.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use api::application::{
@@ -49,6 +49,8 @@ pub(super) struct LoadedApplication {
     pub(super) directory: PathBuf,
     /// The images to build, by the short names of their jobs.
     pub(super) builds: BTreeMap<JobId, compose::ImageBuild>,
+    /// The short names of the Compose services whose profiles are not enabled.
+    pub(super) disabled: BTreeSet<String>,
 }
 
 /// The part of an application that a command needs.
@@ -178,6 +180,6 @@ impl ApplicationFlags {
         if application.name.is_empty() {
             application.name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         }
-        Ok(LoadedApplication { application, directory, builds: BTreeMap::new() })
+        Ok(LoadedApplication { application, directory, builds: BTreeMap::new(), disabled: BTreeSet::new() })
     }
 }

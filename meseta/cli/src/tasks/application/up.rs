@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use api::application::{ApplicationPlan, MemberChange, MemberEffect, UpRequest};
+use api::job_file::JobSpec;
+use api::jobs::JobState;
 use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
@@ -83,6 +85,27 @@ fn preview(plan: &ApplicationPlan, secrets: &LocalSecrets) -> String {
     format!("{}\n", parts.concat().trim_end())
 }
 
+/// Adds the present jobs of disabled profiles to a request, because they have not left the file. It omits those that
+/// have ended or are stopping, which the request would start again.
+fn keep_disabled_jobs(
+    client: &Client,
+    loaded: &LoadedApplication,
+    request: &mut UpRequest,
+) -> anyhow::Result<()> {
+    if loaded.disabled.is_empty() {
+        return Ok(());
+    }
+    let Some(status) = client.find_application(&request.name)? else { return Ok(()) };
+    for job in status.jobs.iter().filter(|job| !job.state.has_ended() && job.state != JobState::Stopping) {
+        if loaded.disabled.iter().any(|short| loaded.application.whole_name(short) == job.name.base()) {
+            let mut spec = JobSpec::parse_incomplete(&client.job_file(&job.name.exact())?.text)?;
+            spec.name = job.name.base().into();
+            request.jobs.push(spec);
+        }
+    }
+    Ok(())
+}
+
 impl UpArgs {
     pub(in crate::tasks) fn run(mut self) -> anyhow::Result<ExitCode> {
         if let Some(path) = self.path.take() {
@@ -101,12 +124,13 @@ impl UpArgs {
         let secrets = LocalSecrets::read(&loaded)?;
         let client = self.report.connect()?;
         self.prepare(&mut loaded, &client)?;
-        let request = UpRequest {
+        let mut request = UpRequest {
             name: request_name(&loaded.application, self.report.scheduler.team_flag()),
             jobs: loaded.application.qualified_jobs().map_err(explain)?,
             default_user: Some(default_user()),
             own_secrets: secrets.names().cloned().collect(),
         };
+        keep_disabled_jobs(&client, &loaded, &mut request)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request)?;
         if self.dry_run {
