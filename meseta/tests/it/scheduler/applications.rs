@@ -35,6 +35,7 @@ fn application_survives_a_failed_migration_and_finds_its_data_again() {
 
     user.expect(&["submit", file, "--cpus=1"], 64, "is an application");
     user.expect(&["up", "-d", "-f", file], 0, "application shop is ready");
+    user.expect(&["plan", file], 0, "secret shop/password exists");
     user.expect(&["submit", file], 0, "job shop/api is unchanged");
     user.expect(&["plan", file, "--var=status=3"], 0, "job shop/api would change");
     user.expect(&["up", file, "--var=status=3"], 1, "migrating with sesame");

@@ -52,6 +52,22 @@ impl LocalSecrets {
         self.0.keys()
     }
 
+    /// Returns a line of a plan for each secret. No request reveals whether a stored value differs.
+    pub(super) fn preview(&self, client: &Client, team: &TeamName) -> anyhow::Result<Vec<String>> {
+        if self.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        let stored = client.secrets().context("cannot list the secrets")?.secrets;
+        let describe = |name: &String| {
+            if stored.iter().any(|secret| secret.name == *name && secret.team == team.as_str()) {
+                format!("secret {name} exists; a plan does not compare its value")
+            } else {
+                format!("secret {name} would be created")
+            }
+        };
+        Ok(self.names().map(describe).collect())
+    }
+
     /// Stores the secrets. The master ignores a value that it already has.
     pub(super) fn store(self, client: &Client, team: &TeamName) -> anyhow::Result<()> {
         for (name, value) in self.0 {

@@ -68,7 +68,7 @@ pub(super) fn change_line(change: &MemberChange) -> String {
     format!("job {} {effect}\n", change.name)
 }
 
-fn preview(plan: &ApplicationPlan, secrets: &LocalSecrets) -> String {
+fn preview(plan: &ApplicationPlan, of_secrets: &[String]) -> String {
     let mut parts: Vec<String> = plan.plans.iter().map(|job| plan_text(job) + "\n").collect();
     for job in &plan.jobs {
         let effect = match job.effect {
@@ -79,9 +79,7 @@ fn preview(plan: &ApplicationPlan, secrets: &LocalSecrets) -> String {
         };
         parts.push(format!("job {} {effect}\n", job.name));
     }
-    let of_secrets =
-        secrets.names().map(|name| format!("secret {name} would be set; a new value updates its services"));
-    parts.extend(of_secrets.chain(plan.missing_secrets.clone()).map(|line| single_line(&line) + "\n"));
+    parts.extend(of_secrets.iter().chain(&plan.missing_secrets).map(|line| single_line(line) + "\n"));
     format!("{}\n", parts.concat().trim_end())
 }
 
@@ -134,7 +132,8 @@ impl UpArgs {
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request)?;
         if self.dry_run {
-            print(&self.report.format().structured(&plan).unwrap_or_else(|| preview(&plan, &secrets)));
+            let of_secrets = secrets.preview(&client, &plan.name.team())?;
+            print(&self.report.format().structured(&plan).unwrap_or_else(|| preview(&plan, &of_secrets)));
             let can_start = plan.missing_secrets.is_empty() && plan.plans.iter().all(|job| job.fits);
             return Ok(if can_start { ExitCode::SUCCESS } else { exit::FAILED.into() });
         }
