@@ -161,7 +161,7 @@ impl Jobs {
         }
         let reason = format!(
             "the ingress on {host} cannot connect to any instance; make sure that the program listens on \
-             its port on all addresses (0.0.0.0)"
+             all addresses (0.0.0.0), and on the route's container_port or else on $PORT"
         );
         Err(if self.now < since + REPORT_LIFETIME { Pending(reason) } else { Broken(reason) })
     }

@@ -275,7 +275,11 @@ pub(super) fn await_addresses(client: &Client, jobs: &[JobId]) -> anyhow::Result
     let read = || {
         let mut all = Vec::new();
         for job in jobs {
-            all.extend(client.job(&job.exact())?.addresses);
+            let details = client.job(&job.exact())?;
+            // Nobody expects an answer from a service that was scaled to zero by hand.
+            if details.spec.instances != Some(0) {
+                all.extend(details.addresses);
+            }
         }
         if let Some(pending) = all.iter().find(|address| address.state == AddressState::Pending) {
             progress.update(&address_line(pending), 0, 0);

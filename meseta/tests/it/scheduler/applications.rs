@@ -97,3 +97,17 @@ fn job_of_a_disabled_profile_stays_until_it_leaves_the_file() {
     std::fs::write(&path, base).unwrap();
     user.expect(&["up", file, "--no-wait"], 0, "job shop/debug is removed");
 }
+
+#[test]
+fn wait_fails_if_a_route_does_not_work() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("web.toml");
+    let text = "name='web'\ntype='service'\ncommand='exec sleep 600'\nports=[{route.hosts=['web.localhost']}]\n\
+                update.min_healthy_time=0";
+    std::fs::write(&path, text).unwrap();
+    user.expect(&["submit", path.to_str().unwrap(), "--wait"], 1, "no ingress runs");
+    user.expect(&["scale", "web", "0", "--wait"], 0, "web");
+}

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::ingress::AddressState;
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, TaskReport};
 use client::Client;
@@ -75,7 +76,11 @@ pub(in crate::tasks) fn wait_for_all(
         let JobOutcome { job, exit_status } = wait_for(client, name)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
         if job.kind == JobKind::Service && exit_status == 0 {
-            for line in await_addresses(client, &[job.name])?.iter().map(address_line) {
+            let addresses = await_addresses(client, &[job.name])?;
+            if addresses.iter().any(|address| address.state != AddressState::Works) {
+                highest = highest.max(exit::FAILED);
+            }
+            for line in addresses.iter().map(address_line) {
                 if format.is_table() {
                     print(&(line + "\n"));
                 } else {
