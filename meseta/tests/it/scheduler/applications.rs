@@ -63,7 +63,7 @@ fn service_follows_a_new_agent_and_outlasts_its_drain() {
     user.expect(&["submit", "--name=batch", "--command=exec sleep 600"], 0, "batch");
     user.until("batch", |job| job["running"] == 1);
 
-    user.expect(&["drain", before["tasks"][0]["agent_id"].as_str().unwrap(), "--wait"], 0, "is drained");
+    user.expect(&["drain", before["tasks"][0]["agent_id"].as_str().unwrap(), "--wait"], 0, "1 task to end");
     user.until("batch", |job| job["running"] == 0);
     assert_eq!(user.json(&["status", "logs", "--json"])["tasks"], before["tasks"]);
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use api::ErrorCode;
 use api::mesos::DrainPhase;
+use api::tasks::TaskQuery;
 use client::{Client, ClientError};
+use protocol::planning::RESIDENT_LABEL;
 
 use super::inventory::{Inventory, InventoryScope, KnownAgent};
 use crate::exit::not_found;
@@ -50,6 +52,8 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
             return Ok(format!("agent {agent} is no longer in quarantine"));
         }
     }
+    let is_drain = matches!(change, AgentChange::Drain { .. });
+    let agent = &if is_drain { without_resident_tasks(client, agent) } else { agent.clone() };
     let result = match change {
         AgentChange::Drain { max_grace_period, mark_gone } => {
             client.drain_agent(&agent.id, max_grace_period, mark_gone)
@@ -70,13 +74,22 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
     }
 }
 
+/// Returns an agent whose number of tasks omits those of services for every agent, which outlast a drain.
+fn without_resident_tasks(client: &Client, agent: &KnownAgent) -> KnownAgent {
+    let query = TaskQuery { agent: Some(agent.id.to_string()), ..TaskQuery::default() };
+    // The number only appears in messages, so a failed search must not prevent the drain.
+    let found = client.find_tasks(&query).map(|list| list.tasks).unwrap_or_default();
+    let resident = found.iter().filter(|task| task.labels.contains_key(RESIDENT_LABEL)).count();
+    KnownAgent { tasks: agent.tasks.map(|tasks| tasks.saturating_sub(resident as u64)), ..agent.clone() }
+}
+
 fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
     match change {
         AgentChange::Drain { .. } if !agent.is_registered() => {
             format!("agent {agent} is not connected; it is no longer offered, and drains when it reregisters")
         }
         AgentChange::Drain { .. } => match agent.tasks.unwrap_or_default() {
-            0 => format!("agent {agent} is draining; it runs no tasks"),
+            0 => format!("agent {agent} is draining; it has no tasks to end"),
             tasks => format!("agent {agent} is draining; {} to end", count_tasks(tasks)),
         },
         AgentChange::Deactivate => {
@@ -157,7 +170,8 @@ pub fn wait_until_drained(client: &Client, agent: &KnownAgent, timeout: Duration
         if drain.state == DrainPhase::Drained && !drain.config.mark_gone {
             return Ok(format!("agent {agent} is drained"));
         }
-        let reported = drain_progress(now);
+        let now = without_resident_tasks(client, now);
+        let reported = drain_progress(&now);
         let left = now.tasks.unwrap_or_default();
         total = left.max(total);
         progress.update(&format!("{short_name}: {reported}"), total - left, total);
