@@ -90,6 +90,32 @@ impl Caller<'_> {
         Ok(given.in_team(&named_team(given)?.unwrap_or_else(|| self.home_team())))
     }
 
+    /// Returns a visible job of an application. If the name has no team, this searches all teams.
+    fn find_member(&self, given: &JobId) -> Option<JobId> {
+        let own = self.application_name(given).ok()?;
+        let teams = self.jobs.tables().jobs.teams().filter(|_| given.named_team().is_none());
+        let names = std::iter::once(own).chain(teams.map(|team| given.in_team(team)));
+        let may_view =
+            |name: &JobId| !self.policy.separates_teams() || self.may_view_team(&name.team()).is_ok();
+        names
+            .filter(may_view)
+            .flat_map(|name| self.jobs.application_jobs(&name))
+            .find(|job| self.is_visible(job))
+    }
+
+    /// Returns advice for a client that has used the name of an application as that of a job.
+    pub(super) fn application_advice(&self, given: &JobId) -> Option<String> {
+        let job = self.find_member(given)?;
+        Some(format!("the application '{}' has jobs such as '{job}'", given.in_team(&job.team())))
+    }
+
+    /// Returns a warning if an application exists only in another team, because the client may have forgotten the team.
+    fn other_team_warning(&self, given: &JobId) -> Option<String> {
+        let team = self.find_member(given)?.team();
+        (given.named_team().is_none() && team != self.home_team())
+            .then(|| format!("the team '{team}' has a separate application '{given}'; to change that one, add --team={team}"))
+    }
+
     fn application_status(&self, given: &JobId) -> Result<ApplicationStatus, Refusal> {
         let unknown = || Refusal::Unknown(format!("there is no application '{given:.200}'"));
         let name = self.application_name(given).map_err(|_| unknown())?;
@@ -148,10 +174,10 @@ impl Caller<'_> {
         request: UpRequest,
     ) -> Result<SecretsToCheck<ApplicationReceipt>, Refusal> {
         let name = self.application_name(&request.name)?;
+        let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
         let jobs = self.jobs.start_application(&name, submissions)?;
         let volumes = self.visible_volumes(&name);
-        let mut warnings = Vec::new();
         for job in
             jobs.iter().filter(|job| matches!(job.effect, MemberEffect::Started | MemberEffect::Updated))
         {
@@ -174,9 +200,10 @@ impl Caller<'_> {
         if request.volumes {
             self.may_wipe_application(&name.team(), name.base())?;
         }
+        let warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let jobs = self.jobs.remove_application(&name, request.volumes);
         let volumes = self.visible_volumes(&name);
-        Ok(ApplicationReceipt { name, jobs, volumes, warnings: Vec::new() })
+        Ok(ApplicationReceipt { name, jobs, volumes, warnings })
     }
 }
 

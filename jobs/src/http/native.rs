@@ -25,12 +25,13 @@ impl Caller<'_> {
 
     fn resolve_part(&self, name: &JobId) -> Result<JobPart, Refusal> {
         self.find_part(name)?.ok_or_else(|| {
-            let name = name.canonical();
             if self.own_job.is_some() {
                 // `scancel` ignores unknown jobs, and would seem to have succeeded.
                 return Refusal::Forbidden(super::OWN_JOB_ONLY.to_owned());
             }
-            Refusal::Unknown(format!("there is no job '{name:.200}'; 'meseta status' lists the jobs"))
+            let advice =
+                self.application_advice(name).unwrap_or_else(|| "'meseta status' lists the jobs".to_owned());
+            Refusal::Unknown(format!("there is no job '{:.200}'; {advice}", name.canonical()))
         })
     }
 

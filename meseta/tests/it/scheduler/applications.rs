@@ -111,3 +111,18 @@ fn wait_fails_if_a_route_does_not_work() {
     user.expect(&["submit", path.to_str().unwrap(), "--wait"], 1, "no ingress runs");
     user.expect(&["scale", "web", "0", "--wait"], 0, "web");
 }
+
+#[test]
+fn commands_point_out_a_forgotten_team() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let user = JobsUser::of(&address);
+    let path = directory.path().join("shop.toml");
+    std::fs::write(&path, "name='shop'\njobs.web={command='true',user='nobody'}").unwrap();
+    let file = path.to_str().unwrap();
+    user.expect(&["team", "create", "web", "--accounts=nobody"], 0, "is created");
+    user.expect(&["up", file, "--no-wait", "--team=web"], 0, "is submitted");
+    user.expect(&["status", "shop"], 66, "the application 'shop@web' has jobs such as 'shop/web@web'");
+    user.expect(&["down", file], 0, "add --team=web");
+    user.expect(&["up", file, "--no-wait"], 0, "add --team=web");
+}

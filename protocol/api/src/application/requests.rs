@@ -86,7 +86,7 @@ pub struct ApplicationReceipt {
     pub jobs: Vec<MemberChange>,
     /// The named volumes that the application has after the request.
     pub volumes: Vec<JobId>,
-    /// Sentences about jobs that cannot start on the present cluster.
+    /// Sentences about jobs that cannot start on the present cluster, or about a likely mistake in the team.
     pub warnings: Vec<String>,
 }
 

@@ -96,6 +96,9 @@ impl DownArgs {
         print(
             &self.report.format().structured(&receipt).unwrap_or_else(|| self.describe(&receipt, &volumes)),
         );
+        for warning in &receipt.warnings {
+            print_progress("down", warning);
+        }
         Ok(ExitCode::SUCCESS)
     }
 

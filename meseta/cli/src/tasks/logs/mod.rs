@@ -203,7 +203,9 @@ impl LogsArgs {
             let without_tasks: Vec<&Named> =
                 names.iter().filter(|named| named.select(wanted).is_empty()).collect();
             if names.is_empty() {
-                return Err(not_found("the application has no jobs; 'meseta up' starts it"));
+                return Err(not_found(
+                    "the application has no jobs; start it with 'meseta up', or name its --team",
+                ));
             }
             // The jobs of an application need not all have tasks.
             let required = if without_tasks.len() < names.len() { self.names.len() } else { names.len() };
