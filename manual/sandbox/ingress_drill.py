@@ -136,7 +136,7 @@ async def streams():
         {"hosts": ["localhost"], "http2": True},
     ]
     write_job("v1", routes)
-    shell("meseta local start && meseta submit web.json --wait", "no ingress runs")
+    shell("meseta local start && meseta submit web.json --wait", "no ingress runs", succeeds=False)
     shell("meseta ingress start && meseta ingress authority > ca.pem", "/socket works")
     assert post("web.test", "ca.pem", "/api/users?a=1") == "200 v1 /users?a=1 https"
     assert post("web.test", "ca.pem", "/apis") == "200 v1 /apis https"
@@ -252,7 +252,7 @@ async def acme():
     flags = "--acme_server=https://localhost:14000/dir --acme_roots=pebble.crt --acme_email=ops@example.com"
     shell(f"meseta local start && meseta ingress start {flags}")
     write_job("v1", [{"hosts": ["web.test", "elsewhere.test"]}])
-    output = shell("meseta submit web.json --wait", "https://web.test works (certificate from ACME")
+    output = shell("meseta submit web.json --wait", "https://web.test works (certificate from ACME", succeeds=False)
     assert "cannot verify the host name" in output
     shell("meseta secret list", "/web.test")
     first = serial("web.test", "ca.pem")
