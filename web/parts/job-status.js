@@ -70,7 +70,16 @@ function route({ url, state, message }) {
   return h('div.addresses', link, quiet(message ? `${verdict}: ${message}` : verdict));
 }
 
+/** The addresses of a service in the network 'cluster', which needs no declared ports. */
+function clusterAddresses({ addresses, network, spec }) {
+  const published = (spec.ports ?? []).filter((port) => port.service_port);
+  const line = (port) => h('div.dns', quiet(`Port ${port.service_port} on ${port.loopback ? '127.0.0.1 of ' : ''}every agent`));
+  const name = h('div.dns', { title: network.names.join(', ') }, code(network.names.at(-1)), quiet(' for containers'));
+  return panel('Address', addresses?.map(route), name, published.map(line));
+}
+
 function addresses(job, endpoints, task) {
+  if (job.network?.virtual_address && !hasEnded(job)) return clusterAddresses(job);
   if (!job.spec.ports?.length)
     return panel('Address', quiet('This service has no ports. To give it an address, add ', code('ports'), ' to its file.'));
   const port = ({ name, addresses, tcp, explicit, service_port }, index, all) => {
