@@ -14,6 +14,7 @@ use libactor::{Machine, Pid, Random, Time};
 use master::core::observer::Observer;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, Ticket};
 use master::undelivered::Substitute;
+use protocol::messages::AgentEvent;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId, TaskState};
 use registry::replication::Leadership;
 use registry::{Drain, Operation, State};
@@ -119,6 +120,13 @@ impl Host for Standby {
     }
 
     fn tick(&mut self, _now: Time, _cx: &mut Context<Message>) {}
+}
+
+/// Adds the values of secrets to a launch, as the edge of a real master does.
+fn reveal_secrets(event: &mut AgentEvent) {
+    if let AgentEvent::RunTask { task, .. } = event {
+        task.reveal_secrets(&mut |_| Ok("value".into())).expect("the value is a text");
+    }
 }
 
 /// A simulated master that leads.
@@ -357,7 +365,8 @@ impl MasterHost {
                         self.streams.send(&to, event, cx);
                     }
                 }
-                Output::ToAgent { to, event } => {
+                Output::ToAgent { to, mut event } => {
+                    reveal_secrets(&mut event);
                     let full = self.queue_is_full();
                     if !self.substitute(&to, full.then(|| Substitute::of_agent_event(&event)).flatten()) {
                         cx.send(&to, Message::AgentEvent(event));
