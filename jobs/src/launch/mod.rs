@@ -202,7 +202,7 @@ fn own_container(spec: &JobSpec) -> Sidecar {
         user: None,
         tty: spec.tty,
         resources: spec.resources.clone(),
-        limits: spec.limits.clone(),
+        limits: TaskLimits::clone(&spec.limits),
         env: spec.env.clone(),
         secrets: spec.secrets.clone(),
         fetch: spec.fetch.clone(),

@@ -27,7 +27,7 @@ pub enum LoadMetric {
 }
 
 impl LoadMetric {
-    /// All metrics.
+    /// Every metric that can have a target.
     pub const ALL: [Self; 4] =
         [Self::CpuPercent, Self::GpuPercent, Self::RequestsPerSecond, Self::OpenRequests];
 }
@@ -56,7 +56,7 @@ pub struct ScalingStatus {
 /// The load of a service by one metric.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MeasuredLoad {
-    /// The metric.
+    /// The quantity that was measured.
     pub metric: LoadMetric,
     /// The average per instance; absent if nothing was measured.
     pub value: Option<f64>,

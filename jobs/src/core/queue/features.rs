@@ -14,7 +14,7 @@ fn requires_daemon(spec: &JobSpec) -> bool {
 
 /// Returns the features that a job needs on an agent.
 fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
-    let limits = || spec.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&spec.limits]);
+    let limits = || spec.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.limits]);
     let mut volumes = spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes).chain(&spec.volumes);
     let network = spec.network.as_deref().unwrap_or(HOST_NETWORK);
     let mut fixed_ports = spec.ports.iter().filter_map(|port| port.host_port);

@@ -22,7 +22,7 @@ const TOP_FIELDS: &str = "an application has name, team, [variables], [secrets] 
 pub struct ApplicationText {
     /// The path for messages.
     pub path: String,
-    /// The content.
+    /// The text before variables are substituted.
     pub text: String,
 }
 

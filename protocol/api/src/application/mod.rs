@@ -32,7 +32,7 @@ pub enum ApplicationError {
     /// A file has mistakes.
     #[error("{}: {error}", file.path)]
     File {
-        /// The file.
+        /// The file that has the mistakes.
         file: ApplicationText,
         /// The mistakes with their places.
         error: JobFileError,

@@ -54,7 +54,7 @@ impl BeforeUpdate {
         };
         if let Some(size) = &self.resources {
             job.resources = size.clone();
-            job.limits = TaskLimits::default();
+            *job.limits = TaskLimits::default();
         }
         job.secrets.retain(|name, _| !self.env.contains_key(name));
         // The templates of the service may name its ports, which this task does not have.

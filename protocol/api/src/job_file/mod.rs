@@ -210,7 +210,8 @@ pub struct JobSpec {
     /// Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
     /// spare capacity.
     #[serde(skip_serializing_if = "is_default")]
-    pub limits: TaskLimits,
+    #[cfg_attr(test, schemars(with = "TaskLimits"))]
+    pub limits: Sparse<TaskLimits>,
     /// Placement constraints, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
     #[serde(deserialize_with = "constraint::read_list")]
     pub constraints: Vec<Written<Constraint>>,
@@ -416,6 +417,8 @@ pub struct TaskLimits {
     /// Memory limit. The container is killed if it exceeds this.
     pub mem: Option<Written<ByteSize>>,
 }
+
+crate::share_defaults!(TaskLimits);
 
 impl TaskLimits {
     /// Reports whether neither limit is set.

@@ -28,6 +28,12 @@ macro_rules! share_defaults {
 #[derive(Clone, Default)]
 pub struct Sparse<T>(Option<Box<T>>);
 
+impl<T> From<T> for Sparse<T> {
+    fn from(value: T) -> Self {
+        Self(Some(Box::new(value)))
+    }
+}
+
 impl<T: SharedDefault> Deref for Sparse<T> {
     type Target = T;
 

@@ -65,7 +65,7 @@ pub(super) fn import(text: &str) -> anyhow::Result<JobSpec> {
         user: own.user.unwrap_or_default(),
         tty: own.tty,
         resources: own.resources,
-        limits: own.limits,
+        limits: own.limits.into(),
         env: own.env,
         secrets: own.secrets,
         fetch: own.fetch,
