@@ -47,7 +47,9 @@ impl Service for ContainerActor {
             ContainerMessage::LaunchForClient { spec, control } => self.launch(*spec, control),
             ContainerMessage::Update { container_id, resources } => {
                 if let Some(control) = self.containers.get(&container_id) {
-                    self.inner.family.set_resources(&container_id, &resources);
+                    if !super::supervise::are_only_volumes(&resources) {
+                        self.inner.family.set_resources(&container_id, &resources);
+                    }
                     control.update(resources);
                 }
             }

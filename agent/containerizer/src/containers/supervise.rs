@@ -119,10 +119,15 @@ async fn serve_requests(inner: &Arc<Inner>, process: &mut MainProcess, control: 
     }
 }
 
+/// Reports whether an update changes nothing but the sizes of volumes.
+pub(super) fn are_only_volumes(resources: &Resources) -> bool {
+    !resources.is_empty() && resources.iter().all(|one| one.volume().is_some())
+}
+
 async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {
     inner.steps.enter(&process.record.container_id, ContainerStep::UpdateLimits);
     // A full update would replace the limits of a command task by its resources.
-    let has_only_volumes = !resources.is_empty() && resources.iter().all(|one| one.volume().is_some());
+    let has_only_volumes = are_only_volumes(&resources);
     let retained = process.record.resources.filtered(|one| has_only_volumes && one.volume().is_none());
     process.record.resources = retained + resources.clone();
     let is_running = || identity::is_running(process.record.pid, process.record.start_time);

@@ -103,8 +103,16 @@ impl DiskIsolator {
         Ok(Arc::new(Self { inner, _watchers: watchers }))
     }
 
+    /// The volumes of a nested container count for its root, which has their present sizes.
+    fn limited_volumes(&self, container_id: &ContainerId, resources: &Resources) -> Vec<SizedVolume> {
+        if container_id.parent().is_some() {
+            return Vec::new();
+        }
+        SizedVolume::all(&self.inner.work_dir, resources)
+    }
+
     fn insert(&self, container_id: &ContainerId, path: &Path, resources: &Resources) {
-        let volumes = SizedVolume::all(&self.inner.work_dir, resources);
+        let volumes = self.limited_volumes(container_id, resources);
         let sandbox =
             Sandbox { path: path.to_owned(), limit_bytes: limit(resources), used_bytes: None, volumes };
         self.inner.lock().insert(container_id.clone(), sandbox);
@@ -139,7 +147,7 @@ impl Isolator for DiskIsolator {
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
         if let Some(sandbox) = self.inner.lock().get_mut(container_id) {
             sandbox.limit_bytes = limit(resources);
-            sandbox.volumes = SizedVolume::all(&self.inner.work_dir, resources);
+            sandbox.volumes = self.limited_volumes(container_id, resources);
         }
         Ok(())
     }

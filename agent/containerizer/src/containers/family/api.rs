@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use libactor::sync::lock;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use protocol::{Carried, ContainerId, ExecutorInfo};
+use protocol::{Carried, ContainerId, ExecutorInfo, Resource};
 use tokio::sync::mpsc;
 
 use super::console::{self, InputAttachment};
@@ -249,7 +249,12 @@ fn admit(all: &Relatives, new: &Relative, parent: Option<&Relative>) -> Result<(
     let is_limited = new.origin.kind == ContainerKind::Limited;
     let needed = new.resources().filtered(|one| is_limited || one.volume().is_some());
     let available = parent.resources() - delegated(all, &parent.id);
-    if !available.contains(&needed) {
+    // The parent has a volume with its present size, and the task names the original one.
+    let is_parents_volume = |wanted: &Resource| {
+        let resized = |own: &Resource| Resource { value: own.value.clone(), ..wanted.clone() };
+        wanted.volume().is_some() && available.iter().any(|own| *own == resized(own))
+    };
+    if !available.contains(&needed.filtered(|one| !is_parents_volume(one))) {
         return Err(Invalid(format!(
             "The container requests {needed}, but its parent has only {available} left"
         )));
