@@ -17,7 +17,7 @@ use super::haproxy::{self, BoundPort, ProxyFrontends, ServerLines};
 use super::limits::{POLL_INTERVAL, REPORT_INTERVAL};
 use super::process::{ProxyError, check};
 use super::proxy::Haproxy;
-use super::routing::Routing;
+use super::routing::{Routing, ServedGroups};
 use crate::discovery::{AskError, ask};
 
 /// Time for open requests when a copy stops. Its successor may start only afterwards.
@@ -44,6 +44,16 @@ pub struct BalancerSettings {
     pub child_arguments: Vec<String>,
 }
 
+impl BalancerSettings {
+    pub(super) fn served_groups(&self) -> ServedGroups<'_> {
+        if self.is_job && self.groups.is_empty() {
+            ServedGroups::Public
+        } else {
+            ServedGroups::Listed(&self.groups)
+        }
+    }
+}
+
 /// The reason why the load balancer has not started.
 #[derive(Debug, thiserror::Error)]
 pub enum BalancerError {
@@ -61,7 +71,7 @@ pub enum BalancerError {
 /// The services cannot be listed.
 pub async fn configuration(settings: &BalancerSettings, client: &Client) -> Result<String, BalancerError> {
     let services = ask(client, Client::service_endpoints).await?;
-    let routing = Routing::new(&services, &settings.groups);
+    let routing = Routing::new(&services, settings.served_groups());
     for warning in &routing.warnings {
         tracing::warn!("{warning}");
     }

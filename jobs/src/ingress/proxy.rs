@@ -72,7 +72,7 @@ impl<'a> Haproxy<'a> {
         instructions: &IngressInstructions,
         now: Time,
     ) {
-        let mut routing = Routing::new(services, &self.settings.groups);
+        let mut routing = Routing::new(services, self.settings.served_groups());
         self.rooms.update(&mut routing);
         if let Err(error) = self.follow_instances(&routing).await {
             tracing::warn!(%error, "HAProxy has failed; starting it again");

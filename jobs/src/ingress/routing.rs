@@ -7,6 +7,28 @@ use std::time::Duration;
 use api::job_file::PortBalancing;
 use api::jobs::{ServiceEndpoints, ServicePort};
 
+/// The group for services on the internet. Source: marathon-lb.
+const EXTERNAL_GROUP: &str = "external";
+
+/// The values of the label `HAPROXY_GROUP` that a load balancer serves.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ServedGroups<'a> {
+    /// The ports without a group, and those of [`EXTERNAL_GROUP`].
+    Public,
+    /// The ports of these groups, or all ports if there is none.
+    Listed(&'a [String]),
+}
+
+impl ServedGroups<'_> {
+    fn include(self, of_port: &[String]) -> bool {
+        let has = |group: &str| of_port.iter().any(|own| own == "*" || own == group);
+        match self {
+            Self::Public => of_port.is_empty() || has(EXTERNAL_GROUP),
+            Self::Listed(groups) => groups.is_empty() || groups.iter().any(|group| has(group)),
+        }
+    }
+}
+
 /// A port of a service, which becomes one backend of HAProxy.
 #[derive(Debug)]
 pub(super) struct BackendPool<'a> {
@@ -41,9 +63,8 @@ pub(super) struct Routing<'a> {
 }
 
 impl<'a> Routing<'a> {
-    /// Selects the ports with one of these groups. Without groups, it selects those with a route, with labels, or with
-    /// an explicit service port.
-    pub(super) fn new(services: &'a [ServiceEndpoints], groups: &[String]) -> Self {
+    /// Selects the ports of these groups that have a route, labels, or an explicit service port.
+    pub(super) fn new(services: &'a [ServiceEndpoints], groups: ServedGroups<'_>) -> Self {
         let mut routing = Self::default();
         for service in services {
             for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.tcp) {
@@ -65,11 +86,10 @@ impl<'a> Routing<'a> {
         service: &'a ServiceEndpoints,
         port: &'a ServicePort,
         rules: PortBalancing,
-        groups: &[String],
+        groups: ServedGroups<'_>,
     ) {
         let is_open = (port.explicit || rules.is_labeled) && !port.served_by_agents;
-        let is_in_group =
-            groups.is_empty() || rules.groups.iter().any(|own| own == "*" || groups.contains(own));
+        let is_in_group = groups.include(&rules.groups);
         if !rules.is_enabled || !is_in_group || !(is_open || rules.is_requested()) {
             return;
         }

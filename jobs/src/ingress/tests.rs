@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
 use super::process::{BackendSlots, locate_in};
-use super::routing::Routing;
+use super::routing::{Routing, ServedGroups};
 
 fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
     let port = json!({ "service_port": 10_000, "explicit": false, "tcp": true, "http": false, "route": route, "addresses": ["10.0.0.1:31000"] });
@@ -13,7 +13,7 @@ fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
 }
 
 fn text_for(services: &[ServiceEndpoints], groups: &[String]) -> String {
-    let routing = Routing::new(services, groups);
+    let routing = Routing::new(services, ServedGroups::Listed(groups));
     let frontends = ProxyFrontends {
         http: Some(BoundPort { number: 80, socket: ":80".to_owned() }),
         own: routing.own_ports().into_iter().map(|port| (port, format!(":{port}"))).collect(),
@@ -77,4 +77,12 @@ fn every_port_limits_the_connections_of_one_client() {
     let frontends = text.split("\n\n").filter(|section| section.starts_with("frontend"));
     let limited = frontends.map(|section| section.contains("reject if { sc0_conn_cur"));
     assert_eq!(Vec::from_iter(limited), [true, true], "{text}");
+}
+
+#[test]
+fn ingress_publishes_no_internal_group() {
+    for (groups, count) in [("", 1), ("external", 1), ("internal,external", 1), ("*", 1), ("internal", 0)] {
+        let services = [service("web", &json!({ "HAPROXY_GROUP": groups }), &json!({ "hosts": ["a"] }))];
+        assert_eq!(Routing::new(&services, ServedGroups::Public).pools.len(), count, "{groups}");
+    }
 }

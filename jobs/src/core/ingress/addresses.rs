@@ -103,7 +103,7 @@ impl Jobs {
         }
         if hosts.is_empty() {
             return Err(Broken(
-                "no load balancer serves its group; check HAPROXY_GROUP and 'meseta lb --group'".to_owned(),
+                "no load balancer serves its group; set HAPROXY_GROUP to 'external', or run 'meseta lb --group'".to_owned(),
             ));
         }
         let worst = hosts.into_values().filter_map(|copies| copies.into_iter().min().flatten()).max();
