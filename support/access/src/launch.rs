@@ -154,6 +154,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_an_administrator_may_listen_on_any_port() {
+        let principal = Some("bob".to_owned());
+        let bob = Subject { level: Some(Level::Framework), principal: principal.clone() };
+        let framework = FrameworkInfo { principal, user: "bob".to_owned(), ..FrameworkInfo::new("") };
+        let mut task = TaskInfo::command("t", "a".into(), Resources::default(), CommandInfo::shell("true"));
+        task.labels.push(Label { key: protocol::job_access::ANY_PORT_LABEL.to_owned(), value: None });
+        let authorize =
+            |subject: &Subject| authorize_task(&AccessPolicy::default(), subject, &framework, None, &task);
+        let denial = authorize(&bob).unwrap_err();
+        assert!(denial.0.contains("meseta.any_port"), "{denial}");
+        authorize(&Subject { level: Some(Level::Admin), principal: None }).unwrap();
+    }
+
+    #[test]
     fn member_cannot_name_a_disk_with_the_label_of_the_scheduler() {
         let principal = Some("bob".to_owned());
         let bob = Subject { level: Some(Level::Framework), principal: principal.clone() };
