@@ -2,6 +2,7 @@
 
 use libactor::Identity;
 use libactor::http::{HeaderMap, HttpRequest, Method};
+use protocol::container_options::ContainerOptions;
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::wire::v1::agent::{Call, call::Type};
 use protocol::wire::{self, Format};
@@ -129,16 +130,27 @@ async fn sandboxes_are_readable_only_with_permission() {
 
 #[tokio::test]
 async fn agent_rejects_tasks_that_its_own_acls_prohibit() {
+    assert_rejected_as_root("root", ContainerOptions::default()).await;
+}
+
+#[tokio::test]
+async fn own_acls_apply_to_the_options_of_a_container() {
+    assert_rejected_as_root("alice", ContainerOptions { privileged: true, ..ContainerOptions::default() })
+        .await;
+}
+
+async fn assert_rejected_as_root(user: &str, options: ContainerOptions) {
     within_time(async {
         let acls = r#"{"run_tasks": [{"principals": {"type": "NONE"}, "users": {"values": ["root"]}}]}"#;
         let mut cluster = TestCluster::registered_with(acls).await;
         let framework = FrameworkInfo {
             id: Some("F0".into()),
-            user: "root".into(),
+            user: user.into(),
             principal: Some("alice".into()),
             ..FrameworkInfo::new("f")
         };
-        let task = TestCluster::task("t1");
+        let mut task = TestCluster::task("t1");
+        task.labels.extend(options.to_label());
         cluster.send_from_master(AgentEvent::RunTask {
             framework,
             task: Box::new(task),

@@ -211,7 +211,8 @@ impl Agent {
             let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
             // ACLs name no teams, so the task is checked as if its submitter had a framework of its own.
             let own = FrameworkInfo { labels: Vec::new(), principal: principal.clone(), ..framework.clone() };
-            let mut task = TaskInfo { labels: Vec::new(), ..task.clone() };
+            let labels = Vec::from_iter(ContainerOptions::from_labels(&task.labels)?.to_label());
+            let mut task = TaskInfo { labels, ..task.clone() };
             if let Some(executor) = &mut task.executor {
                 executor.labels.clear();
             }
