@@ -15,6 +15,8 @@ use crate::tasks::job::jobs_table;
 
 /// Number of instances whose addresses are listed for a port.
 const SHOWN_INSTANCES: usize = 3;
+/// The lowest port that Linux lets an ordinary user open by default.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// Time for a connection to a port of this host.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -30,6 +32,16 @@ fn is_closed_low_port(agent_host: &str, port: u16) -> bool {
         && nix::unistd::gethostname().is_ok_and(|own| own == agent_host)
         && TcpStream::connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)), PROBE_TIMEOUT)
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+fn published_address(host: &str, port: u16) -> String {
+    if port < FIRST_UNPRIVILEGED_PORT {
+        format!(
+            "{host}:{port} (on agents that run as root; others need a port of {FIRST_UNPRIVILEGED_PORT} or higher)"
+        )
+    } else {
+        format!("{host}:{port} (every agent serves this port)")
+    }
 }
 
 /// Returns the ways to reach a service.
@@ -87,4 +99,15 @@ pub(in crate::tasks) fn application_listing(
         listing.notes.insert(0, String::new());
     }
     Ok(listing.within(status, "jobs"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn low_port_is_not_promised_for_agents_without_root() {
+        assert!(published_address("a", 80).contains("run as root"));
+        assert!(published_address("a", 1024).contains("every agent"));
+    }
 }
