@@ -15,8 +15,6 @@ use crate::tasks::job::jobs_table;
 
 /// Number of instances whose addresses are listed for a port.
 const SHOWN_INSTANCES: usize = 3;
-/// The lowest port that Linux lets an ordinary user open by default.
-const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// Time for a connection to a port of this host.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
