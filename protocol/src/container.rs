@@ -32,6 +32,18 @@ pub fn is_privileged_parameter(key: &str) -> bool {
     !UNPRIVILEGED_PARAMETERS.split(' ').any(|harmless| harmless == key)
 }
 
+/// The files in which a host has its time zone.
+pub const TIME_ZONE_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+
+/// Returns whether a volume only shows one of the host's [`TIME_ZONE_FILES`] at its usual place.
+pub fn is_time_zone_volume(volume: &v1::Volume) -> bool {
+    TIME_ZONE_FILES.contains(&volume.container_path.as_str())
+        && volume.host_path.as_ref() == Some(&volume.container_path)
+        && volume.mode() == v1::volume::Mode::Ro
+        && volume.source.is_none()
+        && volume.image.is_none()
+}
+
 /// Describes a Docker or OCI image.
 pub fn image(name: impl Into<String>) -> v1::Image {
     let docker = Some(v1::image::Docker { name: name.into(), ..Default::default() });

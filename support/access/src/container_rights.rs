@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use protocol::container::is_privileged_parameter;
+use protocol::container::{is_privileged_parameter, is_time_zone_volume};
 use protocol::container_options::{ContainerOptions, DEFAULT_CAPABILITIES, is_harmless_sysctl};
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::container_info::DockerInfo;
@@ -63,7 +63,9 @@ impl fmt::Display for ContainerRight<'_> {
 pub(crate) fn requests<'a>(policy: &AccessPolicy, container: &'a ContainerInfo) -> Vec<ContainerRight<'a>> {
     let mut all = Vec::new();
     all.extend(container.linux_info.iter().flat_map(of_linux));
-    all.extend(container.volumes.iter().flat_map(of_volume));
+    // Docker would create a directory in the place of a missing file.
+    let needs_rights = |volume: &&Volume| container.docker.is_some() || !is_time_zone_volume(volume);
+    all.extend(container.volumes.iter().filter(needs_rights).flat_map(of_volume));
     all.extend(container.docker.iter().flat_map(of_docker));
     all.extend(container.mesos.iter().flat_map(|mesos| &mesos.image).flat_map(of_image));
     if policy.separates_teams() {
@@ -275,6 +277,22 @@ mod tests {
             let options = serde_json::from_value(json).unwrap();
             let kinds = Vec::from_iter(of_options(&options).iter().map(|one| one.action("bob").kind));
             assert_eq!(kinds, expected, "{options:?}");
+        }
+    }
+
+    #[test]
+    fn only_reading_the_time_zone_needs_no_grant() {
+        for (source, target, mode, needs_grant) in [
+            ("/etc/localtime", "/etc/localtime", "RO", false),
+            ("/etc/timezone", "/etc/timezone", "RO", false),
+            ("/etc/localtime", "/etc/localtime", "RW", true),
+            ("/etc/shadow", "/etc/localtime", "RO", true),
+            ("/etc/shadow", "/etc/shadow", "RO", true),
+        ] {
+            let volume = json!({"host_path": source, "container_path": target, "mode": mode});
+            let json = json!({"type": "MESOS", "volumes": [volume]});
+            let container = decode(Format::Json, json.to_string().as_bytes()).unwrap();
+            assert_eq!(requests_privileges(&AccessPolicy::default(), &container), needs_grant, "{json}");
         }
     }
 

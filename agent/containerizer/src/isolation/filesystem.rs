@@ -14,6 +14,7 @@ use std::sync::Arc;
 use linux::task_dir::{Create, TaskDir, TaskFile};
 use nix::unistd::{getegid, geteuid, setfsgid, setfsuid};
 use protocol::ContainerId;
+use protocol::container::is_time_zone_volume;
 use protocol::resources::PersistentVolume;
 use protocol::wire::v1;
 use protocol::wire::v1::volume::{self, source};
@@ -110,7 +111,14 @@ impl Isolator for FilesystemIsolator {
             let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
             private_tmp(container.sandbox, plan).map_err(failed)?;
         }
-        for volume in &container.info().volumes {
+        for requested in &container.info().volumes {
+            let resolved = if is_time_zone_volume(requested) {
+                with_real_file(requested)
+            } else {
+                Some(requested.clone())
+            };
+            // Many hosts have no /etc/timezone. The container then retains the file of its image.
+            let Some(volume) = &resolved else { continue };
             let mount = self
                 .create_host_path(volume, container)
                 .and_then(|()| volume_mount(volume, container))
@@ -143,6 +151,12 @@ impl Isolator for FilesystemIsolator {
     fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
         Ok(())
     }
+}
+
+/// Follows the links in the host path of a volume, which only root must control. Returns `None` without such a file.
+fn with_real_file(volume: &v1::Volume) -> Option<v1::Volume> {
+    let file = Path::new(volume.host_path.as_ref()?).canonicalize().ok().filter(|path| path.is_file())?;
+    Some(v1::Volume { host_path: Some(file.to_str()?.to_owned()), ..volume.clone() })
 }
 
 fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
@@ -391,6 +405,18 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn time_zone_may_be_a_link_or_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let zone = directory.path().canonicalize().unwrap().join("Berlin");
+        let link = directory.path().join("localtime");
+        let volume = v1::Volume { host_path: Some(link.display().to_string()), ..v1::Volume::default() };
+        assert!(with_real_file(&volume).is_none());
+        std::fs::write(&zone, "").unwrap();
+        std::os::unix::fs::symlink(&zone, &link).unwrap();
+        assert_eq!(with_real_file(&volume).unwrap().host_path.as_deref(), zone.to_str());
+    }
 
     #[test]
     fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {

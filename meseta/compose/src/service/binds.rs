@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use api::job_file::VolumeSpec;
+use protocol::container::TIME_ZONE_FILES;
 
 use super::ComposeService;
 use super::mounts::{ComposeMount, ComposeMountSource, container_path};
@@ -104,7 +105,19 @@ pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &Compose
     if path.ends_with("docker.sock") {
         key.warn("mounts the socket of Docker: the agent needs Docker, which does not see the containers of Meseta");
     }
-    volume.host_path = Some(path.display().to_string());
+    // Agents follow no links in the host paths of a team, and /var/run is a link.
+    let real: PathBuf = match path.strip_prefix("/var/run") {
+        Ok(rest) => Path::new("/run").components().chain(rest.components()).collect(),
+        Err(_) => path.to_owned(),
+    };
+    let source = real.display().to_string();
+    if source == volume.path && TIME_ZONE_FILES.contains(&source.as_str()) {
+        if !volume.read_only {
+            key.warn(&format!("cannot change the time zone of the agent: add ':ro' to {source}"));
+        }
+        volume.read_only = true;
+    }
+    volume.host_path = Some(source);
 }
 
 impl ComposeService<'_> {

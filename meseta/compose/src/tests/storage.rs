@@ -63,3 +63,13 @@ fn a_plan_names_only_the_mount_that_changes() {
     let changes = job("tmpfs: [/a, /c]").changes_since(&job("tmpfs: [/a, /b]"));
     assert_eq!(changes, [r#"volumes[1].path: "/b" -> "/c""#]);
 }
+
+#[test]
+fn the_time_zone_is_always_read_only() {
+    assert!(job("volumes: ['/etc/timezone:/etc/timezone']").volumes[0].read_only);
+}
+
+#[test]
+fn a_host_path_avoids_the_link_var_run() {
+    assert_eq!(job("volumes: ['/var/run/dbus:/x']").volumes[0].host_path.as_deref(), Some("/run/dbus"));
+}
