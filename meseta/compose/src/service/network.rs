@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::container::CLUSTER_NETWORK;
+use protocol::container::{CLUSTER_NETWORK, NO_NETWORK};
 
 use super::ComposeService;
 use crate::key::ComposeKey;
@@ -67,7 +67,7 @@ impl ComposeService<'_> {
                     self.job.constraints.extend(mode.convert("hostname UNIQUE"));
                 }
             }
-            Some("none") => mode.refuse("cannot be 'none': remove it if the service may use the cluster's network"),
+            Some("none") => self.job.network = Some(NO_NETWORK.to_owned()),
             Some(other) => mode.refuse(&format!("cannot be '{other}': remove it, and connect to other services by their names instead of localhost")),
         }
         self.job.runtime.extra_hosts = extra_hosts(&self.key.get("extra_hosts"));
@@ -128,7 +128,7 @@ impl ComposeService<'_> {
             );
         }
         aliases.remove(self.name);
-        if self.is_service() && self.job.network.is_some() && !self.overrides("network") {
+        if self.is_service() && self.job.joins_cluster_network() && !self.overrides("network") {
             self.job.discovery.aliases = aliases.into_iter().collect();
         } else {
             self.key.without_effect(

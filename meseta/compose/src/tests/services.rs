@@ -111,3 +111,10 @@ fn keys_that_are_not_honored_are_named() {
         assert_refused(&with_keys(keys), problem);
     }
 }
+
+#[test]
+fn a_service_without_a_network_has_no_ports_and_no_names() {
+    let job = job("network_mode: none, ports: ['81:80'], container_name: other");
+    assert_eq!(job.network.as_deref(), Some("none"));
+    assert!(job.ports.is_empty() && job.discovery.aliases.is_empty());
+}
