@@ -62,6 +62,21 @@ fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
     Some(check).filter(CheckSpec::starts_process)
 }
 
+/// Checks that the cluster can tell when an awaited service is healthy.
+fn require_probe(condition: &ComposeKey<'_>, name: &str, awaited: &ComposeKey<'_>) {
+    let extension = awaited.get("x-meseta");
+    if probe(&awaited.get("healthcheck")).is_some() || extension.entry("readiness").is_some() {
+        return;
+    }
+    let remedy = format!("give '{name}' a 'healthcheck' with a 'test'");
+    if ["routes", "health"].iter().any(|field| extension.entry(field).is_some()) {
+        condition.warn(&format!("relies on 'x-meseta' instead of the image's HEALTHCHECK: {remedy}"));
+    } else {
+        condition
+            .refuse(&format!("cannot use the HEALTHCHECK of an image: {remedy}, or write 'service_started'"));
+    }
+}
+
 impl ComposeService<'_> {
     pub(super) fn read_lifecycle(&mut self) {
         self.read_replicas();
@@ -197,13 +212,7 @@ impl ComposeService<'_> {
             None | Some("service_started") => Some("started"),
             Some("service_completed_successfully") => Some("ok"),
             Some("service_healthy") => {
-                if probe(&other.get("healthcheck")).is_none()
-                    && other.get("x-meseta").entry("readiness").is_none()
-                {
-                    condition.warn(&format!(
-                        "waits only for the start of '{name}': give it a 'healthcheck' with a 'test'"
-                    ));
-                }
+                require_probe(&condition, name, other);
                 Some("ok")
             }
             Some(_) => condition.fail(

@@ -105,6 +105,14 @@ impl<'a> ComposeService<'a> {
     fn validate(&self) {
         let Err(error) = self.job.validate_new() else { return };
         let extension = self.key.get("x-meseta");
+        let capabilities = self.key.get("cap_add");
+        let administers_network = capabilities
+            .strings()
+            .iter()
+            .any(|name| name.ends_with("NET_ADMIN") || name.ends_with("NET_RAW"));
+        if administers_network && self.job.network.is_none() && !self.job.runtime.privileged {
+            return capabilities.refuse("cannot have NET_ADMIN or NET_RAW with 'network_mode: host': remove them, or add 'privileged: true'");
+        }
         let key =
             error.field.split('.').find_map(|name| extension.entry(name).or_else(|| self.key.entry(name)));
         key.as_ref().unwrap_or(&self.key).refuse(&format!("cannot run, because the job's {error}"));

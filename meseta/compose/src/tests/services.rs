@@ -118,3 +118,20 @@ fn a_service_without_a_network_has_no_ports_and_no_names() {
     assert_eq!(job.network.as_deref(), Some("none"));
     assert!(job.ports.is_empty() && job.discovery.aliases.is_empty());
 }
+
+#[test]
+fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
+    let text = with_keys("depends_on: {db: {condition: service_healthy}}") + "  db: {image: a}";
+    assert_refused(&text, "'services.web.depends_on.db.condition' cannot use the HEALTHCHECK");
+}
+
+#[test]
+fn images_that_cannot_start_are_named() {
+    assert_refused("services: {a: {image: 'shop:$EMPTY'}}", "image' has the incomplete name 'shop:'");
+    assert_warned("services: {a: {image: lscr.io/linuxserver/plex}}", "must be process 1");
+}
+
+#[test]
+fn capabilities_for_the_network_of_the_host_get_a_remedy_of_compose() {
+    assert_refused(&with_keys("network_mode: host, cap_add: [NET_RAW]"), "add 'privileged: true'");
+}
