@@ -11,7 +11,7 @@ use api::job_file::Written;
 use protocol::notation::{ByteSize, Span};
 
 use crate::document::{ComposeFile, YamlNode, YamlValue};
-use crate::remarks::RemarkLog;
+use crate::remarks::{MISSING_GRANT, RemarkLog};
 
 /// Minimum similarity of a known key that is suggested for an unknown one.
 const MIN_SIMILARITY: f64 = 0.85;
@@ -81,6 +81,16 @@ impl<'a> ComposeKey<'a> {
 
     pub(crate) fn warn(&self, message: &str) {
         self.log.warn(self.place.remark(format!("'{}' {message}", self.name)));
+    }
+
+    /// Records a message for the case that the cluster refuses the application with this phrase.
+    pub(crate) fn hint(&self, phrase: &str, message: &str) {
+        self.log.hint(phrase, self.place.remark(format!("'{}' {message}", self.name)));
+    }
+
+    /// Records the flags of `meseta team add` that the key needs, and what the user can do without them.
+    pub(crate) fn needs_grant(&self, flags: &str, alternative: &str) {
+        self.hint(MISSING_GRANT, &format!("needs the grant {flags}: without it, {alternative}"));
     }
 
     /// Warns about each of these keys that the mapping uses.

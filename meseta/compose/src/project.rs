@@ -6,10 +6,10 @@ use std::path::Path;
 use api::application::Application;
 use api::job_file::JobId;
 
-use crate::ImageBuild;
 use crate::key::ComposeKey;
 use crate::limits::MAX_SERVICES;
 use crate::service::{ComposeService, WrittenPaths, check_networks};
+use crate::{ImageBuild, RefusalHints};
 
 /// A translated project.
 pub struct ComposeApplication {
@@ -19,6 +19,8 @@ pub struct ComposeApplication {
     pub builds: BTreeMap<JobId, ImageBuild>,
     /// The services whose profiles are not enabled. They have no job in the application.
     pub disabled: BTreeSet<String>,
+    /// The keys that the cluster may refuse.
+    pub hints: RefusalHints,
 }
 
 pub(crate) struct ComposeProject<'a> {
@@ -117,7 +119,12 @@ impl<'a> ComposeProject<'a> {
             application.jobs.push(service.translate(&written, &mut application.secrets));
         }
         self.root.refuse_unknown_keys();
-        ComposeApplication { application, builds, disabled: self.disabled.clone() }
+        ComposeApplication {
+            application,
+            builds,
+            disabled: self.disabled.clone(),
+            hints: self.root.log.hints(),
+        }
     }
 
     fn builds(&self) -> BTreeMap<JobId, ImageBuild> {

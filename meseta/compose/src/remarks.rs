@@ -1,7 +1,7 @@
 //! Collects the problems and warnings of a project, so that the user sees all of them at once.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -38,11 +38,30 @@ pub struct ComposeError {
     pub warnings: Vec<ComposeRemark>,
 }
 
+/// The words by which the cluster says that a team lacks a grant.
+pub(crate) const MISSING_GRANT: &str = "meseta team add";
+
+/// Remarks that lead from a refusal of the cluster, which knows only jobs, back to the keys of the file.
+#[derive(Default)]
+pub struct RefusalHints {
+    /// Each remark, with the words of the refusals that it explains.
+    phrases: BTreeMap<ComposeRemark, String>,
+}
+
+impl RefusalHints {
+    /// Returns the remarks for a refusal. If one grant is missing, they list all that the file needs.
+    pub fn explain(&self, refusal: &str) -> Vec<String> {
+        let fitting = self.phrases.iter().filter(|(_, phrase)| refusal.contains(phrase.as_str()));
+        fitting.map(|(remark, _)| remark.to_string()).collect()
+    }
+}
+
 /// The remarks about a project so far, and the memory that it has used.
 #[derive(Default)]
 pub(crate) struct RemarkLog {
     problems: RefCell<BTreeSet<ComposeRemark>>,
     warnings: RefCell<BTreeSet<ComposeRemark>>,
+    hints: RefCell<RefusalHints>,
     used_bytes: Cell<usize>,
 }
 
@@ -60,6 +79,17 @@ impl RemarkLog {
 
     pub(crate) fn warn(&self, remark: ComposeRemark) {
         record(&self.warnings, remark);
+    }
+
+    pub(crate) fn hint(&self, phrase: &str, remark: ComposeRemark) {
+        let mut hints = self.hints.borrow_mut();
+        if hints.phrases.len() < MAX_REMARKS {
+            hints.phrases.insert(remark, phrase.to_owned());
+        }
+    }
+
+    pub(crate) fn hints(&self) -> RefusalHints {
+        self.hints.take()
     }
 
     pub(crate) fn problem_count(&self) -> usize {

@@ -116,6 +116,15 @@ pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &Compose
             key.warn(&format!("cannot change the time zone of the agent: add ':ro' to {source}"));
         }
         volume.read_only = true;
+    } else {
+        let has_devices = real.starts_with("/dev") && !real.starts_with("/dev/shm");
+        let privilege = if has_devices || source == "/" { " --privileges=devices" } else { "" };
+        let alternative = if is_system_path(path) {
+            "remove the mount"
+        } else {
+            "use a named volume or a path that starts with ./"
+        };
+        key.needs_grant(&format!("--host_paths={source}{privilege}"), alternative);
     }
     volume.host_path = Some(source);
 }

@@ -4,6 +4,7 @@ mod binds;
 mod container;
 mod extension;
 mod files;
+mod grants;
 mod lifecycle;
 mod mounts;
 mod network;
@@ -59,6 +60,7 @@ impl<'a> ComposeService<'a> {
         self.read_network();
         self.read_ports();
         self.read_container();
+        self.hint_at_grants();
         self.read_mounts(written);
         self.read_files(secrets);
         self.read_update();

@@ -8,6 +8,9 @@ use api::job_file::limits::MAX_LIST_ITEMS;
 use super::ComposeService;
 use crate::key::ComposeKey;
 
+/// Highest port that a team can publish only with a grant.
+const LAST_SYSTEM_PORT: u16 = 1023;
+
 /// An entry of `ports`, in either syntax. Absent parts are empty.
 struct PortEntry<'a> {
     address: &'a str,
@@ -59,6 +62,20 @@ fn numbers(text: &str, key: &ComposeKey<'_>) -> Option<Vec<u16>> {
     Some(range.collect())
 }
 
+/// Prepares for the case that the cluster refuses a published port.
+fn hint_at_port(number: u16, key: &ComposeKey<'_>) {
+    key.hint(&format!("service port {number} "), &format!("publishes the port {number}: choose another one"));
+    if number <= LAST_SYSTEM_PORT {
+        let alternative = format!("publish a port above {LAST_SYSTEM_PORT}, or use 'routes' in 'x-meseta'");
+        key.needs_grant(&format!("--ports={number}"), &alternative);
+    } else {
+        key.hint(
+            &format!("the port {number}:"),
+            &format!("publishes the port {number}: choose one that your team may use"),
+        );
+    }
+}
+
 impl ComposeService<'_> {
     pub(super) fn read_ports(&mut self) {
         // The other services reach all ports, which includes these.
@@ -94,6 +111,9 @@ impl ComposeService<'_> {
             key.warn("publishes only the first port of the range, which leads to all instances");
         } else if !published.is_empty() && published.len() != targets.len() {
             return key.fail("has ranges of different lengths: give both the same number of ports");
+        }
+        for number in published.iter().take(targets.len()) {
+            hint_at_port(*number, key);
         }
         for (index, target) in targets.into_iter().enumerate() {
             self.add_port(PortSpec {

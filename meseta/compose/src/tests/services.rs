@@ -135,3 +135,17 @@ fn images_that_cannot_start_are_named() {
 fn capabilities_for_the_network_of_the_host_get_a_remedy_of_compose() {
     assert_refused(&with_keys("network_mode: host, cap_add: [NET_RAW]"), "add 'privileged: true'");
 }
+
+#[test]
+fn a_refusal_of_the_cluster_leads_back_to_the_keys() {
+    let keys = "ports: ['80:80', '5050:81'], cap_add: [CHOWN, NET_ADMIN], \
+                volumes: ['/srv/a:/a', '/etc/localtime:/etc/localtime:ro']";
+    let hints = load(&with_keys(keys)).unwrap().hints;
+    let grants = hints.explain("an administrator can allow it with 'meseta team add TEAM --ports=...'");
+    assert_eq!(grants.len(), 3, "{grants:?}");
+    assert!(grants[0].contains("'services.web.cap_add' needs the grant --capabilities=NET_ADMIN"));
+    assert!(grants[1].contains("'services.web.ports' needs the grant --ports=80"));
+    assert!(grants[2].contains("'services.web.volumes' needs the grant --host_paths=/srv/a"));
+    assert_eq!(hints.explain("the service port 5050 belongs to 'a'").len(), 1);
+    assert!(hints.explain("no master leads").is_empty());
+}

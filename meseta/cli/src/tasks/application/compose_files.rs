@@ -100,6 +100,7 @@ impl ApplicationFlags {
                 directory,
                 builds: BTreeMap::new(),
                 disabled: BTreeSet::new(),
+                hints: compose::RefusalHints::default(),
             });
         }
         let translated = sources.load().map_err(report)?;
@@ -108,6 +109,7 @@ impl ApplicationFlags {
             directory,
             builds: translated.builds,
             disabled: translated.disabled,
+            hints: translated.hints,
         })
     }
 }

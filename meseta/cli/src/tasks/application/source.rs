@@ -51,6 +51,8 @@ pub(super) struct LoadedApplication {
     pub(super) builds: BTreeMap<JobId, compose::ImageBuild>,
     /// The short names of the Compose services whose profiles are not enabled.
     pub(super) disabled: BTreeSet<String>,
+    /// The keys of a Compose file that the cluster may refuse.
+    pub(super) hints: compose::RefusalHints,
 }
 
 /// The part of an application that a command needs.
@@ -180,6 +182,12 @@ impl ApplicationFlags {
         if application.name.is_empty() {
             application.name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         }
-        Ok(LoadedApplication { application, directory, builds: BTreeMap::new(), disabled: BTreeSet::new() })
+        Ok(LoadedApplication {
+            application,
+            directory,
+            builds: BTreeMap::new(),
+            disabled: BTreeSet::new(),
+            hints: compose::RefusalHints::default(),
+        })
     }
 }

@@ -130,7 +130,11 @@ impl UpArgs {
         };
         keep_disabled_jobs(&client, &loaded, &mut request)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
-        let plan = client.plan_application(&request)?;
+        let plan = client.plan_application(&request).inspect_err(|refusal| {
+            for hint in loaded.hints.explain(&refusal.to_string()) {
+                print_progress("", &hint);
+            }
+        })?;
         if self.dry_run {
             let of_secrets = secrets.preview(&client, &plan.name.team())?;
             print(&self.report.format().structured(&plan).unwrap_or_else(|| preview(&plan, &of_secrets)));
