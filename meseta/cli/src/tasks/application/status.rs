@@ -32,16 +32,6 @@ fn is_closed_low_port(agent_host: &str, port: u16) -> bool {
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-fn published_address(host: &str, port: u16) -> String {
-    if port < FIRST_UNPRIVILEGED_PORT {
-        format!(
-            "{host}:{port} (on agents that run as root; others need a port of {FIRST_UNPRIVILEGED_PORT} or higher)"
-        )
-    } else {
-        format!("{host}:{port} (every agent serves this port)")
-    }
-}
-
 /// Returns the ways to reach a service.
 fn addresses_of(job: &JobDetails) -> Vec<String> {
     let mut addresses: Vec<String> = job.addresses.iter().map(ToString::to_string).collect();
@@ -97,15 +87,4 @@ pub(in crate::tasks) fn application_listing(
         listing.notes.insert(0, String::new());
     }
     Ok(listing.within(status, "jobs"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn low_port_is_not_promised_for_agents_without_root() {
-        assert!(published_address("a", 80).contains("run as root"));
-        assert!(published_address("a", 1024).contains("every agent"));
-    }
 }
