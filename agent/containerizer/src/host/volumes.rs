@@ -31,6 +31,8 @@ const VOLUME_MODE: u32 = 0o750;
 const VOLUMES: &str = "volumes/roles";
 /// Erased volumes below a disk's root, until their files are deleted.
 const ERASED: &str = "volumes/erased";
+/// The records of the uploaded files in volumes, below a disk's root.
+const UPLOAD_RECORDS: &str = "volumes/uploaded";
 /// The files of imports in progress below a disk's root.
 pub(crate) const IMPORTS: &str = "volumes/imports";
 /// Extended attribute of a volume with the ID of the account that has used it last.
@@ -83,6 +85,18 @@ impl VolumeDirectory {
     /// Opens the root, whose path the operator has chosen.
     pub(crate) fn open_root(&self) -> io::Result<TaskDir> {
         TaskDir::open_trusted(&self.root)
+    }
+
+    fn upload_records(&self) -> PathBuf {
+        Path::new(UPLOAD_RECORDS).join(self.below.strip_prefix(VOLUMES).unwrap_or(&self.below))
+    }
+
+    /// Opens the directory that records the uploaded files in this volume, and creates it if it is missing.
+    pub(crate) fn open_upload_records(&self) -> io::Result<TaskDir> {
+        if self.is_whole_disk() {
+            return Err(io::Error::other("a whole disk cannot take uploaded files"));
+        }
+        self.open_root()?.resolve(self.upload_records(), Create::Directories)?.into_directory()
     }
 
     /// Lets all users pass the directories above the volume, so that they can follow a link to it.
@@ -306,6 +320,9 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
             acl::stop_sharing(&root)?;
         }
         return root.clear();
+    }
+    if root.status_of(directory.upload_records()).is_ok() {
+        root.remove_tree(directory.upload_records())?;
     }
     match root.resolve(&directory.below, Create::Nothing) {
         // The volume was erased before a restart.

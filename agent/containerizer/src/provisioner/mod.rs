@@ -25,6 +25,8 @@ pub(crate) mod provide;
 pub(crate) mod release;
 mod retention;
 mod seed_copy;
+mod seed_listing;
+mod seed_update;
 mod seeds;
 pub(crate) mod settings;
 pub(crate) mod state;

@@ -15,13 +15,13 @@ use crate::host::os::DiskSpace;
 use crate::plan::UserIds;
 
 /// The copy while it is incomplete. The next launch removes it after a crash.
-const PARTIAL: &str = ".meseta-seeding";
+pub(super) const PARTIAL: &str = ".meseta-seeding";
 /// The complete copy, until its entries have moved up. The next launch continues that after a crash.
 const COMPLETE: &str = ".meseta-seeded";
 /// Maximum depth of directories. Each level takes three descriptors.
-const MAX_DEPTH: usize = 64;
+pub(super) const MAX_DEPTH: usize = 64;
 /// Number of bytes between two checks of the free space.
-const CHUNK_BYTES: u64 = 4 << 20;
+pub(super) const CHUNK_BYTES: u64 = 4 << 20;
 
 /// The rules for the owners of a copy.
 #[derive(Clone, Copy, Default)]
@@ -65,14 +65,14 @@ impl SeedCopier<'_> {
     }
 
     /// Returns the status that the copy of a file gets.
-    fn check(self, status: FileStatus) -> io::Result<FileStatus> {
+    pub(super) fn check(self, status: FileStatus) -> io::Result<FileStatus> {
         if self.source_uid.is_some_and(|uid| uid != status.uid) {
             return Err(io::Error::other("it belongs to another user"));
         }
         Ok(self.new_owner.map_or(status, |owner| FileStatus { uid: owner.uid, gid: owner.gid, ..status }))
     }
 
-    fn copy_access(self, target: &TaskDir, status: &FileStatus) -> io::Result<()> {
+    pub(super) fn copy_access(self, target: &TaskDir, status: &FileStatus) -> io::Result<()> {
         target.set_owner(status.uid, Some(status.gid))?;
         target.set_mode(status.mode)
     }
@@ -83,15 +83,23 @@ impl SeedCopier<'_> {
         }
         for name in source.names()? {
             let name = name?;
-            self.copy_entry(target, source, &name, depth)
+            self.copy_entry(target, &name, source, &name, depth)
                 .during(format_args!("'{:.40}'", name.to_string_lossy()))?;
         }
         Ok(())
     }
 
-    fn copy_entry(self, target: &TaskDir, source: &TaskDir, name: &OsStr, depth: usize) -> io::Result<()> {
+    /// Copies `path` in `source` to `name` in `target`.
+    pub(super) fn copy_entry(
+        self,
+        target: &TaskDir,
+        name: &OsStr,
+        source: &TaskDir,
+        path: &OsStr,
+        depth: usize,
+    ) -> io::Result<()> {
         ensure_room(target)?;
-        let entry = source.locate(Path::new(name))?;
+        let entry = source.locate(Path::new(path))?;
         let status = self.check(entry.status()?)?;
         match status.kind {
             FileKind::Directory => {
@@ -100,7 +108,7 @@ impl SeedCopier<'_> {
                 self.copy_access(&copy, &status)
             }
             FileKind::Symlink => {
-                target.create_symlink(name, &source.read_link(name)?)?;
+                target.create_symlink(name, &source.read_link(path)?)?;
                 target.locate(Path::new(name))?.set_owner(status.uid, Some(status.gid))
             }
             FileKind::RegularFile => {

@@ -1,12 +1,15 @@
 //! Gives named volumes and scratch directories their first content and owner.
 
-use std::io;
+use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 
 use linux::task_dir::{TaskDir, TaskFile};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use protocol::container_options::SeedSource;
+use protocol::upload::ChunkHash;
 use protocol::volumes::NAME_LABEL;
 
 use super::admit::{Provision, host_user};
@@ -16,7 +19,7 @@ use super::state::Provisioner;
 use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::namespace::{self, ID_COUNT};
-use crate::host::volumes::{self, ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, record_id};
+use crate::host::volumes::{self, ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, VolumeDirectory, record_id};
 use crate::host::{files, rootless};
 use crate::plan::{ContainerSpec, Overlay, UserIds};
 
@@ -76,7 +79,7 @@ impl Provisioner {
             }
             let below = path.strip_prefix(&volume.container_path).unwrap_or(path);
             let owner = directory
-                .change_exclusively(|top| seeder.fill_volume(top, below, &seed.source))
+                .change_exclusively(|top| seeder.fill_volume(&directory, top, below, &seed.source))
                 .during(&step)?;
             if first_id != 0 && (first_id..first_id + ID_COUNT).contains(&owner) {
                 unmapped_volumes.push(directory.path());
@@ -87,8 +90,14 @@ impl Provisioner {
 }
 
 impl Seeder<'_> {
-    /// Fills a directory of a volume if it is empty. Returns the owner of the volume.
-    fn fill_volume(&mut self, top: &TaskDir, below: &Path, source: &SeedSource) -> io::Result<u32> {
+    /// Fills a directory of a volume if it is empty, and applies the edits of an upload. Returns the owner of the volume.
+    fn fill_volume(
+        &mut self,
+        volume: &VolumeDirectory,
+        top: &TaskDir,
+        below: &Path,
+        source: &SeedSource,
+    ) -> io::Result<u32> {
         // A job of root may have come first without leaving a file.
         if settle(top)? && [0, self.overlay.first_id].contains(&top.status()?.uid) {
             if let Some(account) = &self.account {
@@ -113,7 +122,42 @@ impl Seeder<'_> {
         if settle(&directory)? {
             self.fill(&directory, source)?;
         }
+        if let SeedSource::Sandbox(path) = source {
+            let files = self.sandbox.directory(path).during("cannot open the uploaded files")?;
+            let record = ChunkHash::of(below.as_os_str().as_bytes()).to_string();
+            let notice = self
+                .upload_copier()
+                .update(&directory, &files, &volume.open_upload_records()?, &record)
+                .during("cannot apply the edits of the uploaded files")?;
+            if let Some(notice) = notice
+                && let Err(error) =
+                    self.tell_user(&format!("meseta: a volume with uploaded files {notice}\n"))
+            {
+                tracing::warn!(%error, %notice, "cannot write to the output of a task");
+            }
+        }
         Ok(top.status()?.uid)
+    }
+
+    fn upload_copier(&self) -> SeedCopier<'_> {
+        SeedCopier {
+            new_owner: Some(&self.user),
+            source_uid: self.account.as_ref().map(|account| account.uid),
+        }
+    }
+
+    /// Adds a line to the output of the task, which has not started yet.
+    fn tell_user(&self, line: &str) -> io::Result<()> {
+        let mut output = match self.sandbox.create_file("stderr", 0o640) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                self.sandbox.overwrite_file("stderr")?
+            }
+            created => created?,
+        };
+        let owner = self.sandbox.status()?;
+        fchown(&output, Some(owner.uid), Some(owner.gid))?;
+        output.seek(SeekFrom::End(0))?;
+        output.write_all(line.as_bytes())
     }
 
     /// Creates a directory at the top of the sandbox. Its account could otherwise swap in the directory of another user.
@@ -135,9 +179,8 @@ impl Seeder<'_> {
         match source {
             SeedSource::Nothing => Ok(()),
             SeedSource::Sandbox(path) => {
-                let source_uid = self.account.as_ref().map(|account| account.uid);
                 let files = self.sandbox.directory(path).during("cannot open the uploaded files")?;
-                SeedCopier { new_owner: Some(&self.user), source_uid }.fill(target, &files)
+                self.upload_copier().fill(target, &files)
             }
             SeedSource::Image(path) => {
                 let Some(files) = self.open_in_image(path)? else { return Ok(()) };

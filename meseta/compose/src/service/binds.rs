@@ -14,6 +14,8 @@ use crate::project::ComposeProject;
 /// Paths that every host has, and that contain no data of an application.
 const SYSTEM_PATHS: [&str; 9] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/lib", "/proc", "/run", "/sys", "/usr/lib", "/var/run"];
+/// The usual places of source code in a container.
+const CODE_PATHS: [&str; 4] = ["/app", "/code", "/src", "/usr/src"];
 /// The empty volume that ties services to the agent on which their host paths have data.
 const ANCHOR_VOLUME: &str = "host-paths";
 
@@ -130,6 +132,18 @@ pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &Compose
 }
 
 impl ComposeService<'_> {
+    /// Reports whether a mount of a whole source tree may receive data, as `.:/etc/wireguard` does.
+    fn stores_data_in_tree(&self, volume: &VolumeSpec) -> bool {
+        let is_code = self.key.get("build").is_used()
+            || CODE_PATHS.iter().any(|code| Path::new(&volume.path).starts_with(code))
+            || self
+                .key
+                .get("working_dir")
+                .text()
+                .is_some_and(|path| Path::new(path).starts_with(&volume.path));
+        !(is_code || volume.read_only || self.is_replicated() || *self.job.every_agent)
+    }
+
     pub(super) fn bind_project_path(
         &self,
         path: &Path,
@@ -150,8 +164,13 @@ impl ComposeService<'_> {
         }
         if is_data {
             store_in_volume(&name, volume);
+        } else if path.is_dir() && self.stores_data_in_tree(volume) {
+            *volume.name =
+                Some(format!("project{}-files", volume_word(name.strip_prefix('.').unwrap_or(&name))));
+        }
+        if volume.name.is_some() {
             if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-                key.warn(&format!("copies {name} into a volume only once: if your later edits should arrive, add ':ro' to all its mounts"));
+                key.warn(&format!("copies {name} into a volume, which keeps deleted files, and takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
             }
             return;
         }

@@ -16,7 +16,7 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
         ("./conf:/x", "name = 'dir.conf', local = './conf'"),
         ("./conf:/x:ro", "local = './conf', read_only = true"),
         ("./conf/a:/x", "local = './conf/a', scratch = true"),
-        (".:/x", "local = '.', scratch = true"),
+        (".:/x", "name = 'project-files', local = '.'"),
         ("/etc/localtime:/x", "host_path = '/etc/localtime'"),
     ] {
         let text = with_keys(&format!("volumes: ['{written}']"))
@@ -72,4 +72,11 @@ fn the_time_zone_is_always_read_only() {
 #[test]
 fn a_host_path_avoids_the_link_var_run() {
     assert_eq!(job("volumes: ['/var/run/dbus:/x']").volumes[0].host_path.as_deref(), Some("/run/dbus"));
+}
+
+#[test]
+fn a_project_that_is_mounted_as_code_needs_no_volume() {
+    for keys in ["volumes: ['.:/app']", "volumes: ['.:/x'], working_dir: /x", "volumes: ['.:/x'], scale: 2"] {
+        assert!(*job(keys).volumes[0].scratch, "{keys}");
+    }
 }

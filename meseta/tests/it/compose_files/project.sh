@@ -47,6 +47,6 @@ meseta logs shop/client | grep secret
 echo two | tee web/built conf/file data/seeded/file
 meseta down
 meseta up --wait_timeout=2m
-test "$(pages)" = 'two two one run run host secret'
+test "$(pages)" = 'two two two run run host secret'
 meseta down
 meseta local stop

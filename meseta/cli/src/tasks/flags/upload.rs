@@ -136,9 +136,7 @@ impl<'a> Uploader<'a> {
                 continue;
             }
             let tree = scan_mount(directory, volume, &all, self.limit)?;
-            let remark = if volume.name.is_some() { ", which only fills an empty volume," } else { "" };
-            let hash =
-                self.send_tree(&format!("'{local}'{remark}"), &tree, Path::new(&volume.upload_path()))?;
+            let hash = self.send_tree(&format!("'{local}'"), &tree, Path::new(&volume.upload_path()))?;
             *volume.upload = Some(Box::new(hash));
         }
         Ok(())
