@@ -9,6 +9,9 @@ use super::ComposeService;
 use super::resources::GPU_DEVICE_PREFIX;
 use crate::key::ComposeKey;
 
+/// The default of the agents' `--cgroups_pids_limit`. A higher `nproc` would need a grant, and gain nothing.
+const USUAL_PROCESSES: u64 = 4096;
+
 /// Returns the limits of processes by name.
 pub(crate) fn ulimits(key: &ComposeKey<'_>) -> BTreeMap<String, Written<UlimitBounds>> {
     let mut limits = BTreeMap::new();
@@ -45,6 +48,10 @@ impl ComposeService<'_> {
         runtime.privileged = key.get("privileged").is_true();
         runtime.group_add = key.get("group_add").strings();
         runtime.ulimits = ulimits(&key.get("ulimits"));
+        if runtime.ulimits.get("nproc").is_some_and(|bounds| bounds.soft > USUAL_PROCESSES) {
+            runtime.ulimits.remove("nproc");
+            key.get("ulimits").warn(&format!("has no effect for 'nproc': the agent's --cgroups_pids_limit applies, which is {USUAL_PROCESSES} by default"));
+        }
         runtime.devices = key.get("devices").items().iter().filter_map(device).collect();
         if runtime.host_ipc {
             key.without_effect(&["shm_size"], "the service uses the shared memory of its agent");

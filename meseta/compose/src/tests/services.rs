@@ -149,3 +149,10 @@ fn a_refusal_of_the_cluster_leads_back_to_the_keys() {
     assert_eq!(hints.explain("the service port 5050 belongs to 'a'").len(), 1);
     assert!(hints.explain("no master leads").is_empty());
 }
+
+#[test]
+fn a_high_limit_of_processes_needs_no_grant() {
+    assert!(job("ulimits: {nproc: 65535}").runtime.ulimits.is_empty());
+    assert_warned(&with_keys("ulimits: {nproc: -1}"), "--cgroups_pids_limit");
+    assert_eq!(job("ulimits: {nproc: 100}").runtime.ulimits["nproc"].hard, 100);
+}
