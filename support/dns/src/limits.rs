@@ -10,6 +10,8 @@ pub(crate) const EDNS_BYTES: u16 = 1232;
 pub(crate) const MAX_DATAGRAM_BYTES: usize = 4096;
 /// Time that a TCP client or a resolver has for one message.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after which the next resolver is asked too. The first one should usually win, as it may know private names.
+pub(crate) const RESOLVER_HEAD_START: Duration = Duration::from_millis(400);
 /// Maximum number of TCP connections of a server.
 pub(crate) const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of TCP connections from one address, so that no host excludes the others.
