@@ -55,6 +55,8 @@ pub(crate) const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval in which the leader removes the stored certificates that have expired.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// Time before the leader tries again to store a certificate from ACME.
+pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(30);
 /// Validity of a certificate from the cluster's authority.
 pub(crate) const SITE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// Validity of the cluster's authority for routes.

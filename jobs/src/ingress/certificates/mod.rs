@@ -19,7 +19,7 @@ use tokio::task::{JoinSet, yield_now};
 pub(crate) use material::SiteCertificate;
 pub use vault::{SecretVault, VaultEntry, VaultFailure};
 
-use super::limits::{MAX_TEAM_ORDERS, SWEEP_INTERVAL};
+use super::limits::{MAX_TEAM_ORDERS, STORE_PAUSE, SWEEP_INTERVAL};
 use crate::core::{CertificateCondition, CertificateNeed, CertificateNeeds};
 use crate::delivery::SecretReader;
 use crate::limits::MAX_MESSAGE_CHARS;
@@ -44,11 +44,20 @@ struct ManagedCertificate {
     parsed: Option<Vec<u8>>,
     /// The first revision with which the copies answer the challenges for this name.
     announced_in: Option<u64>,
+    /// The secret in which `current` has yet to be stored.
+    unstored: Option<VaultEntry>,
 }
 
 impl ManagedCertificate {
     fn new(need: &CertificateNeed) -> Self {
-        Self { need: need.clone(), current: None, problem: None, parsed: None, announced_in: None }
+        Self {
+            need: need.clone(),
+            current: None,
+            problem: None,
+            parsed: None,
+            announced_in: None,
+            unstored: None,
+        }
     }
 
     fn is_due(&self, now: Time) -> bool {
@@ -95,6 +104,7 @@ pub(crate) struct CertificateManager<'a> {
     orders: JoinSet<FinishedOrder>,
     pacing: OrderPacing,
     next_sweep: Time,
+    next_store: Time,
     pub(crate) bundle: Arc<CertificateBundle>,
 }
 
@@ -108,6 +118,7 @@ impl<'a> CertificateManager<'a> {
             orders: JoinSet::new(),
             pacing: OrderPacing::default(),
             next_sweep: now + SWEEP_INTERVAL,
+            next_store: now,
             // The revisions of two terms must differ.
             bundle: Arc::new(CertificateBundle { revision: now.as_nanos(), ..CertificateBundle::default() }),
         }
@@ -117,6 +128,7 @@ impl<'a> CertificateManager<'a> {
     pub(crate) async fn review(&mut self, needs: &CertificateNeeds, now: Time) {
         self.follow_authority(now).await;
         self.follow_account(needs.acme.as_ref()).await;
+        self.repeat_stores(now).await;
         self.collect_orders(now).await;
         let mut previous = std::mem::take(&mut self.names);
         for (host, need) in &needs.names {
@@ -235,10 +247,15 @@ impl<'a> CertificateManager<'a> {
             let Ok(FinishedOrder { host, entry, result }) = joined else { continue };
             let next = format_briefly(self.pacing.finish(&host, result.is_err(), now));
             let problem = match &result {
-                Ok(certificate) => self.storage.store(entry, certificate).await.err().map(|error| {
-                    format!("the certificate cannot be stored as a secret, so the next leader must order it again: {error}")
-                }),
-                Err(error) => Some(format!("{:.MAX_MESSAGE_CHARS$}; the next attempt is at {next}", error.to_string())),
+                Ok(certificate) => self
+                    .storage
+                    .store(entry.clone(), certificate)
+                    .await
+                    .err()
+                    .map(|error| format!("the certificate cannot be stored as a secret yet: {error}")),
+                Err(error) => {
+                    Some(format!("{:.MAX_MESSAGE_CHARS$}; the next attempt is at {next}", error.to_string()))
+                }
             };
             match &problem {
                 Some(problem) => tracing::warn!(host, problem, "certificate order failed"),
@@ -247,8 +264,29 @@ impl<'a> CertificateManager<'a> {
             if let Some(managed) =
                 self.names.get_mut(&host).filter(|managed| managed.need.source == CertificateSource::Acme)
             {
+                if result.is_ok() {
+                    managed.unstored = problem.is_some().then_some(entry);
+                }
                 managed.current = result.ok().or(managed.current.take());
                 managed.problem = problem;
+            }
+        }
+    }
+
+    /// Repeats the stores that have failed, so that the next leader need not order those certificates again.
+    async fn repeat_stores(&mut self, now: Time) {
+        if now < self.next_store {
+            return;
+        }
+        self.next_store = now + STORE_PAUSE;
+        for (host, managed) in &mut self.names {
+            let Some(entry) = managed.unstored.clone() else { continue };
+            let Some(certificate) = &managed.current else { continue };
+            if let Err(error) = self.storage.store(entry, certificate).await {
+                tracing::debug!(host, %error, "still cannot store a certificate");
+            } else {
+                managed.unstored = None;
+                managed.problem = None;
             }
         }
     }

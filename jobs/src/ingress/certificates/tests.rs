@@ -8,6 +8,8 @@ use super::*;
 
 const NOW: Time = Time::from_nanos(1_800_000_000_000_000_000);
 const DAY: Duration = Duration::from_secs(86_400);
+/// A secret that makes the next write fail.
+const FAIL_ONCE: &str = "fail";
 const HOST: &str = "shop.example";
 
 #[derive(Debug, Default)]
@@ -40,6 +42,9 @@ impl SecretVault for FakeVault {
         entry: VaultEntry,
         value: Option<String>,
     ) -> LocalBoxFuture<'_, Result<(), VaultFailure>> {
+        if self.0.lock().unwrap().remove(FAIL_ONCE).is_some() {
+            return Box::pin(async { Err(VaultFailure::from("the disk is full")) });
+        }
         match value {
             Some(value) => self.set(&entry.name, &value),
             None => drop(self.0.lock().unwrap().remove(&entry.name)),
@@ -140,4 +145,27 @@ fn team_with_many_names_does_not_delay_another_team() {
     }
     assert!(!pacing.try_start("further", &eve, NOW));
     assert!(pacing.try_start(HOST, &"ann".parse().unwrap(), NOW));
+}
+
+#[tokio::test]
+async fn failed_store_of_a_certificate_is_repeated() {
+    let vault = FakeVault::default();
+    let entry = VaultEntry::ordered("", HOST, &TeamName::default());
+    let needs = CertificateNeeds { acme: Some(AcmeSpec::default()), ..needs(CertificateSource::Acme) };
+    let mut manager = CertificateManager::new(Some(&vault), NOW);
+    manager.review(&needs, NOW).await;
+    vault.set(FAIL_ONCE, "");
+    let result = Ok(SiteCertificate::parse(issued(HOST, NOW).as_bytes()).unwrap());
+    manager.orders.spawn(std::future::ready(FinishedOrder {
+        host: HOST.to_owned(),
+        entry: entry.clone(),
+        result,
+    }));
+    while !manager.orders.is_empty() {
+        manager.review(&needs, NOW).await;
+    }
+    assert!(manager.conditions()[HOST].problem.is_some());
+    manager.review(&needs, NOW + STORE_PAUSE).await;
+    assert_eq!(manager.conditions()[HOST].problem, None);
+    assert_eq!(vault.list(&entry.name), [entry]);
 }
