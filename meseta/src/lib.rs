@@ -40,7 +40,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
     }
     let installation = Installation { root, configured_masters: daemon::configured_masters };
     let result = line.parse::<UserCommand>().and_then(|command| command.run(&installation));
-    result.unwrap_or_else(|error| cli::exit::report(line.name(), &error))
+    result.unwrap_or_else(|error| cli::exit::report(line.typed_name(), &error))
 }
 
 /// Returns the tree of all commands.

@@ -20,7 +20,7 @@ pub fn main() -> ExitCode {
     }
     let root = commands();
     match CommandLine::read(&root, arguments) {
-        Ok(line) => run(&line, root).unwrap_or_else(|error| report(line.name(), &error)),
+        Ok(line) => run(&line, root).unwrap_or_else(|error| report(line.typed_name(), &error)),
         Err(error) => report("", &error),
     }
 }

@@ -57,3 +57,9 @@ fn down_does_not_guess_a_name_whose_variables_are_missing() {
         assert!(error.contains(expected), "{file}: {error}");
     }
 }
+
+#[test]
+fn error_of_a_plan_names_that_command() {
+    let error = error_in_project("services:\n  web:\n    imag: a", "plan app.yaml");
+    assert!(error.contains("meseta plan: "), "{error}");
+}

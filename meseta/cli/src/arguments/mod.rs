@@ -33,6 +33,7 @@ pub struct CommandLine {
     selection: Selection,
     /// Definition of the first command of the path, with its verbs.
     definition: Command,
+    typed_name: String,
 }
 
 impl CommandLine {
@@ -46,16 +47,23 @@ impl CommandLine {
         let program = arguments.next().unwrap_or_default();
         let words = arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
         let words = old_names::expand(root, program.as_ref(), words)?;
-        let selection = applications::redirect(root, grammar::select(root, words)?);
+        let typed = grammar::select(root, words)?;
+        let typed_name = typed.path[0].clone();
+        let selection = applications::redirect(root, typed);
         let definition = root.find_subcommand(&selection.path[0]).cloned();
         let definition =
             definition.ok_or_else(|| usage(format!("unknown command '{}'", selection.path[0])))?;
-        Ok(Self { selection, definition })
+        Ok(Self { selection, definition, typed_name })
     }
 
     /// Returns the name of the command without its verb, such as `agents`.
     pub fn name(&self) -> &str {
         self.definition.get_name()
+    }
+
+    /// Returns the name for messages, which stays `plan` when that command runs as a form of `up`.
+    pub fn typed_name(&self) -> &str {
+        &self.typed_name
     }
 
     /// Returns the names of the command and of its verb, such as `agents` and `drain`.
