@@ -8,6 +8,7 @@ import { action, field } from './dialog.js';
 
 export function scaleAction(job) {
   if (job.kind !== 'service' || hasEnded(job) || !may('run_tasks')) return null;
+  if (job.spec?.autoscale || job.spec?.every_agent) return null;
   return action('Scale', {
     title: `Scale ${job.name}`,
     text: 'Missing instances are started, and surplus ones are stopped.',
