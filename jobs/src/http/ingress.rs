@@ -4,7 +4,7 @@ use access::Level;
 use api::ApiError;
 use api::ingress::{IngressInstructions, IngressReport, IngressStatus, REPORT, STATUS};
 use api::job_file::JobSpec;
-use protocol::Owner;
+use protocol::{Owner, TeamName};
 use router::{Failure, Json};
 use utoipa::OpenApi;
 
@@ -72,6 +72,9 @@ impl Caller<'_> {
     fn accept_report(&mut self, mut report: IngressReport) -> Result<AcceptedReport, Refusal> {
         let is_other_job = self.own_job.as_ref().is_some_and(|own| own.spec.ingress.is_none());
         if is_other_job || self.subject.level < Some(Level::Operator) {
+            if self.may_view_team(&TeamName::default()).is_ok() {
+                self.jobs.ingress_report_refused();
+            }
             let problem = "only the ingress, operators and administrators may report; run the load balancer with 'meseta ingress start'";
             return Err(Refusal::Forbidden(problem.to_owned()));
         }

@@ -38,14 +38,14 @@ impl Entrance<'_> {
 }
 
 impl Jobs {
-    /// Returns the addresses of an existing job at the ingress.
+    /// Returns the addresses of an existing job at the ingress, without those whose state cannot be known.
     pub fn addresses(&self, job: &JobId) -> Vec<RouteAddress> {
         let version = self.current(job);
         let mut all = Vec::new();
         if !self.is_active(job) || version.spec.kind() != JobKind::Service {
             return all;
         }
-        for port in version.spec.balanced_ports() {
+        for port in version.spec.balanced_ports().filter(|port| !self.may_be_served_unseen(job, port)) {
             for host in port.route.host_names().into_iter().take(MAX_ADDRESSES.saturating_sub(all.len())) {
                 let entrance = Entrance {
                     job,
@@ -66,6 +66,16 @@ impl Jobs {
             }
         }
         all
+    }
+
+    /// Reports whether a port is left to marathon-lb, or to a `meseta lb` that may not report.
+    fn may_be_served_unseen(&self, job: &JobId, port: &PortBalancing) -> bool {
+        let has_labels = self.current(job).spec.ports[port.index].route.is_none();
+        let has_silent_copy = self.ingress.refused_at.is_some_and(|at| self.reading < at + REPORT_LIFETIME);
+        let entrance = Entrance { job, port, certificate: None };
+        (has_labels || has_silent_copy)
+            && self.ingress_settings().is_none()
+            && self.ingress_reports().all(|report| self.check_copy(&entrance, report).is_none())
     }
 
     fn site_url(&self, entrance: &Entrance<'_>, host: &str) -> String {

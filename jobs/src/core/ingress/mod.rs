@@ -62,6 +62,8 @@ struct ReceivedReport {
 pub(crate) struct IngressMemory {
     started_at: Time,
     reports: BTreeMap<String, ReceivedReport>,
+    /// The time of the last request of a load balancer that may not report.
+    refused_at: Option<Time>,
     /// The times at which stopping instances are killed in spite of their streams.
     drains: BTreeMap<TaskId, Time>,
     pub(crate) certificates: BTreeMap<String, CertificateCondition>,
@@ -104,6 +106,11 @@ impl Jobs {
         self.traffic_reported(&name, &std::mem::take(&mut report.traffic));
         self.ingress.reports.insert(name, ReceivedReport { report, at: self.reading, is_of_task });
         Ok(())
+    }
+
+    /// Records that a load balancer runs whose login does not allow reports.
+    pub(crate) fn ingress_report_refused(&mut self) {
+        self.ingress.refused_at = Some(self.reading);
     }
 
     /// Returns the last report of each copy that still runs.

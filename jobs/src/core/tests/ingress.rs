@@ -147,3 +147,15 @@ fn team_cannot_capture_the_ports_of_agents_and_tasks_through_the_ingress() {
         }
     }
 }
+
+#[test]
+fn address_at_a_load_balancer_without_reports_is_not_called_broken() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("old", "service", "command='x';ports=[{}];labels.HAPROXY_0_VHOST='b.example'", 1);
+    assert_eq!(cluster.jobs.addresses(&id("old")), []);
+    cluster.submit("web", "service", &routed("x", "certificate='none'"), 1);
+    cluster.jobs.at(cluster.now).ingress_report_refused();
+    assert_eq!(cluster.jobs.addresses(&id("web")), []);
+    cluster.run(11);
+    assert_eq!(cluster.jobs.at(cluster.now).addresses(&id("web")).len(), 1);
+}
