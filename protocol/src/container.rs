@@ -121,6 +121,29 @@ pub fn has_movable_tag(name: &str) -> bool {
     !name.contains('@') && !name.contains("://")
 }
 
+/// Describes a process that a command executor starts in the PID namespace whose process 1 is the task's command.
+///
+/// | from | to | message |
+/// |---|---|---|
+/// | executor | spawner | the umask with the three standard streams, then one byte with a socket for the other messages |
+/// | spawner | executor | the ID of the new process, or a negative error number |
+/// | executor | new process | the length of this request, then the request as JSON |
+/// | new process | executor | the end of file if the command runs, or an error number |
+///
+/// Numbers have four bytes, in little endian. All three processes are forks of one launcher, so their versions agree.
+/// It has no `Debug`, because the variables may be secret.
+#[derive(Serialize, Deserialize)]
+pub struct SpawnRequest {
+    /// The command line.
+    pub command: Command,
+    /// The complete environment.
+    pub environment: Vec<(String, String)>,
+    /// The working directory, unless it is that of the container.
+    pub directory: Option<String>,
+    /// Whether the standard input becomes the controlling terminal.
+    pub has_terminal: bool,
+}
+
 /// The command that an image runs by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageCommand {

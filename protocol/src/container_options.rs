@@ -52,6 +52,8 @@ const HARMLESS_SYSCTLS: &str = "fs.mqueue. kernel.msg kernel.sem kernel.shm net.
 pub struct ContainerOptions {
     /// Whether Docker's defaults apply to arguments, the working directory, secret files and host paths.
     pub docker_defaults: bool,
+    /// Whether Meseta stays process 1 in spite of Docker's defaults.
+    pub init: bool,
     /// Whether the container has all rights of the host's root.
     pub privileged: bool,
     /// Names of further capabilities.

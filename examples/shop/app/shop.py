@@ -2,6 +2,7 @@
 
 import hmac
 import os
+import signal
 import sys
 import time
 from contextlib import closing
@@ -63,6 +64,9 @@ def work():
 def report():
     print(summary())
 
+
+# Process 1 of a container gets only the signals that it handles.
+signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
 
 COMMANDS = {"api": api, "migrate": migrate, "work": work, "report": report}
 COMMANDS[sys.argv[1]]()

@@ -3,9 +3,10 @@
 use std::io::{self, Write};
 
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::{Child, ChildStderr, ChildStdout};
+use tokio::process::{ChildStderr, ChildStdout};
 
 use crate::command::TaskOutput;
+use crate::command::launch::LaunchedProcess;
 use crate::limits::MAX_CHECK_OUTPUT_BYTES;
 
 /// The end of one stream of a probe.
@@ -33,7 +34,7 @@ pub(super) struct ProbeOutput {
 }
 
 impl ProbeOutput {
-    pub(super) fn of(child: &mut Child) -> Self {
+    pub(super) fn of(child: &mut LaunchedProcess) -> Self {
         Self {
             stdout: ProbeStream { pipe: child.stdout.take(), tail: Vec::new() },
             stderr: ProbeStream { pipe: child.stderr.take(), tail: Vec::new() },

@@ -136,10 +136,10 @@ async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> Pro
     };
     let group = KillGroupOnDrop(launched.pid);
     let scope = TaskScope::Marked(format!("{}={}", mark.0, mark.1));
-    let mut output = ProbeOutput::of(&mut launched.child);
+    let mut output = ProbeOutput::of(&mut launched);
     let result = tokio::select! {
         biased;
-        exited = launched.child.wait() => match exited {
+        exited = launched.wait() => match exited {
             Ok(status) => command_result(Some(status)),
             Err(error) => ProbeResult::Failed(format!("Failed to wait for the command: {error}")),
         },
@@ -150,7 +150,8 @@ async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> Pro
         never = output.read_forever::<ProbeResult>() => never,
     };
     drop(group);
-    if prober.scope == TaskScope::AllDescendants {
+    // A command that is process 1 adopts the orphans itself.
+    if prober.scope == TaskScope::AllDescendants && prober.context.spawner_for(&prober.task).is_none() {
         process::kill_adopted(&scope).await;
     }
     if is_quiet && result != ProbeResult::Exited(0) {

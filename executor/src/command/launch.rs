@@ -3,17 +3,20 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
-use protocol::container::{MARK_VARIABLE, ProxyRequest, TaskRuntime};
+use protocol::container::{MARK_VARIABLE, ProxyRequest, SpawnRequest, TaskRuntime};
 use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
+use protocol::steps::SERVER_LABEL;
 use protocol::{Command, CommandInfo, TaskInfo};
-use tokio::process::Child;
+use tokio::process::{Child, ChildStderr, ChildStdout};
 
 use super::docker::{self, DockerTask};
 use super::setup::CommandPlace;
+use super::spawner::{self, SpawnedChild};
 use super::step_server::StepServer;
 use crate::error::LaunchFailure;
 use crate::process::{self, AwaitedChild, AwaitedChildren};
@@ -46,12 +49,24 @@ pub(crate) struct LaunchContext {
     pub(crate) output: TaskOutput,
     pub(crate) awaited: AwaitedChildren,
     pub(crate) runtime: TaskRuntime,
+    /// The socket to the spawner, if the command is to be process 1.
+    pub(crate) spawner: Option<UnixStream>,
+}
+
+impl LaunchContext {
+    /// Returns the spawner that starts the processes of a task. The command of a step server cannot be process 1.
+    pub(crate) fn spawner_for(&self, task: &TaskInfo) -> Option<&UnixStream> {
+        self.spawner.as_ref().filter(|_| task.labels.iter().all(|label| label.key != SERVER_LABEL))
+    }
 }
 
 /// A process that leads its own process group.
 #[derive(Debug)]
 pub(crate) struct LaunchedProcess {
-    pub(crate) child: Child,
+    /// Absent if the spawner has started the process.
+    child: Option<Child>,
+    pub(crate) stdout: Option<ChildStdout>,
+    pub(crate) stderr: Option<ChildStderr>,
     /// The ID of the process and of its group.
     pub(crate) pid: i32,
     /// The container that the process stands in for.
@@ -59,6 +74,21 @@ pub(crate) struct LaunchedProcess {
     /// Present if the process is a step server.
     pub(super) server: Option<StepServer>,
     _awaited: AwaitedChild,
+}
+
+impl LaunchedProcess {
+    fn new(spawned: SpawnedChild, child: Option<Child>, context: &LaunchContext) -> Self {
+        let SpawnedChild { pid, stdout, stderr } = spawned;
+        Self { child, stdout, stderr, pid, docker: None, server: None, _awaited: context.awaited.add(pid) }
+    }
+
+    /// Waits for the end of the process, and reaps it. It is safe to cancel.
+    pub(crate) async fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        match &mut self.child {
+            Some(child) => child.wait().await,
+            None => spawner::wait(self.pid).await,
+        }
+    }
 }
 
 /// Launches the command of a task.
@@ -83,12 +113,18 @@ pub(super) fn launch(
     let info = wrapped.as_ref().unwrap_or(info);
     let docker = matches!(context.runtime, TaskRuntime::Docker { .. }).then(DockerTask::new).transpose();
     let (docker, reports) = docker.map_err(LaunchFailure::ProxySocket)?.unzip();
-    let make = |mode| {
+    let has_terminal = task.details.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some();
+    let spawner = context.spawner_for(task);
+    if let Some(unused) = context.spawner.as_ref().filter(|_| spawner.is_none()) {
+        // Its namespace ends with it, so that sessions join that of the executor.
+        unused.shutdown(std::net::Shutdown::Both).map_err(LaunchFailure::OrderPipe)?;
+    }
+    let make = |mode| -> Result<std::process::Command, LaunchFailure> {
         let mut command = for_runtime(prepare(info, &[info], task, context, mode)?, info, context, false)?;
         if let Some(reports) = &reports {
             command.stdin(duplicate(reports)?);
         }
-        if task.details.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some() {
+        if has_terminal && spawner.is_none() {
             process::give_terminal(&mut command);
         }
         if let TaskOutput::Files { stdout, stderr } = &context.output {
@@ -100,7 +136,10 @@ pub(super) fn launch(
         place.apply(&mut command).map_err(LaunchFailure::Output)?;
         Ok(command)
     };
-    let started = start(make, info, context)?;
+    let started = match spawner {
+        Some(socket) => start_by_spawner(socket, make(ExecMode::Direct)?, info, context, has_terminal)?,
+        None => start(make, info, context)?,
+    };
     Ok(LaunchedProcess { docker, server, ..started })
 }
 
@@ -112,9 +151,7 @@ fn for_runtime(
     joins: bool,
 ) -> Result<std::process::Command, LaunchFailure> {
     let TaskRuntime::Docker { proxy, container } = &context.runtime else { return Ok(command) };
-    let text = |text: &OsStr| text.to_string_lossy().into_owned();
-    let environment =
-        command.get_envs().filter_map(|(name, value)| Some((text(name), text(value?)))).collect();
+    let environment = environment_of(&command);
     let request =
         ProxyRequest { container: container.clone(), joins, command: info.command.clone(), environment };
     docker::proxy_command(proxy, &request)
@@ -137,7 +174,7 @@ pub(crate) fn launch_check(
     }
     let as_task = CommandInfo { user: info.user.clone().or_else(|| own_user.cloned()), ..info.clone() };
     let variables: Vec<&CommandInfo> = task.command.iter().chain([info]).collect();
-    let make = |mode| {
+    let make = |mode| -> Result<std::process::Command, LaunchFailure> {
         let mut command =
             for_runtime(prepare(&as_task, &variables, task, context, mode)?, info, context, true)?;
         command.env(mark.0, &mark.1);
@@ -151,7 +188,10 @@ pub(crate) fn launch_check(
         };
         Ok(command)
     };
-    start(make, info, context)
+    match context.spawner_for(task) {
+        Some(socket) => start_by_spawner(socket, make(ExecMode::Direct)?, info, context, false),
+        None => start(make, info, context),
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -266,6 +306,33 @@ fn duplicate(file: &File) -> Result<File, LaunchFailure> {
     file.try_clone().map_err(LaunchFailure::Output)
 }
 
+fn start_by_spawner(
+    socket: &UnixStream,
+    command: std::process::Command,
+    info: &CommandInfo,
+    context: &LaunchContext,
+    has_terminal: bool,
+) -> Result<LaunchedProcess, LaunchFailure> {
+    let program = text(command.get_program());
+    let request = SpawnRequest {
+        command: info.command.clone(),
+        environment: environment_of(&command),
+        directory: command.get_current_dir().map(|path| text(path.as_os_str())),
+        has_terminal,
+    };
+    let spawned = spawner::spawn(socket, command, &request)
+        .map_err(|source| LaunchFailure::Execute { program, source })?;
+    Ok(LaunchedProcess::new(spawned, None, context))
+}
+
+fn text(text: &OsStr) -> String {
+    text.to_string_lossy().into_owned()
+}
+
+fn environment_of(command: &std::process::Command) -> Vec<(String, String)> {
+    command.get_envs().filter_map(|(name, value)| Some((text(name), text(value?)))).collect()
+}
+
 fn start(
     make: impl Fn(ExecMode) -> Result<std::process::Command, LaunchFailure>,
     info: &CommandInfo,
@@ -285,9 +352,11 @@ fn start(
     if matches!(&spawned, Ok(Err(error)) if process::is_unknown_format(error)) {
         spawned = spawn(ExecMode::Shell);
     }
-    let child = spawned?.map_err(|source| LaunchFailure::Execute { program: program.to_owned(), source })?;
+    let mut child =
+        spawned?.map_err(|source| LaunchFailure::Execute { program: program.to_owned(), source })?;
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).ok_or(LaunchFailure::NoProcessId)?;
-    Ok(LaunchedProcess { child, pid, docker: None, server: None, _awaited: context.awaited.add(pid) })
+    let spawned = SpawnedChild { pid, stdout: child.stdout.take(), stderr: child.stderr.take() };
+    Ok(LaunchedProcess::new(spawned, Some(child), context))
 }
 
 #[cfg(test)]

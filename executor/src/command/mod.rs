@@ -27,6 +27,7 @@ pub(crate) mod launch;
 mod output_files;
 pub(crate) mod runner;
 pub(crate) mod setup;
+mod spawner;
 mod step_server;
 #[cfg(test)]
 mod tests;
@@ -106,6 +107,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
         output: config.output,
         awaited: AwaitedChildren::default(),
         runtime: TaskRuntime::Host,
+        spawner: None,
     };
     let transport = Transport::SharedNode(node.clone());
     let (executor, run) = prepare(transport, node.clock().clone(), config.session, context, scope);
@@ -123,12 +125,14 @@ pub struct ProcessContext {
     pub pipe: Option<UnixStream>,
     /// A socket to which a restarted agent connects, for executors that cannot reach the agent's address.
     pub listener: Option<UnixListener>,
+    /// A socket to the process that starts the command as process 1, and the checks beside it.
+    pub spawner: Option<UnixStream>,
 }
 
 impl ProcessContext {
     /// Returns the environment of this process, without a socket.
     pub fn current() -> Self {
-        Self { environment: std::env::vars().collect(), pipe: None, listener: None }
+        Self { environment: std::env::vars().collect(), pipe: None, listener: None, spawner: None }
     }
 }
 
@@ -146,7 +150,7 @@ pub fn main(context: ProcessContext) -> u8 {
 }
 
 fn run(context: ProcessContext) -> Result<(), ExecutorFailure> {
-    let ProcessContext { mut environment, pipe, listener } = context;
+    let ProcessContext { mut environment, pipe, listener, spawner } = context;
     let variable =
         |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
     let session = SessionConfig::from_variables(variable, seed())?;
@@ -162,6 +166,7 @@ fn run(context: ProcessContext) -> Result<(), ExecutorFailure> {
         output: TaskOutput::Inherited,
         awaited: awaited.clone(),
         runtime,
+        spawner,
     };
     let work = async {
         let orphans = awaited.reap_orphans();

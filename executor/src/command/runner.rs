@@ -199,7 +199,7 @@ impl Runner {
             let destroyed = task.is_destroyed();
             let event = tokio::select! {
                 biased;
-                status = task.process.child.wait() => Event::Exited(status),
+                status = task.process.wait() => Event::Exited(status),
                 () = self.destroy.notified(), if !destroyed => Event::Destroy,
                 callback = self.callbacks.recv(), if !task.shutting_down => Event::Callback(callback),
                 () = async { clock.sleep_until(timer.expect("checked by the guard")).await },

@@ -57,7 +57,7 @@ pub fn main(context: ProcessContext, agent_directory: OwnedFd) -> u8 {
 }
 
 async fn run(context: ProcessContext, agent_directory: OwnedFd) -> Result<(), ExecutorFailure> {
-    let ProcessContext { mut environment, pipe, listener } = context;
+    let ProcessContext { mut environment, pipe, listener, .. } = context;
     let variable =
         |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
     let config = SessionConfig::from_variables(variable, seed())?;

@@ -57,8 +57,8 @@ fn launch(arguments: &[OsString]) -> Result<ExitCode> {
         [mode] if mode == "docker" => agent::containerizer::docker::proxy_main(),
         [mode] if mode == "oci" => agent::launch::oci::proxy_main(),
         _ => agent::launch::launch_main(
-            |CommandExecutorArgs { environment, pipe, listener, agent_directory }| {
-                let context = ProcessContext { environment, pipe, listener };
+            |CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner }| {
+                let context = ProcessContext { environment, pipe, listener, spawner };
                 match agent_directory {
                     Some(directory) => executor::pod::main(context, directory),
                     None => executor::command::main(context),

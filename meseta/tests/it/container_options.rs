@@ -34,3 +34,15 @@ fn volumes_are_filled_and_shared_on_an_agent_without_root() {
 fn stop_signal_reaches_only_the_first_process_with_the_defaults_of_docker() {
     run(include_str!("container_options/stop.sh"), "root");
 }
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn command_is_process_1_with_the_defaults_of_docker() {
+    run(include_str!("container_options/process_1.sh"), "root");
+}
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn command_is_process_1_on_an_agent_without_root() {
+    run(include_str!("container_options/process_1.sh"), "nobody");
+}

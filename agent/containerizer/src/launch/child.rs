@@ -28,7 +28,7 @@ use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::files::{self, with_executor_socket};
 use crate::host::{os, syscalls};
-use crate::plan::LaunchSpec;
+use crate::plan::{LaunchPlan, LaunchSpec};
 
 /// Maximum size of a launch specification, in bytes. Larger than the arguments and environment that the
 /// kernel accepts. Not in Mesos.
@@ -60,6 +60,8 @@ pub(super) struct PreparedContainer {
     has_runtime: bool,
     /// Opened before a mount could hide it.
     pub(super) agent_directory: Option<OwnedFd>,
+    /// The socket to the spawner, once that runs.
+    pub(super) spawner: Option<UnixStream>,
 }
 
 /// Performs all steps of the launch that need the agent's privileges.
@@ -125,7 +127,7 @@ pub(super) fn prepare(
     } else if let Some(pipes) = &surroundings.pipes {
         pipes.show_in_proc().map_err(LaunchError::Streams)?;
     }
-    Ok(PreparedContainer { spec, user, confinement, listener, has_runtime, agent_directory })
+    Ok(PreparedContainer { spec, user, confinement, listener, has_runtime, agent_directory, spawner: None })
 }
 
 pub(super) fn join_cgroups(cgroups: &[PathBuf]) -> Result<(), LaunchError> {
@@ -154,6 +156,22 @@ impl PreparedContainer {
                 adopts_orphans.then(|| Init::Subreaper { own_mounts: plan.needs_mount_namespace() })
             }
         }
+    }
+
+    pub(super) fn plan(&self) -> &LaunchPlan {
+        &self.spec.plan
+    }
+
+    /// Reports whether this process becomes a command executor whose command must be process 1.
+    pub(super) fn needs_spawner(&self) -> bool {
+        let plan = self.plan();
+        let is_command_executor = self.spec.command.is_none() && self.agent_directory.is_none();
+        plan.tuning.command_is_init && plan.root.is_some() && is_command_executor && !self.has_runtime
+    }
+
+    /// Gives up the agent's privileges in a process beside the executor.
+    pub(super) fn confine(self) -> Result<(), LaunchError> {
+        Ok(credentials::apply(&self.spec.plan, self.user, self.confinement)?)
     }
 
     /// Gives up the agent's privileges. Returns the last step of the launch.

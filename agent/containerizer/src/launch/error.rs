@@ -35,6 +35,8 @@ pub(super) enum LaunchError {
     Listen(io::Error),
     #[error("cannot fork the executor: {0}")]
     Fork(io::Error),
+    #[error("{0}")]
+    Spawner(String),
     #[error("cannot execute '{program}': {source}")]
     Exec { program: String, source: io::Error },
 }

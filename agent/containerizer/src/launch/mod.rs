@@ -28,7 +28,7 @@
 //! stays as the init process ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
 //!
 //! In a container with an image, it enters that ([`root`]) before it takes on the user, and ends with a user namespace
-//! and a filter of system calls ([`confinement`], [`seccomp`]).
+//! and a filter of system calls ([`confinement`], [`seccomp`]). A command that must be process 1 needs a [`spawner`].
 //!
 //! The process does not request a signal for the exit of its parent (`PR_SET_PDEATHSIG`). The kernel sends
 //! that signal when the *thread* that forked the process exits, and threads of the agent come and go.
@@ -51,6 +51,7 @@ pub(crate) mod seccomp;
 mod secret_file;
 pub(crate) mod server;
 mod session;
+pub(crate) mod spawner;
 pub(crate) mod switchboard;
 pub(crate) mod zygote;
 
@@ -81,6 +82,8 @@ pub struct CommandExecutorArgs {
     pub listener: Option<UnixListener>,
     /// The directory with the agent's socket. If it is set, the default executor must run instead.
     pub agent_directory: Option<OwnedFd>,
+    /// Socket to the process that starts the command as process 1, if the task asks for that.
+    pub spawner: Option<UnixStream>,
 }
 
 /// Body of the launcher's `main`. Serves the agent at the other end of the standard input until the agent
@@ -108,7 +111,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     } else {
         monitor::fork(stream, pipes)
     };
-    let mut container = match child::prepare(&mut stream, null, surroundings) {
+    let container = match child::prepare(&mut stream, null, surroundings) {
         Ok(container) => container,
         Err(error) => return fail(stream, &outcome, error),
     };
@@ -126,13 +129,23 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     }
     // The executor must not find the mounts of the agent.
     drop(mounts);
+    let mut container = match spawner::start(container) {
+        Ok(container) => container,
+        Err(error) => return fail(stream, &outcome, error),
+    };
+    let spawner = container.spawner.take();
     let agent_directory = container.agent_directory.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
             drop(outcome);
             let pipe = pipe.then_some(stream);
-            let status =
-                command_executor(CommandExecutorArgs { environment, pipe, listener, agent_directory });
+            let status = command_executor(CommandExecutorArgs {
+                environment,
+                pipe,
+                listener,
+                agent_directory,
+                spawner,
+            });
             // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
             syscalls::exit(status);
         }

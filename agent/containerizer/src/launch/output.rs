@@ -5,6 +5,7 @@
 //!
 //! Process 1 of an image is a part of Meseta, whose descriptors the kernel hides from the task. So the pipes of such a
 //! container are FIFOs in a small file system, which is mounted over `/proc/1/fd` and has nothing else.
+//! A command that is process 1 itself has another `/proc`, which shows its real descriptors.
 
 use std::fs::{File, Permissions};
 use std::io;

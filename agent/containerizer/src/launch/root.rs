@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path};
 
 use linux::task_dir::{Create, Mounts, TaskDir, TaskFile};
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
@@ -387,6 +387,25 @@ fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
         mode if mode & 0o055 == 0o055 => Ok(()),
         mode => fs::set_permissions(&cgroup, fs::Permissions::from_mode(mode | 0o055)),
     }
+}
+
+/// Replaces `/proc` by one for the PID namespace of this process, with the same protected paths. No task may run yet.
+pub(super) fn replace_proc(plan: &LaunchPlan) -> io::Result<()> {
+    let protected = READ_ONLY.iter().chain(&MASKED_FILES).chain(&MASKED_DIRECTORIES);
+    let mut covers = Vec::new();
+    for name in protected.filter(|name| !plan.tuning.privileged && !name.starts_with('/')) {
+        let path = format!("/proc/{name}");
+        match files::locate(Path::new(&path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            cover => covers.push((syscalls::clone_mount(cover?.as_fd())?, path)),
+        }
+    }
+    let proc = NewFileSystem::open(c"proc")?;
+    proc.set(c"source", Some(c"proc"))?;
+    let proc = proc.mount(MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC)?;
+    umount2("/proc", MntFlags::MNT_DETACH)?;
+    attach_at(&proc, "/proc")?;
+    covers.iter().try_for_each(|(cover, path)| attach_at(cover, path))
 }
 
 /// Mounts `/proc`, and with `masks` protects parts of it and of `/sys`. Changes the working directory.

@@ -131,6 +131,8 @@ pub struct KernelTuning {
     pub privileged: bool,
     /// Whether all users of the container can read its secret files.
     pub public_secrets: bool,
+    /// Whether the command of the task is process 1 of a PID namespace below that of its executor.
+    pub command_is_init: bool,
 }
 
 /// New namespaces of a container.

@@ -116,6 +116,7 @@ impl Provisioner {
             owns_network: provision.owns_network(),
             privileged: options.privileged,
             public_secrets: options.docker_defaults,
+            command_is_init: options.docker_defaults && !options.init && plan.namespaces.pid,
         };
         self.change_capabilities(options, plan)
     }

@@ -60,6 +60,7 @@ impl TestRunner {
             destroy: destroy.clone(),
             clock,
             context: Arc::new(LaunchContext {
+                spawner: None,
                 runtime: Default::default(),
                 environment,
                 sandbox: Some(sandbox.path().to_owned()),

@@ -65,9 +65,7 @@ impl ComposeService<'_> {
         }
         self.read_capabilities();
         self.read_security_options();
-        if key.get("init").boolean() == Some(false) {
-            key.get("init").warn("has no effect: every container has an init process");
-        }
+        self.job.runtime.init = key.get("init").is_true();
         key.without_effect(
             &["cgroup", "cgroup_parent", "userns_mode", "uts"],
             "the agent chooses the cgroups and these namespaces",

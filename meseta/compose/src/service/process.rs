@@ -93,9 +93,6 @@ impl ComposeService<'_> {
         if name.starts_with(['/', ':']) || name.ends_with(['/', ':', '@']) {
             image.refuse(&format!("has the incomplete name '{name}': set its variables"));
         }
-        if name.split('/').any(|part| part == "linuxserver") {
-            image.warn("probably cannot start, because s6-overlay must be process 1: choose another image, or start its program with 'entrypoint'");
-        }
         let policy = self.key.get("pull_policy");
         match policy.text() {
             None | Some("missing" | "if_not_present" | "build") => {}

@@ -128,7 +128,6 @@ fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
 #[test]
 fn images_that_cannot_start_are_named() {
     assert_refused("services: {a: {image: 'shop:$EMPTY'}}", "image' has the incomplete name 'shop:'");
-    assert_warned("services: {a: {image: lscr.io/linuxserver/plex}}", "must be process 1");
 }
 
 #[test]

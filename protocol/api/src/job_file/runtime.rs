@@ -27,6 +27,10 @@ pub struct RuntimeSpec {
     /// missing host paths are created.
     #[serde(skip_serializing_if = "is_default")]
     pub docker_defaults: bool,
+    /// Run the command below an init process that reaps orphans, as every job without `docker_defaults` does. With
+    /// `docker_defaults` alone, the command is process 1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub init: bool,
     /// The user inside the image, as "USER" or "UID:GID". Unlike the job's `user`, it needs no account on the agents.
     #[serde(skip_serializing_if = "is_default")]
     pub image_user: Option<String>,
@@ -116,6 +120,7 @@ impl RuntimeSpec {
         let signal = self.stop_signal.as_ref().and_then(|name| name.parse::<TaskSignal>().ok());
         ContainerOptions {
             docker_defaults: self.docker_defaults,
+            init: self.init,
             privileged: self.privileged,
             cap_add: self.cap_add.clone(),
             cap_drop: self.cap_drop.clone(),

@@ -19,6 +19,7 @@ use crate::host::context::During;
 use crate::host::volumes::volume_paths;
 use crate::isolation::links;
 use crate::launch::init::command_of;
+use crate::launch::spawner::inner_init;
 use crate::plan::{Confinement, ContainerSpec, LaunchPlan, LaunchSpec, Mount};
 
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -34,9 +35,15 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
 }
 
 /// Returns the process whose namespaces the children of a container join. The command may have moved into namespaces of its
-/// own, but the first process of a PID namespace is Meseta's, and stays in those that the agent has created.
+/// own, but the first process of a PID namespace is Meseta's, and stays in those that the agent has created. If the
+/// command is process 1, only it has the right `/proc`, and the launcher's check of the mounts' owner is the protection.
 pub(super) fn namespace_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
     let entry = entry_process(inner, record)?;
+    if record.heritage.as_ref()?.plan.tuning.command_is_init
+        && let Some(command) = inner_init(entry)
+    {
+        return Some(command);
+    }
     Some(if record.heritage.as_ref()?.has_pid_namespace { record.first_process() } else { entry })
 }
 
@@ -207,7 +214,7 @@ fn task_volumes(spec: &ContainerSpec) -> Vec<PathBuf> {
 }
 
 fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
-    LaunchPlan {
+    let mut shared = LaunchPlan {
         cgroups: plan.cgroups.clone(),
         oom_score_adjustment: plan.oom_score_adjustment,
         rlimits: plan.rlimits.clone(),
@@ -217,7 +224,10 @@ fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
         no_new_privileges: plan.no_new_privileges,
         confinement: Confinement { user_namespace: None, ..plan.confinement.clone() },
         ..LaunchPlan::default()
-    }
+    };
+    shared.tuning.command_is_init =
+        plan.tuning.command_is_init && plan.root.is_some() && plan.runtime.is_none();
+    shared
 }
 
 /// Returns the mounts of a container that its children get too. Each has a private `/tmp` of its own.
