@@ -28,7 +28,7 @@ pub(super) enum SeedNotice {
     Database(OsString),
     #[error("gets none of your edits: {0}")]
     Unlisted(io::Error),
-    #[error("keeps the files that you have deleted, such as {0:?}; remove them with 'meseta exec'")]
+    #[error("keeps the files that your upload no longer has, such as {0:?}")]
     Kept(OsString),
 }
 
