@@ -5,7 +5,7 @@
 //!
 //! Process 1 of an image is a part of Meseta, whose descriptors the kernel hides from the task. So the pipes of such a
 //! container are FIFOs in a small file system, which is mounted over `/proc/1/fd` and has nothing else.
-//! A command that is process 1 itself has another `/proc`, which shows its real descriptors.
+//! A command that is process 1 itself gets plain pipes, because its descriptors would appear as links to themselves.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -51,7 +51,8 @@ struct Pipe {
 impl OutputPipes {
     /// Creates the pipes for a container with this plan.
     pub(crate) fn create(plan: &LaunchPlan) -> io::Result<Self> {
-        let names = (plan.root.is_some() && plan.namespaces.pid).then(create_file_system).transpose()?;
+        let needs_names = plan.root.is_some() && plan.namespaces.pid && !plan.tuning.command_is_init;
+        let names = needs_names.then(create_file_system).transpose()?;
         let stdout = Pipe::create(names.as_ref(), "1")?;
         let stderr = Pipe::create(names.as_ref(), "2")?;
         Ok(Self {

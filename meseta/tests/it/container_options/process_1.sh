@@ -2,7 +2,7 @@
 rights='grep -E "^(Cap|NoNew|Seccomp|Uid|Gid|Groups|Umask|SigBlk)" /proc/self/status
     grep " /proc/[a-z]" /proc/mounts | cut -d " " -f 2-4 | sort
     ls /proc/self/fd'
-job first "exec 2>/dev/null; test \$\$ = 1; $rights" </dev/null
+job first "exec 2>/dev/null; test \$\$ = 1; readlink /proc/1/fd/1 | grep -q ^pipe:; $rights" </dev/null
 job second "exec 2>/dev/null; test \$\$ != 1; $rights" <<<'runtime.init = true'
 meseta logs shop/first | grep '/proc/sys proc ro'
 diff <(meseta logs shop/first | sort) <(meseta logs shop/second | sort)
