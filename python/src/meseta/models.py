@@ -11,6 +11,20 @@ from typing import Annotated, Any, Literal, TypeAlias
 from meseta._model import OPEN_ENUM, ClosedModel, Model
 
 
+class AcmeSpec(ClosedModel):
+    """A certificate authority with the ACME protocol, such as Let's Encrypt."""
+
+    email: str | None = None
+    """The contact address of the account."""
+
+    server: str | None = None
+    """Required. The URL of the server's directory."""
+
+    trusted_roots: str | None = None
+    """The certificates with which to verify the server, in PEM format. Default: those of the master's
+    host."""
+
+
 class AddUser(ClosedModel):
     """Creates or updates a user, or restores a removed user."""
 
@@ -187,6 +201,45 @@ class AuthorityStatus(Model):
     """The time this authority replaced the previous one."""
 
 
+TextOrNumber: TypeAlias = int | str | float
+
+
+class AutoscaleSpec(ClosedModel):
+    """The bounds and targets by which a service scales. With several targets, the one that needs the most
+    instances decides."""
+
+    cpu_percent: int | None = None
+    """The target for the CPU use of an instance, as a percentage of its `resources.cpus`."""
+
+    gpu_percent: int | None = None
+    """The target for the utilization of an instance's GPUs, as a percentage."""
+
+    max: int | None = None
+    """Required. The highest number of instances."""
+
+    min: int | None = None
+    """The lowest number of instances. With 0, the service sleeps while it gets no requests through the
+    ingress."""
+
+    open_requests: int | None = None
+    """The target for the requests and streams that an instance serves at the same time."""
+
+    requests_per_second: TextOrNumber | None = None
+    """The target for the requests per second that the ingress sends to an instance."""
+
+    scale_down_after: TextOrNumber | None = None
+    """How long the load must stay low before instances are removed, or the service goes to sleep."""
+
+    scale_up_after: TextOrNumber | None = None
+    """How long the load must stay high before instances are added."""
+
+    start_timeout: TextOrNumber | None = None
+    """With `min = 0`: how long a request waits at the ingress for an instance to become ready."""
+
+    tolerance_percent: int | None = None
+    """The percentage by which the load may differ from a target before the service scales."""
+
+
 class BackupKeyFile(Model):
     """The keys that decrypt a cluster's backups."""
 
@@ -243,6 +296,57 @@ class BackupStatus(Model):
     """The URL that the leader uploads backups to."""
 
 
+CommandLine: TypeAlias = str | Sequence[str]
+"""A shell command, or a program with its arguments."""
+
+
+class TaskSize(ClosedModel):
+    """The resources that a task requests."""
+
+    cpus: TextOrNumber | None = None
+    """Number of CPUs, such as 0.5. A batch job with GPUs that leaves this out gets a part of the agent for
+    each GPU."""
+
+    custom: Mapping[str, TextOrNumber] | None = None
+    """Custom resources to request. Maps each resource name to an amount."""
+
+    disk: TextOrNumber | None = None
+    """Disk space for the sandbox."""
+
+    gpu_mem: TextOrNumber | None = None
+    """The minimum memory of each GPU, or of the requested part of a GPU, such as "40GB"."""
+
+    gpu_type: TextOrNumber | None = None
+    """The model of the GPUs, such as "a100", or "a100|h100" for either. Default: any model."""
+
+    gpus: float | None = None
+    """Number of GPUs, or a part of one GPU, such as 0.25."""
+
+    mem: TextOrNumber | None = None
+    """Memory, such as "2GB". A plain number means megabytes. A batch job that leaves this out gets a part of
+    the agent for each GPU, or for each CPU if it has steps or a shared or uploaded workplace."""
+
+
+class BeforeUpdate(ClosedModel):
+    """A task that must succeed before a new version of a service starts, such as a database migration. It has
+    the image, the environment, the secrets, the files and the network of the new version."""
+
+    command: CommandLine | None = None
+    """Required. A shell command, or a program and its arguments as a list."""
+
+    env: Mapping[str, str] | None = None
+    """Environment variables to set in addition to those of the service."""
+
+    resources: TaskSize | None = None
+    """Resources to allocate to the task. Default: those of one instance."""
+
+    retries: int | None = None
+    """How many times to retry the task if it fails."""
+
+    time_limit: TextOrNumber | None = None
+    """Kill the task once it has run for this long. Default: the deadline of the update."""
+
+
 class CertificatePeriod(Model):
     """The period in which a certificate is valid."""
 
@@ -251,6 +355,10 @@ class CertificatePeriod(Model):
 
     until: float
     """The end of the period."""
+
+
+ChangeReaction: TypeAlias = Annotated[Literal["update", "ignore", "rewrite", "SIGHUP", "SIGUSR1", "SIGUSR2"], OPEN_ENUM]
+"""The reaction of a service to a change of its files, or of their secrets and addresses."""
 
 
 class JobActionScaleScale(Model):
@@ -441,12 +549,9 @@ class ChangeTeam(ClosedModel):
     """Entries to remove. Each must exist. Members and groups are removed regardless of access level."""
 
 
-TextOrNumber: TypeAlias = int | str | float
-
-
 class CheckSpec(ClosedModel):
-    """A check that probes the task. If you set none of `http`, `https`, `grpc` or `command`, the check tries
-    to open a TCP connection."""
+    """A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the
+    check tries to open a TCP connection."""
 
     command: str | None = None
     """A shell command that must exit with 0."""
@@ -476,11 +581,20 @@ class CheckSpec(ClosedModel):
     port: TextOrNumber | None = None
     """The name of one of the job's ports, or a number. Default: the first port."""
 
+    program: Sequence[str] | None = None
+    """Like `command`, but a program and its arguments as a list, for images that have no shell."""
+
     statuses: Sequence[int] | None = None
     """Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399."""
 
     timeout: TextOrNumber | None = None
     """How long a probe may take before it counts as failed."""
+
+    tolerated_failures: int | None = None
+    """Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0."""
+
+    unready_interval: TextOrNumber | None = None
+    """Readiness checks: time between probes while the task is not ready. Default: the same as `interval`."""
 
 
 class ChunkList(Model):
@@ -557,10 +671,6 @@ class ClusterPage(Model):
 
     used_by_others: Mapping[str, Any]
     """The resources that other frameworks use in each role that has a quota."""
-
-
-CommandLine: TypeAlias = str | Sequence[str]
-"""A shell command, or a program with its arguments."""
 
 
 class Confirmation(ClosedModel):
@@ -756,6 +866,16 @@ class DaemonSurvey(Model):
 
 DifferenceKind: TypeAlias = Annotated[Literal["agent", "framework", "team", "job", "task", "volume"], OPEN_ENUM]
 """The kind of object that differs between the restored state and the running cluster."""
+
+
+class DiscoverySpec(ClosedModel):
+    """The names of a service in the network "cluster", and the teams that may reach it."""
+
+    aliases: Sequence[str] | None = None
+    """Further names under which the jobs of the same application reach the service."""
+
+    open_to: Sequence[str] | None = None
+    """Other teams whose containers may connect to the service, or "*" for all teams."""
 
 
 class DockerSpec(ClosedModel):
@@ -1161,6 +1281,19 @@ class ImageList(Model):
     """One entry for each name."""
 
 
+class IngressSpec(ClosedModel):
+    """The settings of the ingress. A change of them restarts no task."""
+
+    acme: AcmeSpec | None = None
+    """The server that issues certificates. Default: the cluster's own authority issues them."""
+
+    http_port: int | None = None
+    """The port for HTTP. Default: 80, or 8080 on an agent that may not open port 80."""
+
+    https_port: int | None = None
+    """The port for HTTPS. Default: 443, or 8443 on an agent that may not open port 443."""
+
+
 class IssuedTicket(Model):
     """A new ticket."""
 
@@ -1422,6 +1555,37 @@ class JobDetails(JobSummary):
     """The retained versions, oldest first."""
 
 
+class JobFileEntry(ClosedModel):
+    """A file that each task gets. Set exactly one of `content`, `source` and `secret`."""
+
+    content: str | None = None
+    """The text of the file."""
+
+    gid: int | None = None
+    """The numeric group of the file in the image. Default: the group of the task's user."""
+
+    mode: str | None = None
+    """The permissions in octal, such as "600" or "755". Default: "444"."""
+
+    path: str | None = None
+    """Required. A path in the sandbox, or an absolute path in the job's image."""
+
+    secret: str | None = None
+    """The name of a secret whose value is the content."""
+
+    source: str | None = None
+    """A local text file, relative to the job file. The command line sends it as `content`."""
+
+    template: bool | None = None
+    """Render the text as a Jinja template, which can use secrets, variables and the addresses of services."""
+
+    uid: int | None = None
+    """The numeric owner of the file in the image. Default: the task's user."""
+
+    variables: Mapping[str, str] | None = None
+    """Values that the template reads as var.NAME. An application adds its own variables."""
+
+
 class JobList(Model):
     """A page of jobs visible to the client. Runs of scheduled jobs are not included."""
 
@@ -1639,6 +1803,37 @@ class NotifyRule(ClosedModel):
     the URL from a secret, replace it with "secret:NAME"."""
 
 
+class RouteSpec(ClosedModel):
+    """The host names and paths under which the ingress serves a port."""
+
+    certificate: str | None = None
+    """The source of the certificates: "acme", "cluster" (the cluster's own authority), "secret:NAME" (a
+    secret with the chain and the key in PEM format), or "none" for plain HTTP. Default: "acme" if the ingress
+    has an ACME server, and otherwise "cluster"."""
+
+    drain_timeout: TextOrNumber | None = None
+    """How long an instance that is being replaced may finish its open requests and streams. Default: 1m."""
+
+    hosts: Sequence[str] | None = None
+    """Required. The host names, such as "shop.example.com"."""
+
+    hsts: bool | None = None
+    """Instruct browsers to use only HTTPS for these host names for the next six months."""
+
+    http2: bool | None = None
+    """Connect to the instances with HTTP/2 without TLS, as gRPC servers expect."""
+
+    paths: Sequence[str] | None = None
+    """The paths, such as "/api", each with everything below it. The longest matching path wins. Default:
+    "/"."""
+
+    redirect: bool | None = None
+    """Redirect HTTP requests to HTTPS. Default: true, unless the certificate is "none"."""
+
+    strip_path: bool | None = None
+    """Remove the matching path from each request, so that "/api/users" arrives as "/users"."""
+
+
 class PortSpec(ClosedModel):
     """A port allocated to a task."""
 
@@ -1651,14 +1846,24 @@ class PortSpec(ClosedModel):
     labels: Mapping[str, str] | None = None
     """Labels for service discovery."""
 
+    loopback: bool | None = None
+    """In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent."""
+
     name: str | None = None
     """The port's name, used in checks, environment variables and SRV records."""
+
+    on_host: bool | None = None
+    """In the network "cluster": also take any free port of the agent, as all ports in other networks do."""
 
     protocol: str | None = None
     """ "tcp" (the default), "udp" or "udp,tcp". """
 
+    route: RouteSpec | None = None
+    """Services: the host names and paths under which the ingress serves this port over HTTPS."""
+
     service_port: int | None = None
-    """The port that load balancers expose the service on. Default: a free port from 10000 to 20000."""
+    """The port that load balancers expose the service on. In the network "cluster", every agent serves a port
+    that you set here. Default: a free port from 10000 to 20000."""
 
 
 class QueueOptions(ClosedModel):
@@ -1691,36 +1896,16 @@ class QueueOptions(ClosedModel):
     """The host from which the job was submitted, for information."""
 
 
-class TaskSize(ClosedModel):
-    """The resources that a task requests."""
-
-    cpus: TextOrNumber | None = None
-    """Number of CPUs, such as 0.5. A batch job with GPUs that leaves this out gets a part of the agent for
-    each GPU."""
-
-    custom: Mapping[str, TextOrNumber] | None = None
-    """Custom resources to request. Maps each resource name to an amount."""
-
-    disk: TextOrNumber | None = None
-    """Disk space for the sandbox."""
-
-    gpu_mem: TextOrNumber | None = None
-    """The minimum memory of each GPU, or of the requested part of a GPU, such as "40GB"."""
-
-    gpu_type: TextOrNumber | None = None
-    """The model of the GPUs, such as "a100", or "a100|h100" for either. Default: any model."""
-
-    gpus: float | None = None
-    """Number of GPUs, or a part of one GPU, such as 0.25."""
-
-    mem: TextOrNumber | None = None
-    """Memory, such as "2GB". A plain number means megabytes. A batch job that leaves this out gets a part of
-    the agent for each GPU, or for each CPU if it has steps or a shared or uploaded workplace."""
+RestartCondition: TypeAlias = Annotated[Literal["exit", "failure"], OPEN_ENUM]
+"""The exits after which an instance of a service starts again."""
 
 
 class RestartPolicy(ClosedModel):
     """Controls how long Meseta waits before it restarts a failed task. By default, the delay doubles with
     each consecutive failure."""
+
+    attempts: int | None = None
+    """Services: give up on an instance that fails again after this many restarts. Default: no limit."""
 
     delay: TextOrNumber | None = None
     """Delay after the first failure."""
@@ -1730,6 +1915,77 @@ class RestartPolicy(ClosedModel):
 
     max_delay: TextOrNumber | None = None
     """Maximum delay. An instance that ran at least this long before failing is restarted immediately."""
+
+    on: RestartCondition | None = None
+    """Services: restart after every "exit" (the default), or only after a "failure"."""
+
+    window: TextOrNumber | None = None
+    """Services: the period in which the attempts are counted, from the first failure on. Default: until the
+    next update."""
+
+
+class RuntimeSpec(ClosedModel):
+    """Settings for the container of a job with an image."""
+
+    cap_add: Sequence[str] | None = None
+    """Additional capabilities, such as "NET_ADMIN". The team needs the right to each one."""
+
+    cap_drop: Sequence[str] | None = None
+    """Default capabilities to remove, or "ALL"."""
+
+    devices: Sequence[str] | None = None
+    """Device files of the agent or directories of them, each written as "PATH" or "HOST_PATH:PATH"."""
+
+    dns: Sequence[str] | None = None
+    """The addresses of the name servers to use instead of the agent's."""
+
+    dns_search: Sequence[str] | None = None
+    """The domains in which short names are searched."""
+
+    docker_defaults: bool | None = None
+    """Use Docker's defaults: only `limits` restrict CPU and memory, `args` replace the image's whole CMD, the
+    working directory is that of the image or "/", every user of the container can read its secret files, and
+    missing host paths are created."""
+
+    extra_hosts: Mapping[str, str] | None = None
+    """Additional entries of /etc/hosts. Maps each name to an address, or to "host-gateway" for that of the
+    agent."""
+
+    group_add: Sequence[str] | None = None
+    """Additional groups of the user, as numbers or as names in the image."""
+
+    host_ipc: bool | None = None
+    """Use the shared memory and the message queues of the host."""
+
+    host_pid: bool | None = None
+    """Show the processes of the host in the container."""
+
+    image_user: str | None = None
+    """The user inside the image, as "USER" or "UID:GID". Unlike the job's `user`, it needs no account on the
+    agents."""
+
+    pids_limit: int | None = None
+    """The maximum number of processes and threads."""
+
+    privileged: bool | None = None
+    """Give the container all rights of the host's root, and all devices."""
+
+    shm_size: TextOrNumber | None = None
+    """The size of /dev/shm, such as "256MB". Its content counts as memory of the task."""
+
+    stop_signal: str | None = None
+    """The signal that asks the task to stop, such as "SIGINT". Default: the image's STOPSIGNAL, or
+    SIGTERM."""
+
+    sysctls: Mapping[str, TextOrNumber] | None = None
+    """Kernel parameters of the container's own network and IPC namespaces, such as "net.core.somaxconn"."""
+
+    ulimits: Mapping[str, TextOrNumber] | None = None
+    """Limits of each process by name, such as nofile = 4096. Write "SOFT:HARD" for two values, and -1 for no
+    limit."""
+
+    unconfined: bool | None = None
+    """Allow the system calls that the default seccomp profile denies."""
 
 
 Missed: TypeAlias = Annotated[Literal["run_once", "skip"], OPEN_ENUM]
@@ -1793,7 +2049,8 @@ class VolumeLender(ClosedModel):
 
 
 class VolumeSpec(ClosedModel):
-    """A volume to mount. Set exactly one of `size`, `from`, `host_path`, `secret`, `shared` or `tmpfs`."""
+    """A volume to mount. Its source is one of `name`, `size`, `local`, `from`, `host_path`, `secret`,
+    `shared`, `scratch` and `tmpfs`."""
 
     from_: VolumeLender | None = None
     """Batch jobs: mount a persistent volume from another job in the same team, even while that job is
@@ -1801,6 +2058,18 @@ class VolumeSpec(ClosedModel):
 
     host_path: str | None = None
     """Mount this path from the agent's host."""
+
+    local: str | None = None
+    """Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the
+    directory is the first content of that volume."""
+
+    name: str | None = None
+    """Mount the persistent volume with this name, which all jobs of the application or group share. It is
+    created on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your
+    team."""
+
+    no_copy: bool | None = None
+    """Do not fill an empty named volume or scratch directory with the image's files at `path`."""
 
     path: str | None = None
     """Required. The mount point in the container. Relative paths are resolved against the sandbox."""
@@ -1812,6 +2081,9 @@ class VolumeSpec(ClosedModel):
     read_only: bool | None = None
     """Mount the volume read-only."""
 
+    scratch: bool | None = None
+    """Mount a directory on the disk that lasts as long as the task."""
+
     secret: str | None = None
     """Mount this secret as a file."""
 
@@ -1820,10 +2092,16 @@ class VolumeSpec(ClosedModel):
 
     size: TextOrNumber | None = None
     """Create a persistent volume of this size. Without a `profile`, the instance or run is then always placed
-    on the agent that holds its data."""
+    on the agent that holds its data. With `name` or `tmpfs`, this is the size of that volume instead."""
+
+    subpath: str | None = None
+    """Mount only this directory of the named volume."""
 
     tmpfs: bool | None = None
     """Mount an in-memory directory."""
+
+    upload: str | None = None
+    """The hash of the uploaded `local` files. The command line sets it; remove it to upload them again."""
 
 
 class Sidecar(ClosedModel):
@@ -1953,9 +2231,12 @@ class JobSpec(ClosedModel):
 
     after: Sequence[TextOrNumber] | None = None
     """Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
-    until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. In a batch job,
-    "started:JOB" waits for a start, "ok:42_3" for one array task, and "each:JOB" lets each array task wait
-    for the success of the task with the same index."""
+    until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. "started:JOB" waits for
+    a start. In a batch job, "ok:42_3" waits for one array task, and "each:JOB" lets each array task wait for
+    the success of the task with the same index."""
+
+    application: str | None = None
+    """The application that the job belongs to. 'meseta up' sets it."""
 
     args: Sequence[str] | None = None
     """Arguments to pass to the image's entrypoint. Use this instead of `command`."""
@@ -1963,6 +2244,13 @@ class JobSpec(ClosedModel):
     array: TextOrNumber | None = None
     """Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     task gets its index in MESETA_INDEX."""
+
+    autoscale: AutoscaleSpec | None = None
+    """Services: let the load decide the number of tasks. Use this instead of `instances`."""
+
+    before_update: BeforeUpdate | None = None
+    """Services: a task that must succeed before the first start and before each update, such as a
+    migration."""
 
     class_: str | None = None
     """Queue class. From highest to lowest priority: "service", "urgent", "normal" or "scavenger". Default:
@@ -1977,6 +2265,9 @@ class JobSpec(ClosedModel):
     cwd: str | None = None
     """Working directory on the agent. Default: the image's working directory, or the task's sandbox."""
 
+    discovery: DiscoverySpec | None = None
+    """Services in the network "cluster": further names, and other teams that may connect."""
+
     docker: DockerSpec | None = None
     """Run the image with the Docker daemon instead of the built-in container runtime."""
 
@@ -1987,11 +2278,18 @@ class JobSpec(ClosedModel):
     env: Mapping[str, str] | None = None
     """Environment variables to set."""
 
+    every_agent: bool | None = None
+    """Services: run one task on every agent that meets the constraints, including agents that join later.
+    These tasks stay on an agent that is drained."""
+
     extra_networks: Sequence[str] | None = None
     """Additional CNI networks to join. Port mappings apply only to the first network."""
 
     fetch: Sequence[FetchSpec] | None = None
     """Files to download into the sandbox."""
+
+    files: Sequence[JobFileEntry] | None = None
+    """Configuration files for each task. Their templates can use secrets, variables and addresses."""
 
     force_pull: bool | None = None
     """Check the tag for a newer build at each update and restart, even if the agent has the image."""
@@ -2006,6 +2304,9 @@ class JobSpec(ClosedModel):
     image: str | None = None
     """A container image, such as "nginx:1.27"."""
 
+    ingress: IngressSpec | None = None
+    """Marks the job that runs the ingress. 'meseta ingress start' sets this table."""
+
     instances: int | None = None
     """Services: the number of tasks. Default: 1."""
 
@@ -2013,7 +2314,7 @@ class JobSpec(ClosedModel):
     """Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services."""
 
     labels: Mapping[str, str] | None = None
-    """Labels to attach to each task. Labels that start with HAPROXY_ configure 'meseta lb'."""
+    """Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress."""
 
     limits: TaskLimits | None = None
     """Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
@@ -2023,7 +2324,8 @@ class JobSpec(ClosedModel):
     """The job's name (required). Use letters, digits, '-', '_' and '.', and separate groups with '/'."""
 
     network: str | None = None
-    """Network to join, such as "bridge". Default: the host network."""
+    """Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
+    network. Default: the host network."""
 
     nodes: int | None = None
     """Batch jobs: run on this many agents at once, with one task per agent. The tasks start together, and if
@@ -2031,6 +2333,9 @@ class JobSpec(ClosedModel):
 
     notify: Sequence[NotifyRule] | None = None
     """Webhooks and email addresses to notify about this job, in addition to the team's recipients."""
+
+    on_change: ChangeReaction | None = None
+    """Services: what to do when a file, a secret or an address in a template changes. Default: "update"."""
 
     ports: Sequence[PortSpec] | None = None
     """Ports to allocate to each task. The port numbers are passed in the environment variables PORT, PORT0,
@@ -2069,7 +2374,7 @@ class JobSpec(ClosedModel):
     """Resources to allocate to each task."""
 
     restart: RestartPolicy | None = None
-    """How long to wait before restarting a failed task."""
+    """How long to wait before restarting a failed task, and when to give up."""
 
     results: Sequence[str] | None = None
     """Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
@@ -2084,6 +2389,9 @@ class JobSpec(ClosedModel):
     role: str | None = None
     """The role (a named share of the cluster) to take resources from. Default: the team's role. An
     administrator's job defaults to "*", or to "jobs" if it has persistent volumes."""
+
+    runtime: RuntimeSpec | None = None
+    """Capabilities, kernel parameters, devices and other settings for the container of an image."""
 
     schedule: Schedule | None = None
     """Scheduled jobs: when the job runs."""
@@ -2104,7 +2412,7 @@ class JobSpec(ClosedModel):
 
     shutdown_delay: TextOrNumber | None = None
     """Services: how long to wait after removing a task from DNS and load balancers before sending it SIGTERM.
-    Default: 2s if the service has ports."""
+    Default: 2s if the service has ports, or is in the network "cluster"."""
 
     sidecars: Sequence[Sidecar] | None = None
     """Additional containers that run alongside each task, on the same agent and network."""
