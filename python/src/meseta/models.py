@@ -43,6 +43,10 @@ class AddUser(ClosedModel):
     """Shared teams to add the user to, with an access level for each."""
 
 
+AddressState: TypeAlias = Annotated[Literal["works", "pending", "broken"], OPEN_ENUM]
+"""Whether an address works."""
+
+
 class AgentCapacity(Model):
     """An agent's capacity and status, for frameworks that plan task placement ahead of time."""
 
@@ -69,6 +73,95 @@ class AgentCapacity(Model):
 
     used_by_others: Sequence[Mapping[str, Any]]
     """Resources used by other frameworks' tasks and executors."""
+
+
+AgentTie: TypeAlias = Annotated[Literal["volumes", "reservations", "queue"], OPEN_ENUM]
+"""A reason why an idle agent must not be removed."""
+
+
+class IdleAgent(Model):
+    """An agent without work."""
+
+    agent_id: str
+    """The ID of the agent."""
+
+    host: str
+    """The agent's host name."""
+
+    needed_for: AgentTie | None = None
+
+    since: float
+    """The end of the agent's last task, or the time at which the present leader first saw the agent."""
+
+
+JobId: TypeAlias = str
+"""A job name, such as `shop/web`, or the name of a scheduled job's run, such as `backup:3`. Outside the
+`default` team, names include the team: `shop/web@ml` and `backup@ml:3`."""
+
+
+class RequestedResources(Model):
+    """The resources that were allocated to a task and its sidecars."""
+
+    all: str
+    """All scalar resources, such as `cpus:1; mem:128; licenses:2`."""
+
+    cpus: float
+    """Number of CPUs."""
+
+    gpus: float
+    """Number of GPUs."""
+
+    mem: float
+    """Memory in megabytes."""
+
+
+class AgentNeed(Model):
+    """Tasks with the same requirements that wait only for room on an agent."""
+
+    constraints: Sequence[str]
+    """The placement constraints, as in the job file."""
+
+    exclusive: bool
+    """Whether each task needs an agent to itself."""
+
+    gpu_mem_bytes: int | None = None
+    """The minimum memory of each GPU, in bytes."""
+
+    gpu_type: str | None = None
+    """The model of the GPUs, as in the job file."""
+
+    job: JobId | None = None
+
+    nodes: int
+    """Number of tasks that start together, each on a different agent. It is 1 unless the job is a gang."""
+
+    partitions: Sequence[str]
+    """The agent must be in one of these partitions, unless the list is empty."""
+
+    ports: Sequence[int]
+    """The fixed host ports of each task."""
+
+    resources: RequestedResources
+    """The resources of one task."""
+
+    since: float
+    """The time since which the first job has started no task."""
+
+    tasks: int
+    """Number of tasks without room, as far as quotas and limits would let them start."""
+
+
+class AgentDemand(Model):
+    """The work that further agents could start, and the agents without work."""
+
+    idle: Sequence[IdleAgent]
+    """The connected agents that run nothing but the services for every agent."""
+
+    needs: Sequence[AgentNeed]
+    """The waiting tasks, grouped by their owners and requirements. The oldest 1,000 groups are listed."""
+
+    settling: bool
+    """Whether agents are still returning after a failover or a restore. Both lists are empty until then."""
 
 
 class MoveNotice(Model):
@@ -102,11 +195,6 @@ class AgentNotices(Model):
 
     quarantines: Sequence[QuarantineNotice]
     """Agents that jobs avoid because tasks keep failing to launch there."""
-
-
-JobId: TypeAlias = str
-"""A job name, such as `shop/web`, or the name of a scheduled job's run, such as `backup:3`. Outside the
-`default` team, names include the team: `shop/web@ml` and `backup@ml:3`."""
 
 
 PeriodKind: TypeAlias = Annotated[Literal["service", "batch", "frameworks", "reservation", "maintenance"], OPEN_ENUM]
@@ -173,6 +261,211 @@ class ApiError(Model):
 
     message: str
     """A human-readable message. Its wording may change in any version."""
+
+
+MemberEffect: TypeAlias = Annotated[Literal["started", "updated", "unchanged", "stopped", "removed"], OPEN_ENUM]
+"""The effect of a request on one job of an application."""
+
+
+class MemberChange(Model):
+    """A job of an application with the effect of a request."""
+
+    effect: MemberEffect
+    """The effect on the job."""
+
+    name: JobId
+    """The name of the job."""
+
+    version: int
+    """The version of the job after the request."""
+
+
+class QueuePlace(Model):
+    """The place of a waiting job in the queue."""
+
+    estimated_start: float | None = None
+    """Estimated start time of the next task, assuming that all tasks ahead of it run until their time limits.
+    Absent if any of them has no limit, or if the job cannot run on this cluster."""
+
+    position: int
+    """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
+    jobs."""
+
+    reserved: bool
+    """Whether agents are reserved for the job."""
+
+
+class JobPlan(Model):
+    """A preview of what submitting a job would change."""
+
+    changes: Sequence[str]
+    """The changed fields, with their old and new values."""
+
+    exists: bool
+    """Whether a job with this name is active."""
+
+    fits: bool
+    """Whether the cluster currently has room for all the tasks that the job would run at once."""
+
+    keep: int
+    """Number of tasks that would continue."""
+
+    message: str
+    """Why some tasks do not fit."""
+
+    name: JobId
+    """The name of the job."""
+
+    placements: Mapping[str, int]
+    """Number of new tasks that fit now, by host."""
+
+    queue: QueuePlace | None = None
+
+    start: int
+    """Number of tasks that would be started."""
+
+    stop: int
+    """Number of tasks that would be stopped."""
+
+
+class ApplicationPlan(Model):
+    """A preview of the changes to an application."""
+
+    jobs: Sequence[MemberChange]
+    """The effect on each job."""
+
+    missing_secrets: Sequence[str]
+    """Sentences about jobs whose secrets do not exist."""
+
+    name: JobId
+    """The name of the application."""
+
+    plans: Sequence[JobPlan]
+    """The details for the jobs that would start or change. Each plan counts the tasks of the earlier ones."""
+
+
+class ApplicationReceipt(Model):
+    """Confirms that a change of an application has been saved."""
+
+    jobs: Sequence[MemberChange]
+    """The effect on each job."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: Sequence[JobId]
+    """The named volumes that the application has after the request."""
+
+    warnings: Sequence[str]
+    """Sentences about jobs that cannot start on the present cluster, or about a likely mistake in the
+    team."""
+
+
+JobKind: TypeAlias = Annotated[Literal["service", "batch", "scheduled"], OPEN_ENUM]
+"""The type of a job."""
+
+
+JobState: TypeAlias = Annotated[Literal["pending", "running", "updating", "failing", "paused", "scheduled", "stopping", "succeeded", "failed", "stopped"], OPEN_ENUM]
+"""The current state of a job."""
+
+
+WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
+"""The reason why some of a job's tasks are not running yet."""
+
+
+class JobSummary(Model):
+    """A summary of a job. For a scheduled job, the counts are numbers of runs. For any other job, they are
+    numbers of tasks."""
+
+    attached: bool
+    """Whether the job was submitted with a lease."""
+
+    desired: int
+    """Number of instances, array tasks or nodes."""
+
+    ended_at: float | None = None
+    """For a finished job, the time its last task ended."""
+
+    exit_status: int
+    """The highest exit status among failed batch tasks. Tasks with no exit status of their own get one of the
+    codes listed in `meseta help run`."""
+
+    failed: int
+    """Number of tasks whose last attempt failed."""
+
+    failed_indices: str
+    """The indices of failed tasks, in the same syntax as a job's `array` field."""
+
+    healthy: int
+    """Number of running tasks that pass their checks."""
+
+    held: bool | None = None
+    """Whether the job is on hold. A held job starts no tasks until it is released."""
+
+    kind: JobKind
+    """The type of the job."""
+
+    message: str
+    """A human-readable explanation of why the job is waiting or has failed. Empty if there is none."""
+
+    name: JobId
+    """The name of the job."""
+
+    number: int | None = None
+    """The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers."""
+
+    overdue: bool
+    """Whether the current version of a service has missed its deadline."""
+
+    pending: int
+    """Number of tasks that have yet to run."""
+
+    queue: QueuePlace | None = None
+
+    running: int
+    """Number of running tasks."""
+
+    state: JobState
+    """The state of the job as a whole."""
+
+    submitted_at: float
+    """The time at which the job was created or restarted."""
+
+    submitter: str | None = None
+    """The principal that submitted the current version; absent for administrators."""
+
+    succeeded: int
+    """Number of tasks that have succeeded."""
+
+    team: str | None = None
+    """The team that owns the job."""
+
+    title: str | None = None
+    """The title of the job, if it has one."""
+
+    update_failure: str | None = None
+    """Why the service's last update failed. This remains set after an automatic rollback."""
+
+    user: str
+    """The user that the tasks run as."""
+
+    version: int
+    """The number of the current version."""
+
+    waiting: WaitReason | None = None
+
+
+class ApplicationStatus(Model):
+    """The state of an application."""
+
+    jobs: Sequence[JobSummary]
+    """Its jobs, in the order of their names."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: Sequence[JobId]
+    """Its named volumes, which remain after its jobs."""
 
 
 class AssignAttributes(ClosedModel):
@@ -345,6 +638,23 @@ class BeforeUpdate(ClosedModel):
 
     time_limit: TextOrNumber | None = None
     """Kill the task once it has run for this long. Default: the deadline of the update."""
+
+
+class CertificateBundle(Model):
+    """The certificates of all routes, with their private keys."""
+
+    acme_hosts: Sequence[str] | None = None
+    """The host names for which the copy answers ACME's HTTP challenges."""
+
+    entries: Mapping[str, str | None] | None = None
+    """The chain and the key in PEM format, by host name or by `:PORT`. For a name without a value, the copy
+    continues with its previous certificate."""
+
+    revision: int | None = None
+    """Changes whenever another field does."""
+
+    thumbprint: str | None = None
+    """The thumbprint of the ACME account, which is a part of each answer."""
 
 
 class CertificatePeriod(Model):
@@ -806,6 +1116,9 @@ class DaemonReport(Model):
     kernel: str | None = None
     """The kernel release."""
 
+    network_problems: Sequence[str] | None = None
+    """The parts of the network `cluster` that do not work on the agent's host, each with its remedy."""
+
     now: float | None = None
     """The time of the report, by the daemon's clock."""
 
@@ -888,28 +1201,18 @@ class DockerSpec(ClosedModel):
     """Run a privileged container."""
 
 
+class DownRequest(ClosedModel):
+    """Stops and removes all jobs of an application at once."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: bool | None = None
+    """Destroy the data in its persistent volumes."""
+
+
 Empty: TypeAlias = Mapping[str, Any]
 """Body of a request without parameters, or of a response without a result: `{}`."""
-
-
-JobKind: TypeAlias = Annotated[Literal["service", "batch", "scheduled"], OPEN_ENUM]
-"""The type of a job."""
-
-
-class RequestedResources(Model):
-    """The resources that were allocated to a task and its sidecars."""
-
-    all: str
-    """All scalar resources, such as `cpus:1; mem:128; licenses:2`."""
-
-    cpus: float
-    """Number of CPUs."""
-
-    gpus: float
-    """Number of GPUs."""
-
-    mem: float
-    """Memory in megabytes."""
 
 
 class MeasuredUse(Model):
@@ -1281,6 +1584,116 @@ class ImageList(Model):
     """One entry for each name."""
 
 
+class IngressCopy(Model):
+    """One copy of the ingress."""
+
+    host: str | None = None
+    """The host on which the copy runs."""
+
+    http_port: int | None = None
+    """The port on which the copy accepts HTTP, if that is open."""
+
+    https_port: int | None = None
+    """The port on which the copy accepts HTTPS, if that is open."""
+
+    name: str | None = None
+    """The ID of its task, or another unique name if the copy is no task."""
+
+    problem: str | None = None
+    """The reason why the copy cannot serve all routes."""
+
+    version: int | None = None
+    """The version of the ingress's job whose settings the copy has tried to apply; zero if the copy is no
+    task."""
+
+
+class IngressInstructions(Model):
+    """The leader's response to a report."""
+
+    certificates: CertificateBundle | None = None
+
+    http_port: int | None = None
+    """The port for HTTP, if the administrator has chosen one."""
+
+    https_port: int | None = None
+    """The port for HTTPS, if the administrator has chosen one."""
+
+    version: int | None = None
+    """The version of the ingress's job."""
+
+
+class ServedPort(Model):
+    """A port of a service at one copy of the ingress."""
+
+    index: int | None = None
+    """The position of the port in the job file."""
+
+    is_reachable: bool | None = None
+    """Whether at least one instance accepts connections from the copy."""
+
+    problem: str | None = None
+    """The reason why the service port is not open."""
+
+
+class ServedService(Model):
+    """A service at one copy of the ingress."""
+
+    ports: Sequence[ServedPort] | None = None
+    """The ports that the copy serves."""
+
+    version: int | None = None
+    """The version of the job whose routes are in effect."""
+
+
+class ServiceTraffic(Model):
+    """The recent requests for a service at one copy of the ingress. On a TCP port, a connection counts as a
+    request."""
+
+    job: JobId
+    """The name of the service."""
+
+    open_millis: int
+    """The average number of unfinished requests and streams, in thousandths."""
+
+    requests_per_minute: int
+    """The rate of new requests."""
+
+    waiting: int
+    """Number of connections that wait for an instance now."""
+
+
+class IngressReport(Model):
+    """The state that each copy sends to the leader about once a second."""
+
+    copy: IngressCopy | None = None
+    """The sender of the report."""
+
+    in_use: Sequence[str] | None = None
+    """The instances that can still get requests from this copy, or have open streams."""
+
+    rejected: Sequence[str] | None = None
+    """The names whose newest certificates HAProxy has rejected."""
+
+    revision: int | None = None
+    """The revision of the certificates that the copy has received."""
+
+    secured: Sequence[str] | None = None
+    """The names for which the copy presents a certificate."""
+
+    services: Mapping[str, ServedService] | None = None
+    """The services that the copy is configured for."""
+
+    traffic: Sequence[ServiceTraffic] | None = None
+    """The recent requests of the services that scale by them."""
+
+
+class IngressScaling(Model):
+    """Asks the ingress to count the requests of a service."""
+
+    start_timeout_ms: int | None = None
+    """How long a request waits for an instance, in milliseconds. Absent if the service never sleeps."""
+
+
 class IngressSpec(ClosedModel):
     """The settings of the ingress. A change of them restarts no task."""
 
@@ -1292,6 +1705,39 @@ class IngressSpec(ClosedModel):
 
     https_port: int | None = None
     """The port for HTTPS. Default: 443, or 8443 on an agent that may not open port 443."""
+
+
+class RouteAddress(Model):
+    """An address under which the ingress serves a job."""
+
+    job: JobId
+    """The service behind the address."""
+
+    message: str
+    """The reason why the address does not work, or details of its certificate."""
+
+    state: AddressState
+    """Whether requests reach the service."""
+
+    url: str
+    """The URL, such as `https://shop.example.com/api`. The host of a service port is `*`."""
+
+
+class IngressStatus(Model):
+    """The ingress with the addresses that the client may see."""
+
+    acme_server: str | None = None
+    """The URL of the ACME server, if there is one."""
+
+    addresses: Sequence[RouteAddress]
+    """The addresses of services."""
+
+    authority: str | None = None
+    """The certificate of the cluster's authority for routes, in PEM format. Absent while no copy has
+    reported."""
+
+    copies: Sequence[IngressCopy]
+    """The copies that have reported recently."""
 
 
 class IssuedTicket(Model):
@@ -1315,109 +1761,53 @@ class JobDefaults(Model):
     """The place in which a batch job works unless its submitter chooses another one."""
 
 
-class QueuePlace(Model):
-    """The place of a waiting job in the queue."""
+class ServiceReach(Model):
+    """The names and addresses under which containers reach a service."""
 
-    estimated_start: float | None = None
-    """Estimated start time of the next task, assuming that all tasks ahead of it run until their time limits.
-    Absent if any of them has no limit, or if the job cannot run on this cluster."""
+    names: Sequence[str]
+    """The short names within the service's application, followed by its full name."""
 
-    position: int
-    """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
-    jobs."""
+    vips: Sequence[str]
+    """The names or addresses of `VIP_n` labels, each with its port."""
 
-    reserved: bool
-    """Whether agents are reserved for the job."""
+    virtual_address: str | None = None
+    """The address that leads to the ready instances. Null for a service in another network."""
 
 
-JobState: TypeAlias = Annotated[Literal["pending", "running", "updating", "failing", "paused", "scheduled", "stopping", "succeeded", "failed", "stopped"], OPEN_ENUM]
-"""The current state of a job."""
+LoadMetric: TypeAlias = Annotated[Literal["cpu_percent", "gpu_percent", "requests_per_second", "open_requests"], OPEN_ENUM]
+"""A measure of load. The names are those of the targets in the table `autoscale`."""
 
 
-WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
-"""The reason why some of a job's tasks are not running yet."""
+class MeasuredLoad(Model):
+    """The load of a service by one metric."""
+
+    metric: LoadMetric
+    """The quantity that was measured."""
+
+    target: float
+    """The target per instance."""
+
+    value: float | None = None
+    """The average per instance; absent if nothing was measured."""
 
 
-class JobSummary(Model):
-    """A summary of a job. For a scheduled job, the counts are numbers of runs. For any other job, they are
-    numbers of tasks."""
+class ScalingStatus(Model):
+    """The measurements of a service that scales by its load, and the autoscaler's conclusion."""
 
-    attached: bool
-    """Whether the job was submitted with a lease."""
+    loads: Sequence[MeasuredLoad]
+    """One entry for each target."""
 
-    desired: int
-    """Number of instances, array tasks or nodes."""
+    max: int
+    """The highest number of instances."""
 
-    ended_at: float | None = None
-    """For a finished job, the time its last task ended."""
-
-    exit_status: int
-    """The highest exit status among failed batch tasks. Tasks with no exit status of their own get one of the
-    codes listed in `meseta help run`."""
-
-    failed: int
-    """Number of tasks whose last attempt failed."""
-
-    failed_indices: str
-    """The indices of failed tasks, in the same syntax as a job's `array` field."""
-
-    healthy: int
-    """Number of running tasks that pass their checks."""
-
-    held: bool | None = None
-    """Whether the job is on hold. A held job starts no tasks until it is released."""
-
-    kind: JobKind
-    """The type of the job."""
+    measured: bool
+    """Whether all measurements are current. Otherwise the service does not scale down."""
 
     message: str
-    """A human-readable explanation of why the job is waiting or has failed. Empty if there is none."""
+    """A human-readable reason for the present number of instances."""
 
-    name: JobId
-    """The name of the job."""
-
-    number: int | None = None
-    """The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers."""
-
-    overdue: bool
-    """Whether the current version of a service has missed its deadline."""
-
-    pending: int
-    """Number of tasks that have yet to run."""
-
-    queue: QueuePlace | None = None
-
-    running: int
-    """Number of running tasks."""
-
-    state: JobState
-    """The state of the job as a whole."""
-
-    submitted_at: float
-    """The time at which the job was created or restarted."""
-
-    submitter: str | None = None
-    """The principal that submitted the current version; absent for administrators."""
-
-    succeeded: int
-    """Number of tasks that have succeeded."""
-
-    team: str | None = None
-    """The team that owns the job."""
-
-    title: str | None = None
-    """The title of the job, if it has one."""
-
-    update_failure: str | None = None
-    """Why the service's last update failed. This remains set after an automatic rollback."""
-
-    user: str
-    """The user that the tasks run as."""
-
-    version: int
-    """The number of the current version."""
-
-    waiting: WaitReason | None = None
+    min: int
+    """The lowest number of instances."""
 
 
 class SidecarReport(Model):
@@ -1533,14 +1923,21 @@ class VersionReport(Model):
 class JobDetails(JobSummary):
     """A job with its tasks and its history."""
 
+    addresses: Sequence[RouteAddress] | None = None
+    """The addresses of a service at the ingress, and whether they work."""
+
     events: Sequence[EventReport]
     """Recent events, oldest first."""
 
     images: Sequence[str]
     """The exact images that the current version runs, as `NAME@DIGEST`."""
 
+    network: ServiceReach | None = None
+
     runs: Sequence[JobSummary]
     """The retained runs of a scheduled job, oldest first."""
+
+    scaling: ScalingStatus | None = None
 
     service_ports: Sequence[int]
     """The load balancer port for each of the service's ports."""
@@ -1597,39 +1994,6 @@ class JobList(Model):
 
     next: str | None = None
     """The value of `after` for the next page; absent on the last page."""
-
-
-class JobPlan(Model):
-    """A preview of what submitting a job would change."""
-
-    changes: Sequence[str]
-    """The changed fields, with their old and new values."""
-
-    exists: bool
-    """Whether a job with this name is active."""
-
-    fits: bool
-    """Whether the cluster currently has room for all the tasks that the job would run at once."""
-
-    keep: int
-    """Number of tasks that would continue."""
-
-    message: str
-    """Why some tasks do not fit."""
-
-    name: JobId
-    """The name of the job."""
-
-    placements: Mapping[str, int]
-    """Number of new tasks that fit now, by host."""
-
-    queue: QueuePlace | None = None
-
-    start: int
-    """Number of tasks that would be started."""
-
-    stop: int
-    """Number of tasks that would be stopped."""
 
 
 class JobReceipt(Model):
@@ -1963,6 +2327,10 @@ class RuntimeSpec(ClosedModel):
     image_user: str | None = None
     """The user inside the image, as "USER" or "UID:GID". Unlike the job's `user`, it needs no account on the
     agents."""
+
+    init: bool | None = None
+    """Run the command below an init process that reaps orphans, as every job without `docker_defaults` does.
+    With `docker_defaults` alone, the command is process 1."""
 
     pids_limit: int | None = None
     """The maximum number of processes and threads."""
@@ -2951,7 +3319,7 @@ class SecretDescription(Model):
     """A secret without its value."""
 
     changed: float
-    """Time of the last change, in seconds since 1970."""
+    """Time of the last new value, in seconds since 1970."""
 
     name: str
     """The name by which tasks refer to the secret."""
@@ -2964,6 +3332,10 @@ class SecretDescription(Model):
 
     version: int
     """Increases with each new value."""
+
+
+SecretEffect: TypeAlias = Annotated[Literal["update", "rewrite", "next_use"], OPEN_ENUM]
+"""The way in which a job gets the new value of a secret."""
 
 
 class SecretList(Model):
@@ -2984,6 +3356,32 @@ class SecretName(ClosedModel):
     administrator."""
 
 
+class SecretUse(Model):
+    """An active job that needs a secret."""
+
+    effect: SecretEffect
+    """The way in which the job gets a new value."""
+
+    job: JobId
+    """The name of the job."""
+
+
+class SecretReceipt(Model):
+    """The result of storing a secret."""
+
+    jobs: Sequence[SecretUse] | None = None
+    """The first 100 active jobs that get the new value. Empty if the master cannot ask the scheduler."""
+
+    name: str
+    """The name by which tasks refer to the secret."""
+
+    team: str | None = None
+    """The team that the request has named."""
+
+    unchanged: bool | None = None
+    """Whether the secret had this value already."""
+
+
 class ServicePort(Model):
     """One of a service's ports, with the addresses of the tasks that listen on it."""
 
@@ -2998,6 +3396,12 @@ class ServicePort(Model):
 
     name: str | None = None
     """The name in the job file."""
+
+    route: Mapping[str, Any] | None = None
+    """The route in the job file."""
+
+    served_by_agents: bool | None = None
+    """Whether the agents serve the service port themselves, so that load balancers must not open it."""
 
     service_port: int
     """The port exposed on load balancers."""
@@ -3018,8 +3422,13 @@ class ServiceEndpoints(Model):
     ports: Sequence[ServicePort]
     """The ports, in the order they appear in the job file."""
 
+    scaling: IngressScaling | None = None
+
     tasks: Mapping[str, bool]
     """Maps each active task's ID to whether it should receive traffic."""
+
+    version: int | None = None
+    """The current version of the job."""
 
 
 class SetSecret(ClosedModel):
@@ -3276,6 +3685,23 @@ class UnpinHost(ClosedModel):
     """The agent's ID or host name, or the host key shown in an error message."""
 
 
+class UpRequest(ClosedModel):
+    """The complete description of an application. Its present jobs that the request does not list are
+    removed."""
+
+    default_user: str | None = None
+    """The Unix account for the jobs that name none, as in the submission of one job."""
+
+    jobs: Sequence[Mapping[str, Any]]
+    """The job files, with whole names such as `shop/db`."""
+
+    name: JobId
+    """The name of the application, such as `shop` or `shop@web`."""
+
+    own_secrets: Sequence[str] | None = None
+    """The secrets that the client stores for the application. They are not reported as missing."""
+
+
 class UsageGroup(Model):
     """Identifies a row in a usage report. Only the fields that the report is grouped by are present."""
 
@@ -3412,6 +3838,8 @@ class VolumeSummary(VolumeAddress):
 
     job: JobId | None = None
 
+    name: JobId | None = None
+
     path: str
     """The path in the container."""
 
@@ -3426,6 +3854,9 @@ class VolumeSummary(VolumeAddress):
 
     team: str
     """The team that owns the role that the volume is reserved for."""
+
+    unlimited: bool | None = None
+    """Whether the volume has no size, so that it may fill the free space of its agent."""
 
     used_by: Sequence[JobId]
     """Jobs that have the volume mounted. Use by other frameworks is reflected only in `state`."""
