@@ -2,6 +2,8 @@
 //! success is the last condition for the release of the version. The service records the run in the same write that
 //! creates it, so a failover does not repeat it.
 
+use std::num::NonZeroU64;
+
 use api::job_file::{BeforeUpdate, JobId};
 use api::jobs::WaitReason;
 
@@ -61,7 +63,7 @@ impl Jobs {
     }
 
     fn preparing_run(&self, name: &JobId) -> Option<JobId> {
-        (*self.tables.jobs[name].preparing_run).map(|number| name.run(number))
+        (*self.tables.jobs[name].preparing_run).map(|number| name.run(number.get()))
     }
 
     /// Stops the run for a replaced version if it has not started. A migration is not interrupted halfway.
@@ -86,7 +88,7 @@ impl Jobs {
         let next = self.next_version(Submission { spec, ..Submission::from(version) });
         self.install(vec![JobVersion { digests: version.digests.clone(), ..next }])?;
         let job = self.tables.jobs.edit(name);
-        *job.preparing_run = Some(version.number);
+        *job.preparing_run = NonZeroU64::new(version.number);
         if let Some(rollout) = &mut job.rollout {
             rollout.progress_at = self.now;
         }

@@ -1,6 +1,7 @@
 //! The durable state of the scheduler. Other releases read these records: CONTRIBUTING.md explains how to add a field.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -348,7 +349,7 @@ pub struct JobRecord {
     pub update_failure: Option<String>,
     /// Services: the number of the run that precedes the tasks of the current version, once it exists.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) preparing_run: HintSince<46, Option<u64>>,
+    pub(super) preparing_run: HintSince<46, Option<NonZeroU64>>,
     /// Delays after failures: by template and position for a service, and by element for a batch job.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
