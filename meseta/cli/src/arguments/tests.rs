@@ -119,7 +119,7 @@ fn mistakes_are_explained_in_one_line() {
             "invalid value 'nowhere' for flag '--master' (command line): expected HOST",
         ),
         ("agents --master=zk://a:x/mesos", "'a:x' is not an address"),
-        ("agents polish", "unknown action 'meseta agents polish': expected list, show, drain"),
+        ("agents polish", "unknown action 'meseta agents polish': expected list, show, demand, drain"),
         ("agents drain", "<AGENT>... is missing; expected 'meseta agents drain"),
         ("agents list S1", "too many arguments; expected 'meseta agents list"),
         ("agents deactivate S1 --wait", "unknown flag '--wait'"),

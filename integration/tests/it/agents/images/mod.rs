@@ -262,7 +262,9 @@ impl ImageCluster {
         assert_eq!(self.entries("changes"), [""; 0]);
         self.cluster.wait_until_clean();
         poll("all interfaces are removed", || shell("ip -o link show type veth").is_empty().then_some(()));
-        let rest = shell("nft list ruleset; cat /proc/self/mounts");
+        // The rule against forged VXLAN packets belongs to the bridge, which outlasts its containers.
+        let guard = "udp dport 4799-4799 udp sport < 1024 drop";
+        let rest = shell("nft list ruleset; cat /proc/self/mounts").replace(guard, "");
         assert!(
             !rest.contains("table ip meseta-")
                 && !rest.contains("dport")
