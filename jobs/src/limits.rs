@@ -262,6 +262,22 @@ pub(crate) const MAX_PARSERS: usize = 2;
 pub(crate) const MAX_IDLE_NOTICE: Duration = Duration::from_secs(600);
 /// Time after which an agent's report about an idle task no longer counts.
 pub(crate) const IDLE_REPORT_LIFETIME: Duration = protocol::idle::MAX_SAMPLE_INTERVAL.saturating_mul(3);
+/// Interval in which the load of a service is compared with its targets.
+pub(crate) const SCALING_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum time between two additions of instances, in which the new ones take over load. Source: Kubernetes.
+pub(crate) const SCALE_UP_PAUSE: Duration = Duration::from_secs(15);
+/// Number of instances that one step may always add. A larger service may double. Source: Kubernetes.
+pub(crate) const MIN_SCALING_STEP: u32 = 4;
+/// Time for which an instance must have been ready, so that a sample does not cover its start.
+pub(crate) const WARM_UP: Duration = protocol::idle::MAX_SAMPLE_INTERVAL;
+/// Age from which the traffic that a copy of the ingress has reported is stale.
+pub(crate) const TRAFFIC_LIFETIME: Duration = Duration::from_secs(5);
+/// Time for which a silent copy of the ingress keeps services from scaling down. It counts as removed afterwards.
+pub(crate) const TRAFFIC_SOURCE_MEMORY: Duration = Duration::from_secs(120);
+/// Maximum number of copies of the ingress whose traffic counts for a service.
+pub(crate) const MAX_TRAFFIC_SOURCES: usize = 2 * crate::ingress::limits::MAX_COPIES;
+/// Maximum number of groups of tasks in the demand for agents.
+pub(crate) const MAX_AGENT_NEEDS: usize = 1000;
 
 /// Maximum number of uploads of one job. Its submission checks each of them at all masters.
 pub(crate) const MAX_JOB_UPLOADS: usize = 64;
@@ -277,3 +293,23 @@ pub(crate) const MAX_CHUNK_FETCHES: usize = 64;
 pub(crate) const CHUNK_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longest interval at which a master copies the chunks that it lacks, and removes unused ones.
 pub(crate) const MAX_UPKEEP_INTERVAL: Duration = Duration::from_secs(120);
+/// The disk space that a named volume without a size reserves, in MB.
+pub(crate) const UNLIMITED_VOLUME_MB: u64 = 1;
+/// Maximum number of jobs of one group that are searched for shared volumes before a volume is placed.
+pub(crate) const MAX_VOLUME_NEIGHBORS: usize = 256;
+/// Time after which an absent agent without tasks leaves the network `cluster`.
+pub(crate) const SUBNET_GRACE: Duration = Duration::from_secs(60);
+/// Time for which no other agent gets the subnet of one that has left.
+pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
+/// Time after which an update of the directory is repeated.
+pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
+/// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
+pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
+/// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory.
+pub(crate) const MAX_TEAM_NETWORK_ENTRIES: usize = 2000;
+/// Maximum number of instances outside of the network `cluster` to which one VIP leads.
+pub(crate) const MAX_VIP_BACKENDS: usize = 256;
+/// Minimum time between a version and an update for new addresses, and between two attempts to deliver files.
+pub(crate) const INPUTS_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of a service's tasks that get new files at the same time.
+pub(crate) const MAX_FILE_ORDERS: usize = 16;

@@ -12,6 +12,8 @@ pub const HOST_NETWORK: &str = "host";
 pub const NO_NETWORK: &str = "none";
 /// Name of the network that every agent has, behind a bridge.
 pub const BRIDGE_NETWORK: &str = "bridge";
+/// Name of the network that spans all agents.
+pub const CLUSTER_NETWORK: &str = "cluster";
 /// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
 pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
 /// Environment variable of a command that names its user inside its image. The user of the command is then only its
@@ -28,6 +30,18 @@ const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-sear
 /// Returns whether a parameter of a Docker container needs the permission to run privileged containers.
 pub fn is_privileged_parameter(key: &str) -> bool {
     !UNPRIVILEGED_PARAMETERS.split(' ').any(|harmless| harmless == key)
+}
+
+/// The files in which a host has its time zone.
+pub const TIME_ZONE_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+
+/// Returns whether a volume only shows one of the host's [`TIME_ZONE_FILES`] at its usual place.
+pub fn is_time_zone_volume(volume: &v1::Volume) -> bool {
+    TIME_ZONE_FILES.contains(&volume.container_path.as_str())
+        && volume.host_path.as_ref() == Some(&volume.container_path)
+        && volume.mode() == v1::volume::Mode::Ro
+        && volume.source.is_none()
+        && volume.image.is_none()
 }
 
 /// Describes a Docker or OCI image.
@@ -105,6 +119,29 @@ pub fn is_digest(text: &str) -> bool {
 /// Returns whether the name of an image has a tag that can move. Names with a digest and URLs of archives have none.
 pub fn has_movable_tag(name: &str) -> bool {
     !name.contains('@') && !name.contains("://")
+}
+
+/// Describes a process that a command executor starts in the PID namespace whose process 1 is the task's command.
+///
+/// | from | to | message |
+/// |---|---|---|
+/// | executor | spawner | the umask with the three standard streams, then one byte with a socket for the other messages |
+/// | spawner | executor | the ID of the new process, or a negative error number |
+/// | executor | new process | the length of this request, then the request as JSON |
+/// | new process | executor | the end of file if the command runs, or an error number |
+///
+/// Numbers have four bytes, in little endian. All three processes are forks of one launcher, so their versions agree.
+/// It has no `Debug`, because the variables may be secret.
+#[derive(Serialize, Deserialize)]
+pub struct SpawnRequest {
+    /// The command line.
+    pub command: Command,
+    /// The complete environment.
+    pub environment: Vec<(String, String)>,
+    /// The working directory, unless it is that of the container.
+    pub directory: Option<String>,
+    /// Whether the standard input becomes the controlling terminal.
+    pub has_terminal: bool,
 }
 
 /// The command that an image runs by default.

@@ -14,6 +14,8 @@ use crate::{AgentId, AgentInfo, Amounts, Label, OfferId, Resources, Role, TaskSt
 pub const PLANNING_LABEL: &str = "meseta.planning";
 /// The label of a task that its planning framework moves off a draining agent. The drain waits for the task's end.
 pub const MOVABLE_LABEL: &str = "meseta.movable";
+/// The label of a planning framework's task that serves its host. A drain neither kills the task nor waits for it.
+pub const RESIDENT_LABEL: &str = "meseta.resident";
 /// The start of an ID that names an agent and a role in place of an offer.
 const DIRECT_PREFIX: &str = "direct:";
 /// The label of a status update with a [`LaunchConflict`].
@@ -107,6 +109,8 @@ pub struct Capacity {
     pub missing_features: MissingFeatures,
     /// The agent's GPUs by model. An older agent reports none.
     pub gpus: Vec<GpuStock>,
+    /// Present if the agent can join the network `cluster`.
+    pub network: Option<crate::directory::NetworkAbility>,
     /// The resources of the tasks and executors of other frameworks.
     pub used_by_others: Resources,
     /// Whether the agent has a connection to the master.
@@ -128,6 +132,7 @@ impl Capacity {
             protocol: crate::version::PROTOCOL,
             missing_features: MissingFeatures::default(),
             gpus: Vec::new(),
+            network: None,
             used_by_others: Resources::new(),
             connected: true,
             deactivated: false,
@@ -155,4 +160,10 @@ pub struct RolePolicy {
     pub preemptible: BTreeSet<Role>,
     /// The master's `--preemption_notice`.
     pub preemption_notice: Option<Duration>,
+}
+
+/// Reports whether a task stays on a drained agent. Only a planning framework, which needs a privilege, can ask for that.
+pub fn is_resident(framework: &crate::FrameworkInfo, task: &crate::Task) -> bool {
+    let is_planning = |label: &Label| label.key == PLANNING_LABEL && label.value.as_deref() == Some("true");
+    task.labels.iter().any(|label| label.key == RESIDENT_LABEL) && framework.labels.iter().any(is_planning)
 }

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use libactor::codec::FormatList;
 use protocol::TeamName;
+use protocol::container_options::ContainerOptions;
 
 use crate::containers::records::Line;
 use crate::fetcher::job::Job;
 use crate::host::sandbox_mounts::MountTable;
 use crate::isolation::cgroups::controller::LimitState;
 use crate::isolation::cgroups::cpuset::CpusetState;
+use crate::isolation::cgroups::devices::RequestedDevices;
+use crate::isolation::cgroups::pids::OwnPidsLimit;
 use crate::isolation::gpu::isolator::Assignment;
 use crate::isolation::gpu::recovery::SavedDevices;
 use crate::launch::logger::process::LoggerSpec;
@@ -18,6 +21,8 @@ use crate::plan::LaunchSpec;
 use crate::provisioner::docker::daemon::DockerDaemon;
 use crate::provisioner::docker::description::DockerContainer;
 use crate::provisioner::image::store::catalog::StoredImage;
+use crate::provisioner::network::cluster::ClusterAttachment;
+use crate::provisioner::network::cluster::tunnels::TunnelPlan;
 use crate::provisioner::network::container::Attachment;
 use crate::provisioner::plugins::PluginMount;
 
@@ -29,9 +34,14 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<MountTable>("container: mounts in the sandbox");
     list.json::<LimitState>("container: limits of cgroups");
     list.json::<CpusetState>("container: cpuset");
+    list.json::<OwnPidsLimit>("container: limit of processes");
+    list.json::<RequestedDevices>("container: devices");
+    list.json::<ContainerOptions>("options of a container");
     list.json::<Assignment>("container: GPUs");
     list.json::<DockerDaemon>("container: Docker daemon");
     list.json::<Vec<Attachment>>("container: networks");
+    list.json::<ClusterAttachment>("container: address in the cluster");
+    list.json::<TunnelPlan>("tunnels of an agent");
     list.json::<Vec<PluginMount>>("container: volumes of plug-ins");
     list.json::<SavedDevices>("GPUs of a host");
     list.json::<StoredImage>("stored image");

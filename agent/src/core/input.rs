@@ -89,6 +89,8 @@ pub enum Input {
     },
     /// A container of a job is idle, or is in use again.
     IdlenessMeasured { container_id: ContainerId, report: protocol::idle::IdleReport },
+    /// The load of a container was measured, because its service scales by it.
+    LoadMeasured { container_id: ContainerId, sample: protocol::idle::LoadSample },
     /// The QoS controller requests the end of a container with revocable resources.
     Preempt { container_id: ContainerId, message: String },
     /// The work requested by [`Output::ChangeVolumes`] has ended.
@@ -146,10 +148,10 @@ pub enum Output {
         /// Whether the host has rebooted since they were launched, so that none of them can be running.
         rebooted: bool,
     },
-    /// Apply new resource limits to a container, because the set of its executor's tasks has changed.
+    /// Apply new resource limits to a container, because its executor's tasks have changed or a volume has grown.
     UpdateContainer {
         container_id: ContainerId,
-        /// Sum of the executor's and all its tasks' resources.
+        /// Sum of the executor's and all its tasks' resources. For a command executor, only its volumes.
         resources: Resources,
     },
     /// Create or erase the directories of persistent volumes; [`Input::VolumesChanged`] follows. May be repeated after a

@@ -9,11 +9,13 @@ use std::time::Duration;
 use libactor::{Clock, Time};
 use protocol::container::TaskRuntime;
 use protocol::idle::NOTICE_PREFIX;
+use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::steps::ServerOrder;
 use protocol::time_limit::NewTimeLimit;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tokio::sync::{Notify, mpsc};
 
+use super::config_files::WrittenFiles;
 use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
 use super::setup::CommandPlace;
 use crate::ExecutorDriver;
@@ -21,6 +23,7 @@ use crate::checks::{CheckReport, Checker, Prober, TaskChecks};
 use crate::core::Callback;
 use crate::countdown::Countdown;
 use crate::process::{self, TaskScope};
+use crate::serving::ServingReporter;
 
 /// Runs one task.
 pub(super) struct Runner {
@@ -37,6 +40,7 @@ pub(super) struct Runner {
     /// Whether the framework has the capability TASK_KILLING_STATE.
     pub(super) reports_killing: bool,
     pub(super) deferred: DeferredUpdate,
+    pub(super) serving: ServingReporter,
 }
 
 /// Holds back check results while the agent restarts. Only the newest one is reported when it is back.
@@ -68,6 +72,7 @@ struct Termination {
 struct RunningTask {
     info: Arc<TaskInfo>,
     process: LaunchedProcess,
+    files: WrittenFiles,
     countdown: Countdown,
     termination: Option<Termination>,
     checker: Option<Checker>,
@@ -95,8 +100,11 @@ impl Runner {
     pub(super) async fn run(mut self) {
         let Some(mut info) = self.wait_for_launch().await else { return };
         let mut place = CommandPlace::default();
-        let prepared = place.prepare(&mut info, &self.context);
+        let mut files = WrittenFiles::default();
+        let prepared =
+            files.prepare(&mut info, &self.context).and_then(|()| place.prepare(&mut info, &self.context));
         let info = Arc::new(info);
+        self.serving.follow(&info, &self.clock);
         let checks = TaskChecks::from_task(&info);
         let check = checks.as_ref().ok().and_then(TaskChecks::initial_status);
         let status =
@@ -122,6 +130,7 @@ impl Runner {
                 let task = RunningTask {
                     info,
                     process,
+                    files,
                     countdown,
                     termination: None,
                     checker,
@@ -190,7 +199,7 @@ impl Runner {
             let destroyed = task.is_destroyed();
             let event = tokio::select! {
                 biased;
-                status = task.process.child.wait() => Event::Exited(status),
+                status = task.process.wait() => Event::Exited(status),
                 () = self.destroy.notified(), if !destroyed => Event::Destroy,
                 callback = self.callbacks.recv(), if !task.shutting_down => Event::Callback(callback),
                 () = async { clock.sleep_until(timer.expect("checked by the guard")).await },
@@ -215,6 +224,7 @@ impl Runner {
                 Event::Timer => self.handle_timer(&mut task).await,
             }
         };
+        self.serving.end();
         // Dropping the checker kills the commands of running checks.
         task.checker = None;
         process::kill_remaining(task.process.pid, &self.scope).await;
@@ -267,13 +277,18 @@ impl Runner {
                 }
             }
             Callback::Launch(_) | Callback::LaunchGroup(_) => return self.reject(callback),
+            Callback::Message(message) if message == WITHDRAW_MESSAGE => self.serving.withdraw(),
             Callback::Message(message) => match NewTimeLimit::from_message(&message) {
                 Some(change) => {
                     task.countdown.change(change, self.clock.now());
                     self.driver.send_framework_message(message);
                 }
                 None => {
-                    if let Some(order) = ServerOrder::from_message(&message) {
+                    if let Ok(order) = serde_json::from_slice(&message) {
+                        let receipt = task.files.rewrite(order, task.process.pid);
+                        let json = serde_json::to_vec(&receipt).expect("a receipt must be valid JSON");
+                        self.driver.send_framework_message(bytes::Bytes::from(json));
+                    } else if let Some(order) = ServerOrder::from_message(&message) {
                         task.signal(order);
                     }
                 }
@@ -302,6 +317,7 @@ impl Runner {
         };
         let status = TaskStatus { reason: Some(reason), message, ..task.status(TaskState::Running) };
         if self.deferred.agent_disconnected {
+            self.serving.observe(&status);
             self.deferred.newest = Some(status);
         } else {
             self.update(status);
@@ -348,6 +364,7 @@ impl Runner {
         if let Some(checker) = &mut task.checker {
             checker.stop();
         }
+        self.serving.withdraw();
         // The terminal update carries the last check results.
         self.deferred.newest = None;
         if reason != TerminationReason::MaxCompletionTime && self.reports_killing {
@@ -366,6 +383,9 @@ impl Runner {
         let pid = task.process.pid;
         match &self.context.runtime {
             TaskRuntime::Host => process::terminate(pid, &self.scope, None),
+            TaskRuntime::Image(image) if process::has_docker_defaults(&task.info) => {
+                process::terminate_first(pid, image.stop_signal)
+            }
             TaskRuntime::Image(image) => process::terminate(pid, &self.scope, image.stop_signal),
             // The proxy passes the signal on. Its descendants belong to the runtime, which must outlive the task.
             TaskRuntime::Docker { .. } => process::send_named_signal(pid, "SIGTERM"),
@@ -390,6 +410,7 @@ impl Runner {
     }
 
     fn update(&self, status: TaskStatus) {
+        self.serving.observe(&status);
         self.driver.send_status_update(status);
     }
 }

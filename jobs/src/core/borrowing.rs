@@ -1,5 +1,7 @@
 //! Batch jobs that mount the volumes of another job, the *lender*. The volumes stay among the lender's resources.
 
+use std::collections::BTreeMap;
+
 use api::job_file::{JobId, JobSpec};
 use protocol::AgentId;
 use protocol::volumes::BorrowedVolume;
@@ -15,11 +17,22 @@ impl Jobs {
     /// # Errors
     /// The lender does not exist, has no such volume, or has another role.
     pub(super) fn lent_numbers(&self, spec: &JobSpec) -> Result<Vec<usize>, Refusal> {
+        self.lent_numbers_among(spec, &BTreeMap::new())
+    }
+
+    /// As [`Self::lent_numbers`], for a lender that may be a part of the same request.
+    pub(super) fn lent_numbers_among(
+        &self,
+        spec: &JobSpec,
+        submitted: &BTreeMap<&JobId, &JobSpec>,
+    ) -> Result<Vec<usize>, Refusal> {
         let Some(name) = spec.lender() else { return Ok(Vec::new()) };
         let invalid = |problem: &str| {
             Refusal::Invalid(format!("'{}' mounts a volume of '{name}', {problem}", spec.name))
         };
-        let lender = &self.find_current(&name).ok_or_else(|| invalid("which does not exist"))?.spec;
+        let stored = self.find_current(&name).map(|version| &version.spec);
+        let lender =
+            submitted.get(&name).copied().or(stored).ok_or_else(|| invalid("which does not exist"))?;
         let paths: Vec<&str> = lender.persistent_volumes().map(|(volume, _)| volume.path.as_str()).collect();
         if paths.is_empty() {
             return Err(invalid("which has no persistent volume"));
@@ -112,8 +125,12 @@ impl Jobs {
     /// Reports whether a task may still mount released volumes. Only the start of the claim's ID still names its job.
     pub(super) fn may_be_borrowed(&self, claim: &VolumeClaim) -> bool {
         self.tasks_on(&claim.agent_id).any(|key| {
-            let spec = &self.version(&key.job, self.tables.tasks[key].version).spec;
-            spec.lender().is_some_and(|lender| claim.id.starts_with(&lender.with_underscores()))
+            let task = &self.tables.tasks[key];
+            let spec = &self.version(&key.job, task.version).spec;
+            // A later task has a new volume of the same name.
+            let named =
+                spec.named_volumes().into_iter().filter(|_| Some(task.launched_at) <= claim.released_at);
+            named.chain(spec.lender()).any(|name| claim.id.starts_with(&name.with_underscores()))
                 && spec.role() == claim.reserver.role
         })
     }

@@ -61,6 +61,13 @@ impl Jobs {
         self.check_readable(name)?;
         self.require_recovered(name)?;
         let mut submission = Submission::from(&**self.current(name));
+        if let Some(rules) = submission.spec.autoscale.as_deref() {
+            return Err(Refusal::Conflict(format!(
+                "'{name}' scales by its load, from {} to {} instances; change autoscale.min and autoscale.max in its \
+                 file and submit it again, or replace the table 'autoscale' by 'instances'",
+                rules.min, rules.max
+            )));
+        }
         match &mut submission.spec.array {
             Some(array) if self.is_active(name) => *array = array.with_limit(Some(instances))?,
             Some(_) => {
@@ -110,8 +117,14 @@ impl Jobs {
             return Err(Refusal::Unknown(problem));
         };
         let mut submission = Submission::from(&**target);
-        if number.is_none() && !target.spec.single {
-            submission.spec.instances = self.current(name).spec.instances;
+        if number.is_none()
+            && !target.spec.single
+            && !*target.spec.every_agent
+            && target.spec.autoscale.is_none()
+        {
+            // Nothing would wake a service that returns from its sleep to a fixed number.
+            let scaled = self.scaled_size(name).map(|size| size.max(1));
+            submission.spec.instances = scaled.or(self.current(name).spec.instances);
         }
         let version = self.checked(submission)?;
         let is_running_service = self.is_active(name) && version.spec.kind() == JobKind::Service;
@@ -121,6 +134,13 @@ impl Jobs {
         // The earlier version may have other receivers, or none. Those who watched the update must learn of its end.
         let replaced = self.current(name).clone();
         self.install_without_canaries(JobVersion { template, note: note.clone(), digests, ..version })?;
+        // The database is ahead of an older version, whose migration would reject it.
+        if is_running_service
+            && template < replaced.template
+            && self.current(name).spec.before_update.is_some()
+        {
+            self.tables.jobs.edit(name).released = true;
+        }
         self.publish_for(&replaced, EventKind::RolledBack, &note);
         Ok(())
     }
@@ -133,7 +153,7 @@ impl Jobs {
         })
     }
 
-    fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
+    pub(super) fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
         let name = version.spec.name.clone();
         self.install(vec![version])?;
         if let Some(rollout) = &mut self.tables.jobs.edit(&name).rollout {
@@ -151,6 +171,9 @@ impl Jobs {
             return Err(Refusal::Conflict(format!("'{name}' is not being updated")));
         }
         let job = self.tables.jobs.edit(name);
+        if job.is_overdue() {
+            *job.preparing_run = None;
+        }
         job.rollout = Some(Rollout { ready: 0, progress_at: self.now, promoted: true, failure: None });
         job.update_failure = None;
         self.record_event(name, "promoted".to_owned());

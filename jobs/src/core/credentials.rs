@@ -1,4 +1,4 @@
-//! The keys and tokens of jobs with steps. `docs/internals/research.md` has the design.
+//! The keys and tokens of jobs with steps, and of the ingress. `docs/internals/research.md` has the design.
 
 use api::job_file::{JobKind, JobSpec};
 use libactor::login::{Fingerprint, Token};
@@ -50,6 +50,7 @@ pub(crate) fn is_plain_script(spec: &JobSpec) -> bool {
         && spec.pull_secret.is_none()
         && spec.sidecars.is_empty()
         && spec.secrets.is_empty()
+        && spec.files.is_empty()
         && spec.volumes.is_empty()
         && spec.fetch.is_empty()
         && spec.ports.is_empty()
@@ -59,7 +60,7 @@ impl Jobs {
     /// Adds a common key and separate tokens to the launches of one run. The hashes of the tokens become part of
     /// the new task records, so they need no write of their own.
     pub(super) fn issue_credentials(&mut self, version: &JobVersion, operations: &mut [Operation]) {
-        if version.spec.steps.is_none() {
+        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
             return;
         }
         let key = self.issuer.derive();

@@ -18,9 +18,11 @@
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 //! | `submissions`, `changes`, `deployments` | requests of users |
 //! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
+//! | `applications` | groups of jobs that change together |
 //! | `catalog` | indexes for lists and lookups |
 //! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
+//! | `every_agent`, `before_update`, `restarts` | services on all agents, migrations, and limits for restarts |
 //! | `dependencies` | the conditions for a job's entry into the queue |
 //! | `numbers`, `elements`, `rows` | job numbers; results, requeues and lists of single array tasks |
 //! | `backoff`, `faults` | delays after failures; faults of the cluster, and the quarantine of agents |
@@ -34,7 +36,11 @@
 //! | `disks` | network disks, which follow their instances |
 //! | `environments` | the variables that tasks inherit from their submitters |
 //! | `credentials` | the keys and tokens of jobs with steps |
+//! | `ingress` | the reports of load balancers, conflicts of routes, and the states of addresses |
 //! | `idleness` | the end of idle sessions, and of jobs with idle GPUs |
+//! | `autoscaler` | the number of instances that the load of a service needs |
+//! | `network` | subnets, virtual addresses, and the directory of the network `cluster` |
+//! | `configuration` | updates and new files after a change of secrets or addresses |
 //! | `digests` | the builds of images that versions record |
 //! | `explain` | reasons for waiting |
 //! | `events` | the log of events, and notifications |
@@ -43,13 +49,17 @@
 
 mod adjustments;
 mod allowances;
+mod applications;
+mod autoscaler;
 mod backoff;
 mod batch;
+mod before_update;
 mod borrowing;
 mod catalog;
 mod changes;
 mod claims;
 mod clock;
+mod configuration;
 mod credentials;
 mod dependencies;
 mod deployments;
@@ -58,20 +68,25 @@ mod disks;
 mod elements;
 mod environments;
 mod events;
+mod every_agent;
 mod explain;
 mod faults;
 mod framework;
 mod history;
 mod idleness;
+mod ingress;
 mod inventory;
 mod keys;
 mod leases;
 mod loader;
+mod named_volumes;
+mod network;
 mod numbers;
 mod pods;
 mod queue;
 mod records;
 mod recovery;
+mod restarts;
 mod retirement;
 mod review;
 mod revisions;
@@ -107,6 +122,7 @@ pub use adjustments::Mandate;
 pub use catalog::JobCatalog;
 pub(crate) use catalog::{merge, responsible_team};
 pub use changes::Refusal;
+pub use configuration::SecretIndex;
 pub use credentials::MasterContact;
 pub(crate) use credentials::is_plain_script;
 pub use deployments::DeploymentStage;
@@ -121,8 +137,11 @@ pub use events::{
 };
 pub use explain::Wait;
 pub use faults::Quarantine;
+pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub(crate) use loader::TableLoader;
+pub(crate) use network::group_of;
+pub use network::{ClusterRange, InvalidClusterRange, SubnetLease};
 pub use numbers::{JobPart, NumberCounter};
 pub(crate) use queue::ShareBalance;
 pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
@@ -209,9 +228,13 @@ pub enum JobEvent {
 enum Alarm {
     Review(JobId),
     Shortage(JobId),
+    Autoscale(JobId),
     Delivery(ReceiverKey),
     Mailbox(events::TeamMailbox),
     Disk(VolumeKey),
+    Directory,
+    Subnets,
+    Inputs(JobId),
     Pass,
     Quarantine(protocol::AgentId),
     Reconcile,
@@ -229,8 +252,11 @@ pub struct Jobs {
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
     grants_exception: bool,
+    /// The jobs that the present request removes from their application. Its other jobs may take their ports and names.
+    leaving: BTreeSet<JobId>,
     catalog: JobCatalog,
     claims: claims::ClaimIndex,
+    pub(crate) ingress: ingress::IngressMemory,
     activity: BTreeMap<protocol::TeamName, TeamActivity>,
     deliveries: events::DeliveryQueue,
     /// The settings by which new rules for notifications are checked.
@@ -255,10 +281,15 @@ pub struct Jobs {
     timers: Timers<Alarm>,
     subscription: Subscription,
     faults: faults::FaultMemory,
+    autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
     queue: JobQueue,
+    /// The posts of the active services that run on every agent.
+    rosters: BTreeMap<JobId, every_agent::Roster>,
     /// The changes of volumes that users wait for.
     volume_orders: BTreeMap<api::volumes::VolumeAddress, volume_orders::VolumeOrder>,
     disks: disks::DiskMemory,
+    network: network::NetworkMemory,
+    configuration: configuration::ConfigurationMemory,
     recovery: recovery::RecoveryMemory,
     /// The key of each active task.
     task_keys: BTreeMap<TaskId, TaskKey>,
@@ -290,9 +321,13 @@ impl Jobs {
         let mut jobs = Self {
             subscription: Subscription::default(),
             faults: faults::FaultMemory::default(),
+            autoscalers: BTreeMap::new(),
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
+            rosters: BTreeMap::new(),
             volume_orders: BTreeMap::new(),
             disks: disks::DiskMemory::default(),
+            network: network::NetworkMemory::default(),
+            configuration: configuration::ConfigurationMemory::default(),
             recovery: recovery::RecoveryMemory::default(),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
@@ -300,8 +335,10 @@ impl Jobs {
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
+            leaving: BTreeSet::new(),
             catalog: JobCatalog::default(),
             claims: claims::ClaimIndex::default(),
+            ingress: ingress::IngressMemory::new(reading),
             activity: BTreeMap::new(),
             deliveries: events::DeliveryQueue::default(),
             delivery_abilities: DeliveryAbilities::default(),
@@ -331,6 +368,7 @@ impl Jobs {
         }
         jobs.finish_disk_releases();
         jobs.index_events();
+        jobs.index_network();
         jobs.index_deployments();
         jobs.index_history();
         jobs.check_stored_times(MAX_CLOCK_SKEW);
@@ -338,6 +376,7 @@ impl Jobs {
         jobs.extend_deadlines();
         for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
             jobs.grant_lease(&name);
+            jobs.start_autoscaler(&name);
         }
         for name in jobs.stale.clone() {
             jobs.update_catalog(&name);
@@ -405,7 +444,10 @@ impl Jobs {
 
     /// Reports whether decisions depend on [`Input::Cluster`] at present.
     pub fn needs_agents(&self) -> bool {
-        !self.queue.is_idle() || self.has_storage() || self.recovery_hold().is_some()
+        !self.queue.is_idle()
+            || !self.rosters.is_empty()
+            || self.has_storage()
+            || self.recovery_hold().is_some()
     }
 
     /// Reports whether any volume or network disk exists or has been ordered.
@@ -482,9 +524,13 @@ impl Machine for Jobs {
                     self.stale.insert(name);
                 }
                 Alarm::Shortage(name) => self.track_shortage(&name),
+                Alarm::Autoscale(name) => self.autoscale(&name),
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
+                Alarm::Directory => self.network.publication.start_round(),
+                Alarm::Subnets => self.network.is_outdated = true,
+                Alarm::Inputs(name) => self.retry_inputs(name),
                 Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => self.reconcile(),
@@ -497,9 +543,11 @@ impl Machine for Jobs {
         self.review_stale();
         self.ensure_framework();
         self.update_roles();
+        self.advance_network();
         self.run_queue();
         self.decline_offers();
         self.review_stale();
+        self.advance_network();
         self.advance_disks();
         self.request_offers();
         self.finish_deployments();
@@ -521,7 +569,11 @@ impl Machine for Jobs {
             );
         }
         self.check_catalog();
+        self.check_autoscalers();
         self.check_numbers();
+        self.check_network();
+        self.check_volume_hosts();
+        self.check_posts();
         self.check_elements();
         self.check_events();
         self.check_environments();

@@ -1,6 +1,7 @@
 //! The durable state of the scheduler. Other releases read these records: CONTRIBUTING.md explains how to add a field.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,6 +168,10 @@ tables! {
     disks: Disk(VolumeKey => super::DiskClaim),
     /// The counter of job numbers.
     numbers: Numbers(u64 => super::NumberCounter),
+    /// The subnets of the agents in the network `cluster`.
+    subnets: Subnet(AgentId => super::SubnetLease),
+    /// The virtual addresses of services and of named VIPs.
+    addresses: VirtualAddress(JobId => std::net::Ipv4Addr),
 }
 
 /// A framework of the scheduler.
@@ -333,12 +338,18 @@ pub struct JobRecord {
     /// Services: the last version whose instances all became ready.
     #[serde(skip_serializing_if = "is_default")]
     pub stable: Option<u64>,
+    /// Services: the number of instances that the autoscaler has chosen.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub scaled_to: HintSince<71, Option<u32>>,
     /// Services: present until all instances of the current version are ready.
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     /// Services: why the last update has failed. An automatic rollback retains it.
     #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
+    /// Services: the number of the run that precedes the tasks of the current version, once it exists.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) preparing_run: HintSince<46, Option<NonZeroU64>>,
     /// Delays after failures: by template and position for a service, and by element for a batch job.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
@@ -354,6 +365,9 @@ pub struct JobRecord {
     /// The number of network disks that each position has released. It is part of the name of the next disk.
     #[serde(default, skip_serializing_if = "Since::is_omitted")]
     pub disk_generations: Since<10, BTreeMap<u32, u64>>,
+    /// Services: the secrets and addresses that the tasks should have.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) inputs: HintSince<67, Option<Box<super::configuration::SeenInputs>>>,
     /// Present if a recovery of the cluster concerns the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<Box<super::recovery::JobRecovery>>,
@@ -467,6 +481,9 @@ pub struct Retry {
     /// The agents of the last failed attempts, the newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentId>,
+    /// Services: the use of the limit for restarts.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(super) limit: HintSince<47, super::restarts::RestartCount>,
 }
 
 /// A sign in a status update that the task is not at fault.
@@ -549,7 +566,7 @@ pub struct Instance {
     pub host: String,
     /// The IP address of the agent.
     pub ip: String,
-    /// The host port for each port of the job.
+    /// The host port for each port of the job; 0 for a port that exists only in the network `cluster`.
     pub ports: Vec<u16>,
     /// The number of the instance, the position in the array, or the rank.
     pub position: u32,

@@ -7,11 +7,13 @@ use std::time::Duration;
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
+use protocol::serving::WITHDRAW_MESSAGE;
 use protocol::{KillPolicy, Ranges};
 
 use super::dependencies::begin_of;
 use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
+use crate::ingress::limits::STREAM_CHECK_INTERVAL;
 use crate::limits::{KILL_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
 /// Time that load balancers get by default to remove a task.
@@ -63,7 +65,9 @@ impl Jobs {
             }
             self.wake_disks(&name);
             if self.is_frozen(&name) || self.waits_for_recovery(&name) {
+                self.rosters.remove(&name);
                 self.set_demand(&name, None);
+                self.update_listing(&name);
                 self.track_shortage(&name);
                 self.update_catalog(&name);
                 self.touch_job(&name);
@@ -74,6 +78,8 @@ impl Jobs {
             self.keep_places(&name);
             self.send_kills(&name);
             self.deliver_limit(&name);
+            self.update_listing(&name);
+            self.wake_address_followers(&name);
             self.update_catalog(&name);
             self.track_shortage(&name);
             self.set_alarm(&name);
@@ -91,9 +97,13 @@ impl Jobs {
         self.abandon_lost(name);
         self.bar_agents(name);
         self.faults.moving.remove(name);
+        self.update_roster(name);
         if !self.is_active(name) {
             self.wind_down(name);
             return None;
+        }
+        if self.current(name).spec.kind() == JobKind::Service {
+            self.review_inputs(name);
         }
         let is_released = self.release(name);
         match self.current(name).spec.kind() {
@@ -117,7 +127,8 @@ impl Jobs {
     fn set_alarm(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let update = &self.current(name).spec.update;
-        let is_replacing = job.rollout.is_some() || self.faults.moving.contains(name);
+        let is_replacing =
+            job.rollout.is_some() || self.faults.moving.contains(name) || self.rosters.contains_key(name);
         let is_failing = self.is_failing(name);
         let of_tasks = self.tasks(name).flat_map(|task| {
             let ready_since = task.ready_since.filter(|_| is_replacing);
@@ -213,6 +224,14 @@ impl Jobs {
         let version = self.version(&key.job, task.version).clone();
         let task = self.tables.tasks.edit(key);
         task.kill_at = Some(self.now + delay);
+        // If this message is lost, the executor withdraws the task together with its SIGTERM.
+        if version.spec.joins_cluster_network() && !delay.is_zero() && self.subscription.reaches(task) {
+            self.held.push(Output::Call(Call::Message {
+                agent_id: task.agent_id.clone(),
+                executor_id: task.id.as_str().into(),
+                data: WITHDRAW_MESSAGE.into(),
+            }));
+        }
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
         self.book_task(key);
         self.touch_task(key);
@@ -227,7 +246,11 @@ impl Jobs {
         match &spec.shutdown_delay {
             Some(delay) if task.preempted_at.is_some() => delay.0.min(SHUTDOWN_DELAY),
             Some(delay) => delay.0,
-            None if spec.kind() == JobKind::Service && !task.ports.is_empty() => SHUTDOWN_DELAY,
+            None if spec.kind() == JobKind::Service
+                && (!task.ports.is_empty() || spec.joins_cluster_network()) =>
+            {
+                SHUTDOWN_DELAY
+            }
             None => Duration::ZERO,
         }
     }
@@ -235,6 +258,10 @@ impl Jobs {
     fn send_kills(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now))
         {
+            if self.finishes_streams(&key) {
+                self.tables.tasks.edit_in_memory(&key).kill_at = Some(self.now + STREAM_CHECK_INTERVAL);
+                continue;
+            }
             let grace = self.grace_of_victim(&key);
             let task = self.tables.tasks.edit_in_memory(&key);
             if !self.subscription.reaches(task) {

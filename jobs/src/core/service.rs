@@ -13,7 +13,7 @@ use std::sync::Arc;
 use api::events::EventKind;
 use api::job_file::{JobId, JobSpec, Rule};
 
-use super::records::Rollout;
+use super::restarts::InstanceEnd;
 use super::review::{Wanted, free_positions};
 use super::{Instance, JobVersion, Jobs, TaskKey};
 use crate::limits::ROOM_DELAY;
@@ -28,10 +28,19 @@ struct Census<'a> {
     old: Vec<Keyed<'a>>,
     /// Instances of any version that must leave a draining agent.
     moving: Vec<Keyed<'a>>,
-    /// Number of new instances that have been ready for long enough.
+    /// Number of new instances that have been ready for long enough, or have finished their work.
     settled: usize,
     /// Number of stopping instances that count against the surge.
     leaving: usize,
+}
+
+/// The progress of an update.
+pub(super) struct RolloutProgress {
+    /// Number of new instances that have been ready for long enough.
+    pub(super) settled: usize,
+    /// Number of such instances that the present stage of the update needs.
+    pub(super) goal: usize,
+    pub(super) is_complete: bool,
 }
 
 /// The next actions for a service.
@@ -64,8 +73,7 @@ fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<TaskKey> {
 }
 
 impl Bounds {
-    fn of(spec: &JobSpec) -> Self {
-        let size = spec.size() as usize;
+    fn of(spec: &JobSpec, size: usize) -> Self {
         let min_ready = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
         if spec.is_exclusive() {
             return Self { min_ready: min_ready.min(size.saturating_sub(1)), max_total: size };
@@ -76,6 +84,14 @@ impl Bounds {
 }
 
 impl Jobs {
+    /// Returns the number of tasks that an existing job should have now.
+    pub fn size(&self, name: &JobId) -> u32 {
+        if let Some(roster) = self.rosters.get(name) {
+            return roster.len() as u32;
+        }
+        (*self.tables.jobs[name].scaled_to).unwrap_or_else(|| self.current(name).spec.size())
+    }
+
     /// Returns the last working version, if its tasks differ from those of the current one.
     pub(crate) fn fallback(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
         let stable = self.version(name, self.tables.jobs[name].stable?);
@@ -86,7 +102,7 @@ impl Jobs {
     pub(crate) fn canaries(&self, name: &JobId) -> Option<usize> {
         let rollout = self.tables.jobs[name].rollout.as_ref()?;
         let spec = &self.current(name).spec;
-        let count = spec.update.canaries.min(spec.size()) as usize;
+        let count = spec.update.canaries.min(self.size(name)) as usize;
         (count > 0 && !rollout.promoted && self.fallback(name).is_some()).then_some(count)
     }
 
@@ -116,11 +132,19 @@ impl Jobs {
         task.is_serving() && task.confirmed && self.agent(&task.agent_id).is_some_and(|agent| agent.connected)
     }
 
+    /// Reports whether a task has been ready for long enough to replace an old one.
+    pub(super) fn is_settled(&self, spec: &JobSpec, task: &Instance) -> bool {
+        self.is_available(task)
+            && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
+    }
+
     /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
     /// while it runs, so its agent kills it.
     pub(crate) fn must_move(&self, name: &JobId, task: &Instance) -> bool {
         self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.current(name).spec.is_exclusive()
+            && !self.current(name).spec.is_bound()
+            && !*self.current(name).spec.every_agent
     }
 
     /// Returns the services that have instances on draining agents.
@@ -138,7 +162,12 @@ impl Jobs {
     fn finish_moves(&self, name: &JobId, census: &Census<'_>) -> Vec<TaskKey> {
         let spec = &self.current(name).spec;
         let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
-        let needed = if is_blocked { Bounds::of(spec).min_ready } else { spec.size() as usize };
+        let needed = if is_blocked {
+            Bounds::of(spec, self.size(name) as usize).min_ready
+        } else {
+            self.size(name) as usize
+        };
+        let needed = needed.saturating_sub(self.count_ended(name, InstanceEnd::Exhausted));
         let others = census.old.iter().chain(&census.moving);
         let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
         self.spare_instances(&census.moving, &mut available, needed)
@@ -172,16 +201,13 @@ impl Jobs {
             live.into_iter().partition(|(_, task)| self.must_move(name, task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
-        if !old.is_empty() || new.len() > spec.size() as usize {
+        if !old.is_empty() || new.len() > self.size(name) as usize {
             self.sort_for_stopping(spec, &mut new);
             self.sort_for_stopping(spec, &mut old);
         }
-        let is_settled = |task: &Instance| {
-            self.is_available(task)
-                && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
-        };
+        let finished = self.count_ended(name, InstanceEnd::Finished);
         Census {
-            settled: new.iter().filter(|(_, task)| is_settled(task)).count(),
+            settled: finished + new.iter().filter(|(_, task)| self.is_settled(spec, task)).count(),
             leaving: stopping
                 .iter()
                 .filter(|(_, task)| {
@@ -207,7 +233,7 @@ impl Jobs {
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Instance| spec.is_stateful() && task.position >= spec.size();
+        let is_surplus = |task: &Instance| spec.is_stateful() && task.position >= self.size(&spec.name);
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
                 is_surplus(task),
@@ -220,8 +246,19 @@ impl Jobs {
     }
 
     pub(super) fn review_service(&mut self, name: &JobId) -> Option<Wanted> {
+        self.conclude_service(name);
+        if !self.is_active(name) {
+            return None;
+        }
+        self.stop_obsolete_preparation(name);
+        if self.has_started(name) {
+            self.wake_task_followers(name);
+        }
         self.track_rollout(name);
         self.note_recoveries(name);
+        if self.rosters.contains_key(name) {
+            return self.review_posts(name);
+        }
         if self.tasks(name).any(|task| self.must_move(name, task)) {
             self.faults.moving.insert(name.clone());
             for key in self.finish_moves(name, &self.census(name)) {
@@ -234,12 +271,12 @@ impl Jobs {
         }
         let Start { version, count } = start?;
         // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
-        let delayed = self.delayed_positions(name, version.template);
+        let delayed = self.idle_positions(name, version.template);
         let count = count.saturating_sub(delayed.len());
         let holds_position = |task: &&Instance| {
             version.spec.is_exclusive() || (task.template == version.template && self.stays(name, task))
         };
-        let size = self.current(name).spec.size().min(if version.spec.single { 1 } else { u32::MAX });
+        let size = self.size(name).min(if version.spec.single { 1 } else { u32::MAX });
         let positions = free_positions(
             size,
             self.tasks(name).filter(holds_position).map(|task| task.position).chain(delayed),
@@ -267,10 +304,10 @@ impl Jobs {
         let Census { new, old, moving, settled, leaving } = census;
         let version = self.current(name);
         let spec = &version.spec;
-        let size = spec.size() as usize;
-        let Bounds { min_ready, max_total } = Bounds::of(spec);
+        let size = self.size(name) as usize;
+        let Bounds { min_ready, max_total } = Bounds::of(spec, size);
         let misplaced =
-            new.iter().filter(|(_, task)| spec.is_stateful() && task.position >= spec.size()).count();
+            new.iter().filter(|(_, task)| spec.is_stateful() && task.position >= self.size(name)).count();
         let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
         let mut available =
             settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
@@ -290,6 +327,8 @@ impl Jobs {
         // A move needs a further instance even if updates have no surge.
         let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
         let total = new.len() + old.len() + moving.len() + leaving;
+        // Finished instances have no tasks, but count among the idle ones.
+        let max_total = max_total + self.count_ended(name, InstanceEnd::Finished);
         let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
         Moves { stop, start: Some(Start::new(version, count)) }
     }
@@ -303,7 +342,7 @@ impl Jobs {
         count: usize,
     ) -> Moves {
         let version = self.current(name);
-        let size = version.spec.size() as usize;
+        let size = self.size(name) as usize;
         // Canaries of a version that was never promoted go first.
         let mut old = census.old.clone();
         old.sort_by_key(|(_, task)| task.template == stable.template);
@@ -317,7 +356,7 @@ impl Jobs {
 
     /// Retains the new instances that serve, and fills up with the stable version.
     fn hold(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
-        let size = self.current(name).spec.size() as usize;
+        let size = self.size(name) as usize;
         let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
             census.new.iter().partition(|(_, task)| task.is_serving());
         kept.extend(&census.old);
@@ -326,18 +365,29 @@ impl Jobs {
         Moves { stop, start: Some(Start::new(stable, size.saturating_sub(kept.len()))) }
     }
 
+    fn progress_of_instances(&self, name: &JobId) -> RolloutProgress {
+        let settled = self.census(name).settled;
+        let size = self.size(name) as usize;
+        let tasks = self.tasks(name).count();
+        let are_all_settled = tasks + self.count_ended(name, InstanceEnd::Finished) == settled;
+        let is_complete = are_all_settled && settled >= size && tasks <= size;
+        RolloutProgress { settled, goal: self.canaries(name).unwrap_or(size), is_complete }
+    }
+
     /// Records the progress of an update, and detects its end.
     fn track_rollout(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
         let version = self.current(name).clone();
-        let settled = self.census(name).settled;
-        let size = version.spec.size() as usize;
-        if settled == size && self.tasks(name).count() == size {
+        let RolloutProgress { settled, goal, is_complete } = if self.rosters.contains_key(name) {
+            self.progress_of_posts(name)
+        } else {
+            self.progress_of_instances(name)
+        };
+        if is_complete && !self.awaits_files(name) {
             self.complete_rollout(name);
             return;
         }
-        let goal = self.canaries(name).unwrap_or(size);
         // The deadline also starts again when an instance fails after the goal was reached.
         if settled > rollout.ready || (rollout.ready >= goal && settled < goal) {
             rollout.ready = settled;
@@ -345,10 +395,17 @@ impl Jobs {
         }
         rollout.promoted |= settled >= goal && version.spec.update.auto_promote;
         let is_late = rollout.progress_at + version.spec.update.deadline.0 <= self.now;
-        if settled < goal && is_late && rollout.failure.is_none() {
-            self.fail_rollout(name, rollout);
-        } else if job.rollout.as_ref() != Some(&rollout) {
+        let can_fail = rollout.failure.is_none();
+        if job.rollout.as_ref() != Some(&rollout) {
             self.tables.jobs.edit(name).rollout = Some(rollout);
+        }
+        if can_fail && let Some(cause) = self.describe_exhaustion(name) {
+            self.fail_rollout(name, &cause);
+        } else if can_fail && settled < goal && is_late {
+            let deadline = &version.spec.update.deadline;
+            let cause =
+                format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name));
+            self.fail_rollout(name, &cause);
         }
     }
 
@@ -366,16 +423,12 @@ impl Jobs {
         self.wake_dependents(name);
     }
 
-    fn fail_rollout(&mut self, name: &JobId, rollout: Rollout) {
+    /// Ends the update to the current version, and rolls it back if the service asks for that.
+    pub(super) fn fail_rollout(&mut self, name: &JobId, cause: &str) {
         let version = self.current(name).clone();
-        let failure = format!(
-            "version {} failed: no further instance became ready in {} ({})",
-            version.number,
-            version.spec.update.deadline,
-            self.cause_of_stall(name)
-        );
+        let failure = format!("version {} failed: {cause}", version.number);
         self.record_event_as(name, EventKind::UpdateFailed, &failure);
-        self.tables.jobs.edit(name).rollout = Some(Rollout { failure: Some(failure.clone()), ..rollout });
+        self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
         if version.spec.update.auto_rollback
             && self.fallback(name).is_some()
             && let Err(refusal) = self.roll_back(name, None)
@@ -383,5 +436,6 @@ impl Jobs {
             self.record_event(name, format!("cannot roll back: {refusal}"));
         }
         self.tables.jobs.edit(name).update_failure = Some(failure);
+        self.stale.insert(name.clone());
     }
 }

@@ -103,13 +103,16 @@ impl Jobs {
         }
         for spec in specs.values() {
             launch::validate(spec)?;
+            self.check_membership(spec)?;
             self.check_update(spec)?;
+            self.check_named_volumes(spec)?;
             self.check_disks(spec)?;
             self.check_partitions(spec)?;
-            self.lent_numbers(spec)?;
+            self.lent_numbers_among(spec, &specs)?;
             self.check_dependencies(spec, &specs)?;
         }
         self.check_cycles(&specs)?;
+        self.check_template_services(&specs)?;
         Ok(submissions
             .into_iter()
             .map(|submission| self.with_fair_size(self.next_version(submission)))
@@ -137,7 +140,7 @@ impl Jobs {
     }
 
     /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
-    fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+    pub(super) fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
         let Some(team) = versions.first().map(|version| version.spec.name.team()) else { return Ok(()) };
         for version in versions.iter() {
             let name = &version.spec.name;
@@ -150,6 +153,7 @@ impl Jobs {
         }
         self.check_allowances(&team, versions)?;
         self.check_room(&team, versions, [])?;
+        self.check_listings(&team, versions)?;
         self.settle_claims(&team, versions)
     }
 
@@ -173,13 +177,21 @@ impl Jobs {
         let name = &spec.name;
         let Some(job) = self.tables.jobs.get(name) else { return Ok(()) };
         let old = &self.current(name).spec;
-        let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none();
+        // In an application, a job that still waits for its siblings is corrected together with them.
+        let is_untouched = spec.application.is_some()
+            && self.current(name).environment.is_none()
+            && job.is_active()
+            && !job.released
+            && old.array == spec.array;
+        let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none() && !is_untouched;
         let old_paths = old.persistent_volumes().map(|(volume, _)| &volume.path);
         let has_same_data = old.role() == spec.role()
             && old_paths.eq(spec.persistent_volumes().map(|(volume, _)| &volume.path));
         let is_data_unknown = self.is_unreadable(name) && !old.has_data() && spec.has_data();
         let problem = if old.kind() != spec.kind() {
             "has another type; remove it first, or choose another name"
+        } else if old.every_agent != spec.every_agent && job.ended_at.is_none() {
+            "cannot change 'every_agent' while it runs; stop it and wait, or choose another name"
         } else if is_running_batch && (job.is_stopping() || old.task_fields() != spec.task_fields()) {
             "has not ended; stop it and wait, or choose another name. Only its priority, class, preferences, \
              time limit, retries and the limit of its array can change"
@@ -314,6 +326,8 @@ impl Jobs {
             version.spec.task_fields() == fields
                 && version.origin.framework() == submission.origin.framework()
                 && version.sets_image_user == submission.sets_image_user
+                // New files get the secrets and the rights of whoever has launched the task.
+                && (!spec.on_change.rewrites() || version.principal == submission.principal)
                 && (!spec.force_pull || is_resized || self.is_in_service(version))
         })
     }
@@ -334,7 +348,8 @@ impl Jobs {
             return false;
         }
         let current = self.current(name);
-        current.spec == version.spec
+        self.describe_exhaustion(name).is_none()
+            && current.spec == version.spec
             && current.origin == version.origin
             && current.environment == version.environment
             && current.sets_image_user == version.sets_image_user
@@ -360,6 +375,7 @@ impl Jobs {
         let name = &version.spec.name;
         let team = name.team();
         let running = self.is_active(name).then(|| self.current(name).clone());
+        let scaled_to = self.inherited_size(&version);
         self.replace_unreadable(name);
         self.unindex_job(name);
         if !self.tables.jobs.contains_key(name) {
@@ -371,7 +387,10 @@ impl Jobs {
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
+        *self.tables.jobs.edit(name).scaled_to = scaled_to;
+        self.start_autoscaler(name);
         self.update_claims(name);
+        self.update_listing(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);
         self.grown.insert(team);
@@ -413,11 +432,18 @@ impl JobRecord {
         if version.spec.kind() != JobKind::Service {
             return;
         }
+        let had_failed = self.is_overdue();
         let unfinished = self.rollout.take().filter(|_| !has_new_tasks);
         let promoted = unfinished.as_ref().map_or(!has_new_tasks, |rollout| rollout.promoted);
         // A user who only scales a service has not repaired it, so a failed update stays failed.
         let is_scaled = running.is_some_and(|running| running.spec.size() != version.spec.size());
         let failure = unfinished.and_then(|rollout| rollout.failure).filter(|_| is_scaled);
+        if has_new_tasks || (had_failed && failure.is_none()) {
+            *self.preparing_run = None;
+        }
+        if failure.is_none() {
+            self.renew_restarts(&version.spec.restart);
+        }
         self.update_failure.clone_from(&failure);
         self.rollout = Some(Rollout { ready: 0, progress_at: now, promoted, failure });
     }

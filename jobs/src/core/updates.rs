@@ -1,12 +1,13 @@
 //! Status updates of tasks.
 
-use api::job_file::{CheckSpec, JobKind, JobSpec};
+use api::job_file::{JobKind, JobSpec, RestartCondition};
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
 use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
+use super::named_volumes::named_keys;
 use super::records::FaultSign;
 use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
@@ -32,19 +33,6 @@ pub(super) fn message_of(status: &TaskStatus) -> String {
     status.message.as_deref().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Returns the result of a readiness check, if the status has one.
-fn passes(check: &CheckSpec, status: &TaskStatus) -> Option<bool> {
-    let result = status.details.as_ref()?.read().check_status?;
-    let is_good = |code| {
-        if check.statuses.is_empty() { (200..400).contains(&code) } else { check.statuses.contains(&code) }
-    };
-    Some(
-        result.http.and_then(|http| http.status_code).is_some_and(is_good)
-            || result.command.is_some_and(|command| command.exit_code == Some(0))
-            || result.tcp.is_some_and(|tcp| tcp.succeeded == Some(true)),
-    )
-}
-
 impl Instance {
     fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
@@ -52,8 +40,10 @@ impl Instance {
         self.state = status.state;
         self.exit_status = status.exit_status;
         self.healthy = status.healthy.or(self.healthy);
-        self.passes_check =
-            spec.readiness.as_ref().is_none_or(|check| passes(check, status).unwrap_or(self.passes_check));
+        self.passes_check = spec
+            .readiness
+            .as_ref()
+            .is_none_or(|check| status.passes_check(&check.statuses).unwrap_or(self.passes_check));
         if is_running && self.started_at.is_none() {
             self.started_at = Some(if is_reconciled { self.launched_at } else { now });
         }
@@ -199,11 +189,19 @@ impl Jobs {
         if has_changed {
             self.touch_task(key);
         }
-        let volume_key = VolumeKey::of_instance(&key.job, old.position);
-        if status.state == TaskState::Running
-            && self.tables.volumes.get(&volume_key).is_some_and(|claim| !claim.created)
-        {
-            self.tables.volumes.edit(&volume_key).created = true;
+        if status.state == TaskState::Running {
+            self.note_used_volumes(key);
+        }
+    }
+
+    /// Records that the volumes of a running task may have data.
+    fn note_used_volumes(&mut self, key: &TaskKey) {
+        let task = &self.tables.tasks[key];
+        let named = named_keys(&self.version(&key.job, task.version).spec);
+        for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
+            if self.tables.volumes.get(&volume).is_some_and(|claim| !claim.created) {
+                self.tables.volumes.edit(&volume).created = true;
+            }
         }
     }
 
@@ -227,8 +225,9 @@ impl Jobs {
                     | Reason::AgentRemoved
             )
         );
+        let must_continue = is_service && *self.current(name).spec.restart.on == RestartCondition::Exit;
         let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
-            || (is_service && verdict.state == TaskState::Finished);
+            || (must_continue && verdict.state == TaskState::Finished);
         let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
         task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
         let is_excused = task.failed && self.excuse_failure(name, &task, &verdict);
@@ -241,6 +240,10 @@ impl Jobs {
         task.end_sidecars();
         self.task_keys.remove(&task.id);
         self.unbook_task(key);
+        if self.version(name, task.version).spec.has_named_volumes() {
+            // Other jobs may have waited for the end of this task.
+            self.reconsider_agents();
+        }
         self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
             let volume = VolumeKey::of_instance(name, task.position);
@@ -258,6 +261,9 @@ impl Jobs {
                 self.count_batch_task(key, &mut task, &verdict, restarts);
             } else if task.failed || task.launch_failed {
                 self.back_off(name, &task);
+            }
+            if is_service {
+                self.apply_restart_limit(name, &task);
             }
         }
         self.retire_member(key, &task);

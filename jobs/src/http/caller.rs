@@ -1,5 +1,6 @@
 //! The permissions of clients, and the jobs that their names stand for.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
 
@@ -29,6 +30,10 @@ pub struct Caller<'a> {
     pub subject: Subject,
     /// The job whose token the client has sent.
     pub(super) own_job: Option<Arc<JobVersion>>,
+    /// The secrets whose values a plan cannot check, because the client stores them afterwards.
+    pub(super) promised_secrets: BTreeSet<String>,
+    /// Reads the secrets with the certificates of new routes. Absent in a model.
+    pub(crate) courier: Option<Arc<crate::delivery::Courier>>,
 }
 
 /// The source of the user for a job that names none.
@@ -60,7 +65,7 @@ impl<'a> Caller<'a> {
     pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
         jobs.set_policy(policy);
         jobs.serve(&subject);
-        Self { jobs, policy, subject, own_job: None }
+        Self { jobs, policy, subject, own_job: None, promised_secrets: BTreeSet::new(), courier: None }
     }
 
     /// Returns the principal that owns what this client creates; none for an administrator.
@@ -331,8 +336,9 @@ impl<'a> Caller<'a> {
         let is_partial = matches!(default_user, DefaultUser::Unchanged) && self.policy.separates_teams();
         let amended = running.filter(|running| is_partial && running.spec.user == spec.user);
         let principal = self.principal().or_else(|| amended?.principal.clone());
+        let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
+        self.check_ingress_use(&spec, &owner)?;
         for rule in spec.notify.iter() {
-            let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
             self.jobs.delivery_abilities.check(&rule.to, &owner)?;
         }
         Ok(Submission { spec, origin, principal, sets_image_user, ..Submission::default() })
@@ -347,7 +353,10 @@ impl<'a> Caller<'a> {
         if let Some(lender) = spec.lender() {
             self.may_change(&lender)?;
         }
-        if spec.is_stateful() {
+        for claim in spec.named_volumes().iter().filter_map(|name| self.jobs.named_claim(name)) {
+            self.may_replace_creator(&team, claim.reserver.principal.as_deref())?;
+        }
+        if spec.is_stateful() || spec.has_named_volumes() {
             self.require(ActionKind::ReserveResources, Some(role.as_str()), &team)?;
             self.require(ActionKind::CreateVolume, Some(role.as_str()), &team)?;
         }

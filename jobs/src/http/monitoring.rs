@@ -14,11 +14,6 @@ use crate::core::{Instance, Jobs, TeamActivity};
 use crate::limits::{MAX_INSPECTED_WAITS, MAX_METRIC_JOBS, MAX_METRIC_TEAMS, MAX_TEAM_TARGETS};
 use crate::time::seconds;
 
-/// The name of a port that Prometheus scrapes.
-const METRICS_PORT: &str = "metrics";
-/// The label by which a port of any name asks for that, with the path as its value.
-const PATH_LABEL: &str = "metrics_path";
-
 impl Caller<'_> {
     pub(crate) fn metrics(&self) -> LabeledMetrics {
         let mut metrics = LabeledMetrics::default();
@@ -42,6 +37,7 @@ impl Caller<'_> {
             metrics.add("meseta_team_omitted_jobs", &[("team", team.as_str())], (names.len() - count) as f64);
             for name in names[..count].iter().filter(|name| self.is_visible(name)) {
                 add_job(&mut metrics, self.jobs, name);
+                add_scaling(&mut metrics, self.jobs, name);
             }
         }
         metrics
@@ -62,8 +58,7 @@ impl Caller<'_> {
 fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Instance) -> impl Iterator<Item = TargetGroup> {
     let ports = jobs.version(name, task.version).spec.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
-        let by_name = (port.name.as_deref() == Some(METRICS_PORT)).then_some("/metrics");
-        let path = port.labels.get(PATH_LABEL).map(String::as_str).or(by_name)?;
+        let path = port.metrics_path()?;
         let address = SocketAddr::new(task.ip.parse().ok()?, *number);
         // No label has a name of the user's choice: `__address__` would send Prometheus anywhere.
         Some(TargetGroup::new(
@@ -147,6 +142,23 @@ fn wait_seconds(jobs: &Jobs, name: &JobId) -> f64 {
     wait.as_secs_f64()
 }
 
+fn add_scaling(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
+    let Some(status) = jobs.scaling_status(name) else { return };
+    let team = name.team();
+    let labels = [("team", team.as_str()), ("job_name", name.base())];
+    metrics.add("meseta_job_min_instances", &labels, status.min.into());
+    metrics.add("meseta_job_max_instances", &labels, status.max.into());
+    metrics.add("meseta_job_load_measured", &labels, status.measured.into());
+    for load in status.loads {
+        let metric = load.metric.to_string();
+        let labels = [labels[0], labels[1], ("metric", metric.as_str())];
+        metrics.add("meseta_job_load_target", &labels, load.target);
+        if let Some(value) = load.value {
+            metrics.add("meseta_job_load", &labels, value);
+        }
+    }
+}
+
 fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
     let team = name.team();
     let mut add =
@@ -157,7 +169,7 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
     add("meseta_job_wait_seconds", waits.fold(wait_seconds(jobs, name), f64::max));
     match spec.kind() {
         JobKind::Service => {
-            add("meseta_job_wanted_instances", spec.size().into());
+            add("meseta_job_wanted_instances", jobs.unfinished_size(name).into());
             add(
                 "meseta_job_ready_instances",
                 jobs.tasks(name).filter(|task| task.is_serving()).count() as f64,

@@ -15,6 +15,7 @@ use api::jobs::{
 };
 use api::notifications::{NotificationList, RuleChange, RuleReceipt};
 use api::recovery::{Confirmation, JOBS_CONFIRM, JOBS_STATUS, RecoveryReport};
+use api::scaling::AgentDemand;
 use api::targets::TargetGroup;
 use api::volumes::{self, VolumeList, VolumeQuery, VolumeRequest};
 use api::{ApiError, Empty, ErrorCode};
@@ -24,6 +25,7 @@ use libactor::http::{HttpResponse, Readers, StatusCode};
 use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
+use super::applications::{self, ApplicationsApi};
 use super::errand::{ClientSession, Scheduler, Timing};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
@@ -54,6 +56,7 @@ type JsonResult<T> = Result<Json<T>, Failure>;
     change,
     renew,
     agents,
+    agent_demand,
     lift,
     recovery,
     confirm,
@@ -70,6 +73,8 @@ struct MonitoringApi;
 pub fn openapi() -> utoipa::openapi::OpenApi {
     JobsApi::openapi()
         .merge_from(MonitoringApi::openapi())
+        .merge_from(ApplicationsApi::openapi())
+        .merge_from(super::ingress::IngressApi::openapi())
         .merge_from(TargetsApi::openapi())
         .merge_from(UploadsApi::openapi())
 }
@@ -86,6 +91,8 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::SUMMARY, get(summary))
         .route(jobs::TASKS, get(tasks))
         .route(jobs::ENDPOINTS, get(endpoints))
+        .route(api::ingress::STATUS, get(super::ingress::status))
+        .route(api::ingress::REPORT, post(super::ingress::report))
         .route(jobs::WATCH, get(watch))
         .route(api::events::LIST, get(events))
         .route(api::notifications::LIST, get(notifications))
@@ -102,16 +109,21 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(api::uploads::MISSING, post(uploads::missing))
         .route(api::uploads::STORE, post(uploads::store))
         .route(jobs::PLAN, post(plan))
+        .route(api::application::STATUS, get(applications::status))
+        .route(api::application::PLAN, post(applications::plan))
+        .route(api::application::UP, post(applications::up))
+        .route(api::application::DOWN, post(applications::down))
         .route(jobs::CHANGE, post(change))
         .route(jobs::RENEW, post(renew))
         .route(jobs::AGENTS, get(agents))
+        .route(api::scaling::DEMAND, get(agent_demand))
         .route(jobs::LIFT_QUARANTINE, post(lift))
         .route(volumes::LIST, get(list_volumes))
         .route(volumes::CHANGE, post(change_volume))
         .with_state(scheduler)
 }
 
-fn with_agents(max_age: Duration) -> Timing {
+pub(super) fn with_agents(max_age: Duration) -> Timing {
     Timing { agents_age: Some(max_age), ..Timing::default() }
 }
 
@@ -362,6 +374,15 @@ async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> Jso
     responses((status = OK, body = AgentNotices), (status = "default", body = ApiError)))]
 async fn agents(session: ClientSession) -> JsonResult<AgentNotices> {
     session.ask(Timing::default(), |caller| Ok(caller.agent_notices())).await
+}
+
+/// Lists the tasks that need further agents, and the agents that are idle.
+///
+/// Use this to grow and shrink a cluster in a cloud. It requires the permission to drain agents.
+#[utoipa::path(get, path = api::scaling::DEMAND, tag = "jobs", operation_id = "read_agent_demand",
+    responses((status = OK, body = AgentDemand), (status = "default", body = ApiError)))]
+async fn agent_demand(session: ClientSession) -> JsonResult<AgentDemand> {
+    session.ask(with_agents(Duration::ZERO), |caller| caller.agent_demand()).await
 }
 
 /// Releases an agent from quarantine.

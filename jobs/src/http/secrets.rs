@@ -15,16 +15,19 @@ pub(super) struct NeededSecrets {
 }
 
 fn names_in(spec: &JobSpec) -> BTreeSet<String> {
-    let of_sidecars = spec.sidecars.iter().flat_map(|sidecar| sidecar.secrets.values());
-    let volumes = spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
-    let files = volumes.filter_map(|volume| volume.secret.as_ref());
-    spec.secrets.values().chain(of_sidecars).chain(files).chain(&spec.pull_secret).cloned().collect()
+    spec.startup_secrets().chain(&spec.pull_secret).cloned().chain(spec.file_needs().secrets).collect()
 }
 
 impl NeededSecrets {
     pub(super) fn of(submission: &Submission) -> Self {
         let owner = Owner { team: submission.spec.name.team(), submitter: submission.principal.clone() };
         Self { names: names_in(&submission.spec), owner }
+    }
+
+    /// Leaves out the secrets that the client is about to store.
+    pub(super) fn without(mut self, promised: &BTreeSet<String>) -> Self {
+        self.names.retain(|name| !promised.contains(name));
+        self
     }
 
     /// Returns the rest of a sentence about the job, if its tasks would not get one of the secrets.

@@ -7,6 +7,7 @@ use api::jobs::{
     EventReport, JobDetails, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
 };
+use api::scaling::IngressScaling;
 use protocol::TaskState;
 
 use crate::core::{Instance, Jobs, Wait};
@@ -26,9 +27,10 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
-    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(spec.size()) };
+    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.unfinished_size(name)) };
     let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
-    let running = (running_tasks + jobs.active_runs(name).len()) as u64;
+    let running =
+        if spec.kind() == JobKind::Scheduled { jobs.active_runs(name).len() } else { running_tasks } as u64;
     let wait = if depth == Depth::RecordsOnly && jobs.waits_for_resources(name) {
         Some(Wait { reason: WaitReason::Resources, message: "waits for resources".to_owned() })
     } else {
@@ -63,6 +65,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         message: wait
             .map(|wait| wait.message)
             .or_else(|| jobs.idle_warning(name))
+            .or_else(|| jobs.inputs_warning(name))
+            .or_else(|| jobs.is_asleep(name).then(|| "sleeps until the next request".to_owned()))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
 }
@@ -105,7 +109,8 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
 /// Returns the active tasks of a job, and then the ended ones with the newest first. A scheduled job shows
 /// those of its last run.
 pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
-    let owner = jobs.runs(name).pop().unwrap_or_else(|| name.clone());
+    let is_scheduled = jobs.current(name).spec.kind() == JobKind::Scheduled;
+    let owner = jobs.runs(name).pop().filter(|_| is_scheduled).unwrap_or_else(|| name.clone());
     let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
 }
@@ -138,9 +143,12 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         summary: summary(jobs, name, Depth::InspectAgents),
         spec: version.spec.clone(),
         service_ports: version.service_ports.clone(),
+        network: jobs.reach_of(name),
+        addresses: jobs.addresses(name),
         images: version.digests.pinned_names(),
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),
+        scaling: jobs.scaling_status(name),
         versions: versions(jobs, name),
         events: events
             .map(|event| EventReport { at: seconds(event.at), message: event.message.clone() })
@@ -156,10 +164,12 @@ fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> O
         let own = &jobs.version(name, task.version).service_ports;
         position = own.iter().position(|own| *own == current.service_ports[position])?;
     }
-    Some(SocketAddr::new(task.ip.parse().ok()?, *task.ports.get(position)?))
+    // In the network of the cluster, a task that has started without a route has no port on its host.
+    let port = task.ports.get(position).filter(|port| **port != 0)?;
+    Some(SocketAddr::new(task.ip.parse().ok()?, *port))
 }
 
-pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
+pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
     let version = jobs.current(name);
     let spec = &version.spec;
     let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());
@@ -171,11 +181,26 @@ pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
             name: port.name.clone(),
             service_port: *service_port,
             explicit: port.service_port.is_some(),
-            tcp: port.protocols().any(|protocol| protocol == "tcp"),
+            served_by_agents: crate::ingress::is_served_by_agents(spec, port),
+            route: Option::clone(&port.route),
+            tcp: port.has_tcp(),
             http: checked.contains(service_port),
             addresses: serving.filter_map(|task| address(jobs, name, task, position)).collect(),
         });
     }
     let tasks = jobs.tasks(name).map(|task| (task.id.clone(), task.is_serving())).collect();
-    ServiceEndpoints { name: name.clone(), labels: spec.labels.clone(), ports, tasks }
+    let scaling =
+        spec.autoscale.as_deref().filter(|rules| rules.needs_traffic() && jobs.is_active(name)).map(
+            |rules| IngressScaling {
+                start_timeout_ms: (rules.min == 0).then_some(rules.start_timeout.0.as_millis() as u64),
+            },
+        );
+    ServiceEndpoints {
+        name: name.clone(),
+        scaling,
+        version: version.number,
+        labels: spec.labels.clone(),
+        ports,
+        tasks,
+    }
 }

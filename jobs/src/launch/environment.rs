@@ -44,7 +44,10 @@ impl TaskContext<'_> {
             // Scripts for Slurm test whether this variable is set.
             all.set("SLURM_RESTART_COUNT", self.restarts);
         }
-        all.set("HOST", &self.task.host);
+        // Many images listen on $HOST and $PORT, and have their own values for both.
+        if !spec.runtime.docker_defaults {
+            all.set("HOST", &self.task.host);
+        }
         all.set("MESETA_HOST_IP", &self.task.ip);
         self.add_ports(&mut all);
         self.add_bound_peers(&mut all);
@@ -84,7 +87,9 @@ impl TaskContext<'_> {
 
     fn add_ports(&self, all: &mut Variables) {
         let mut list = Vec::new();
-        for (position, (port, number)) in self.version.spec.ports.iter().zip(&self.task.ports).enumerate() {
+        let spec = &self.version.spec;
+        let numbers = if spec.joins_cluster_network() { self.inner_ports() } else { self.task.ports.clone() };
+        for (position, (port, number)) in spec.ports.iter().zip(&numbers).enumerate() {
             all.set(
                 &format!(
                     "PORT{position} PORT_{}",
@@ -101,7 +106,7 @@ impl TaskContext<'_> {
             }
             list.push(number.to_string());
         }
-        if let Some(first) = list.first() {
+        if let Some(first) = list.first().filter(|_| !self.version.spec.runtime.docker_defaults) {
             all.set("PORT", first);
             all.set("PORTS", list.join(","));
         }

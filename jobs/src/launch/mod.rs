@@ -4,7 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | `command`, `environment`, `gang` | the program of a container with its variables and files |
-//! | `container`, `disk` | images, volumes and networks |
+//! | `container`, `disk`, `runtime` | images, volumes and networks |
 //! | `workplace` | the directory, the output files and the inherited variables |
 //! | `checks` | health checks and readiness checks |
 
@@ -13,7 +13,9 @@ mod command;
 mod container;
 mod disk;
 mod environment;
+mod files;
 mod gang;
+mod runtime;
 mod workplace;
 
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ use api::allocation::AllocatedNode;
 use api::job_file::{JobId, JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
 use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
+use protocol::serving::SERVING_LABEL;
 use protocol::time_limit::WARNING_LABEL;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
@@ -33,6 +36,7 @@ use crate::core::{Instance, JobOrigin, JobVersion};
 pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
+pub(crate) use runtime::named_path;
 
 /// The label of a task that was submitted through another API, such as `marathon`. DNS names contain its value.
 pub(crate) const API_LABEL: &str = "meseta.api";
@@ -61,6 +65,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) borrowed: &'a [BorrowedVolume],
     /// Absent in an example.
     pub(crate) origin: Option<protocol::recovery::TaskOrigin>,
+    /// The files of the job's own container. Absent in an example.
+    pub(crate) files: Option<Box<protocol::task_files::TaskFiles>>,
 }
 
 /// One of the containers of an instance.
@@ -117,15 +123,21 @@ pub(crate) fn stable_hash(text: &str) -> u64 {
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
+/// Returns the [`stable_hash`] of a value in JSON.
+pub(crate) fn json_hash(value: &impl serde::Serialize) -> u64 {
+    stable_hash(&serde_json::to_string(value).expect("a hashed value must have only textual keys"))
+}
+
 /// Returns the place of a persistent volume in the sandbox. An absolute path is a further mount of it.
 pub(crate) fn sandbox_path(volume: &VolumeSpec, number: usize) -> String {
     let kind = if volume.from.is_some() { "borrowed" } else { "volume" };
     if volume.path.starts_with('/') { format!("{kind}-{number}") } else { volume.path.clone() }
 }
 
-/// Returns ports as unreserved resources.
+/// Returns host ports as unreserved resources. The number 0 stands for no port.
 pub(crate) fn port_resources(ports: &[u16]) -> Resources {
-    let ranges = ports.iter().map(|port| (u64::from(*port), u64::from(*port))).collect();
+    let ranges =
+        ports.iter().filter(|port| **port != 0).map(|port| (u64::from(*port), u64::from(*port))).collect();
     protocol::Resource::new("ports", protocol::resources::Value::Ranges(ranges)).into()
 }
 
@@ -150,6 +162,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         bound_peers: BTreeMap::new(),
         borrowed: &[],
         origin: None,
+        files: None,
     }
     .operation(parts)
 }
@@ -158,7 +171,9 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
 /// at the submission, and not from a failed launch.
 pub(crate) fn validate(spec: &JobSpec) -> Result<(), SpecError> {
     spec.validate()?;
-    validate_launch(&example(spec)).map_err(|invalid| SpecError {
+    let launch = example(spec);
+    files::validate(spec, &launch.tasks()[0])?;
+    validate_launch(&launch).map_err(|invalid| SpecError {
         field: spec.name.to_string(),
         problem: format!("would launch invalid tasks: {invalid}"),
     })
@@ -187,7 +202,7 @@ fn own_container(spec: &JobSpec) -> Sidecar {
         user: None,
         tty: spec.tty,
         resources: spec.resources.clone(),
-        limits: spec.limits.clone(),
+        limits: TaskLimits::clone(&spec.limits),
         env: spec.env.clone(),
         secrets: spec.secrets.clone(),
         fetch: spec.fetch.clone(),
@@ -210,8 +225,13 @@ fn secret(name: &str) -> v1::Secret {
     }
 }
 
-fn limits(limits: &TaskLimits) -> BTreeMap<String, v1::value::Scalar> {
+fn limits(limits: &TaskLimits, has_docker_defaults: bool) -> BTreeMap<String, v1::value::Scalar> {
     let mut amounts = BTreeMap::new();
+    if has_docker_defaults {
+        amounts.extend(
+            ["cpus", "mem"].map(|name| (name.to_owned(), v1::value::Scalar { value: f64::INFINITY })),
+        );
+    }
     if let Some(cpus) = &limits.cpus {
         amounts.insert("cpus".to_owned(), v1::value::Scalar { value: cpus.as_f64() });
     }
@@ -266,6 +286,10 @@ impl TaskContext<'_> {
         let mut own_labels = self.labels(fields);
         own_labels.insert(JOB_LABEL.to_owned(), job.to_string());
         let readiness = fields.ready.as_ref().or(spec.readiness.as_ref().filter(|_| member.is_own));
+        if member.is_own && spec.joins_cluster_network() {
+            let statuses = spec.readiness.iter().flat_map(|check| &check.statuses).map(ToString::to_string);
+            own_labels.insert(SERVING_LABEL.to_owned(), statuses.collect::<Vec<_>>().join(","));
+        }
         // Without discovery data, DNS servers use the name of the task.
         let is_announced = name != discovery_name || (member.is_own && !spec.ports.is_empty());
         let mut task = convert::task_info(v1::TaskInfo {
@@ -277,17 +301,20 @@ impl TaskContext<'_> {
             health_check: fields.health.as_ref().map(|check| self.health_check(check)),
             check: readiness.map(|check| self.readiness_check(check)),
             discovery: is_announced.then(|| self.discovery(&discovery_name, member)),
-            limits: limits(&fields.limits),
+            limits: limits(&fields.limits, spec.runtime.docker_defaults),
             name,
             ..v1::TaskInfo::default()
         });
         task.labels.extend(self.version.owner().labels());
+        task.labels.extend(readiness.iter().flat_map(|check| check.readiness_policy().to_labels()));
         task.labels.extend(self.task.gpus.as_deref().filter(|_| member.is_own).map(GpuPlan::to_label));
         task.labels.extend(BorrowedVolume::label(self.borrowed));
+        task.labels.extend(runtime::options(spec).to_label());
         task.labels.extend(self.origin.iter().filter(|_| member.is_own).map(|origin| origin.to_label()));
         self.add_workplace(&mut task);
         TaskInfo {
             resources,
+            files: self.files.as_ref().filter(|_| member.is_own).cloned().into(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
             ..task
@@ -306,14 +333,27 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
-        if self.version.spec.kind() == api::job_file::JobKind::Service && !self.version.spec.is_exclusive() {
+        if *self.version.spec.every_agent {
+            labels.insert(protocol::planning::RESIDENT_LABEL.to_owned(), "true".to_owned());
+        } else if self.version.spec.kind() == api::job_file::JobKind::Service
+            && !self.version.spec.is_exclusive()
+            && !self.version.spec.is_bound()
+        {
             labels.insert(protocol::planning::MOVABLE_LABEL.to_owned(), "true".to_owned());
+        }
+        if self.version.spec.autoscale.as_deref().is_some_and(api::job_file::AutoscaleSpec::needs_samples) {
+            labels.insert(protocol::idle::LOAD_LABEL.to_owned(), "true".to_owned());
         }
         if self.version.is_session() {
             labels.insert(protocol::idle::SESSION_LABEL.to_owned(), "true".to_owned());
         }
-        if self.version.spec.steps.is_some() {
+        if self.version.spec.ingress.is_some() {
+            labels.insert(protocol::job_access::ANY_PORT_LABEL.to_owned(), "true".to_owned());
+        }
+        if self.version.spec.steps.is_some() || self.version.spec.ingress.is_some() {
             labels.insert(protocol::job_access::PROGRAM_LABEL.to_owned(), "true".to_owned());
+        }
+        if self.version.spec.steps.is_some() {
             labels.insert(protocol::steps::SERVER_LABEL.to_owned(), "true".to_owned());
         }
         if fields.may_fail {
@@ -333,7 +373,14 @@ impl TaskContext<'_> {
 
     fn discovery(&self, name: &str, member: Member<'_>) -> v1::DiscoveryInfo {
         let mut ports = Vec::new();
-        for (port, number) in self.version.spec.ports.iter().zip(&self.task.ports).filter(|_| member.is_own) {
+        for (port, number) in self
+            .version
+            .spec
+            .ports
+            .iter()
+            .zip(&self.task.ports)
+            .filter(|(_, number)| member.is_own && **number != 0)
+        {
             ports.extend(port.protocols().map(|protocol| v1::Port {
                 number: (*number).into(),
                 name: port.name.clone(),

@@ -156,6 +156,15 @@ impl GroupHandle {
         self.secrets.set_keys(SecretKeys::Fixed(Box::new(key)));
     }
 
+    /// Connects a scheduler, which protects the secrets of its jobs from removal. Returns the encrypted secrets.
+    pub fn share_secrets(
+        &self,
+        users: Box<dyn crate::SecretUsers>,
+    ) -> tokio::sync::watch::Receiver<Arc<registry::Secrets>> {
+        self.secrets.users.get_or_init(|| users);
+        self.secrets.stored.clone()
+    }
+
     /// Returns the value of a secret, if the tasks of this owner would get it.
     ///
     /// # Errors
@@ -166,6 +175,23 @@ impl GroupHandle {
         owner: &protocol::Owner,
     ) -> Result<bytes::Bytes, impl std::error::Error + Send + Sync + use<>> {
         self.secrets.reveal(name, owner)
+    }
+
+    /// Returns the encrypted secrets, unless the cluster is open and can have none.
+    pub fn sealed_secrets(&self) -> Option<Arc<registry::Secrets>> {
+        self.secrets.sealed()
+    }
+
+    /// Stores a secret that the leader has created itself, or removes it.
+    pub async fn write_secret(&self, id: &registry::SecretId, value: Option<&str>) -> ReplicaResponse {
+        let name = id.key();
+        let at = protocol::UnixTime(self.node.clock().now().time_of_day().as_nanos());
+        let change = match value.map(|value| self.secrets.seal(&name, value.as_bytes())) {
+            Some(Ok(value)) => AccessChange::SetSecret { name, value, principals: None, at },
+            Some(Err(error)) => return ReplicaResponse::Rejected(error.to_string()),
+            None => AccessChange::RemoveSecret { name },
+        };
+        self.request(MembersRequest::ChangeAccess(change)).await
     }
 
     /// Sends an operator's request to the replica.

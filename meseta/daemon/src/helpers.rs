@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `launch` | agents | sets up a container and runs its executor |
 //! | `fetch` | agents | downloads a URI into a sandbox |
+//! | `network-process` | agents | runs the network `cluster` on the host |
 //! | `inspect-journal` | masters and agents | checks a journal before the daemon opens it |
 //! | `lb become-haproxy` | `meseta lb` | drops its privileges and becomes HAProxy |
 
@@ -32,10 +33,11 @@ pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
         "fetch" => Ok(agent::fetcher::process::main()),
         protocol::steps::SERVER_COMMAND => Ok(steps::serve(arguments)),
         steps::SUPERVISOR_COMMAND => Ok(steps::supervise()),
+        host_network::COMMAND => crate::agent::network::run_process(arguments),
         journal::COMMAND => inspect_journal(arguments),
         "lb" => match arguments {
             [mode, program] if mode == BECOME_HAPROXY => {
-                Err(jobs::discovery::balancer::become_haproxy(&program.to_string_lossy()).into())
+                Err(jobs::ingress::process::become_haproxy(&program.to_string_lossy()).into())
             }
             _ => return None,
         },
@@ -55,8 +57,8 @@ fn launch(arguments: &[OsString]) -> Result<ExitCode> {
         [mode] if mode == "docker" => agent::containerizer::docker::proxy_main(),
         [mode] if mode == "oci" => agent::launch::oci::proxy_main(),
         _ => agent::launch::launch_main(
-            |CommandExecutorArgs { environment, pipe, listener, agent_directory }| {
-                let context = ProcessContext { environment, pipe, listener };
+            |CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner }| {
+                let context = ProcessContext { environment, pipe, listener, spawner };
                 match agent_directory {
                     Some(directory) => executor::pod::main(context, directory),
                     None => executor::command::main(context),

@@ -5,8 +5,11 @@
 mod agents;
 mod auth;
 mod cluster;
+mod cluster_network;
 mod command_line;
+mod compose_files;
 mod configuration;
+mod container_options;
 mod doctor;
 mod drivers;
 mod errors;

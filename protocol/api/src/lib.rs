@@ -6,9 +6,11 @@
 //! | module | content |
 //! |---|---|
 //! | [`jobs`], [`job_file`] | services, batch jobs and scheduled jobs |
+//! | [`application`] | several jobs that are started and stopped together |
 //! | [`backups`] | the backups of a master, and their key |
 //! | [`events`], [`notifications`], [`targets`] | what happens to jobs, who learns of it, and what Prometheus scrapes |
 //! | [`uploads`] | the projects and files that users send along with their jobs |
+//! | [`scaling`] | the load of services, and the agents that the queue needs |
 //! | [`usage`] | the records of ended tasks, and their sums |
 //! | [`volumes`] | persistent volumes and their files |
 //! | [`tasks`] | finding and killing the tasks of all frameworks |
@@ -21,6 +23,7 @@
 //! | [`teams`] | teams and users |
 //! | [`login`] | how a client without a token logs in |
 //! | [`diagnosis`] | the condition and the logs of masters and agents |
+//! | [`ingress`] | the reports of load balancers, and the addresses of services |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -35,6 +38,7 @@
 #![warn(missing_docs)]
 
 pub mod allocation;
+pub mod application;
 pub mod backups;
 pub mod cluster;
 pub mod diagnosis;
@@ -44,6 +48,7 @@ pub mod explain;
 pub mod host_list;
 pub mod hosts;
 pub mod images;
+pub mod ingress;
 pub mod job_file;
 pub mod jobs;
 pub mod keys;
@@ -54,6 +59,7 @@ pub mod notifications;
 pub mod permissions;
 pub mod recovery;
 pub mod sandboxes;
+pub mod scaling;
 pub mod secrets;
 pub mod targets;
 pub mod tasks;

@@ -29,7 +29,7 @@ fn new_token() -> String {
 }
 
 impl Client {
-    fn qualified(&self, name: &JobId) -> JobId {
+    pub(crate) fn qualified(&self, name: &JobId) -> JobId {
         self.selected_team().map_or_else(|| name.clone(), |team| name.or_team(team))
     }
 
@@ -165,8 +165,11 @@ impl Client {
             EndpointsQuery { all_teams: true, limit: Some(MAX_PAGE), ..EndpointsQuery::default() };
         let mut all = Vec::new();
         loop {
-            let page: Vec<ServiceEndpoints> =
-                self.ask_scheduler(&Request::get(jobs::ENDPOINTS).with_query(&query))?;
+            let page: Vec<ServiceEndpoints> = self.ask_scheduler(
+                &Request::get(jobs::ENDPOINTS)
+                    .with_query(&query)
+                    .with_timeout(crate::ingress::BALANCER_TIMEOUT),
+            )?;
             query.after = page.get(MAX_PAGE - 1).map(|last| last.name.clone());
             all.extend(page);
             if query.after.is_none() {
@@ -243,6 +246,14 @@ impl Client {
     /// See [`Client::send`].
     pub fn agent_notices(&self) -> Result<jobs::AgentNotices, ClientError> {
         self.ask_scheduler(&Request::get(jobs::AGENTS))
+    }
+
+    /// Returns the tasks that need further agents, and the agents that are idle.
+    ///
+    /// # Errors
+    /// The code is `forbidden` unless this client may drain agents.
+    pub fn agent_demand(&self) -> Result<api::scaling::AgentDemand, ClientError> {
+        self.ask_scheduler(&Request::get(api::scaling::DEMAND))
     }
 
     /// Returns the differences between the stored jobs and the reports of the agents.

@@ -32,6 +32,7 @@
 #![warn(missing_docs)]
 
 mod agents;
+mod applications;
 mod calls;
 mod containers;
 pub mod contexts;
@@ -39,6 +40,7 @@ mod error;
 #[cfg(test)]
 mod fake;
 mod http;
+mod ingress;
 mod job_rows;
 mod jobs;
 mod leader;

@@ -11,6 +11,20 @@ from typing import Annotated, Any, Literal, TypeAlias
 from meseta._model import OPEN_ENUM, ClosedModel, Model
 
 
+class AcmeSpec(ClosedModel):
+    """A certificate authority with the ACME protocol, such as Let's Encrypt."""
+
+    email: str | None = None
+    """The contact address of the account."""
+
+    server: str | None = None
+    """Required. The URL of the server's directory."""
+
+    trusted_roots: str | None = None
+    """The certificates with which to verify the server, in PEM format. Default: those of the master's
+    host."""
+
+
 class AddUser(ClosedModel):
     """Creates or updates a user, or restores a removed user."""
 
@@ -27,6 +41,10 @@ class AddUser(ClosedModel):
 
     teams: Mapping[str, str] | None = None
     """Shared teams to add the user to, with an access level for each."""
+
+
+AddressState: TypeAlias = Annotated[Literal["works", "pending", "broken"], OPEN_ENUM]
+"""Whether an address works."""
 
 
 class AgentCapacity(Model):
@@ -55,6 +73,95 @@ class AgentCapacity(Model):
 
     used_by_others: Sequence[Mapping[str, Any]]
     """Resources used by other frameworks' tasks and executors."""
+
+
+AgentTie: TypeAlias = Annotated[Literal["volumes", "reservations", "queue"], OPEN_ENUM]
+"""A reason why an idle agent must not be removed."""
+
+
+class IdleAgent(Model):
+    """An agent without work."""
+
+    agent_id: str
+    """The ID of the agent."""
+
+    host: str
+    """The agent's host name."""
+
+    needed_for: AgentTie | None = None
+
+    since: float
+    """The end of the agent's last task, or the time at which the present leader first saw the agent."""
+
+
+JobId: TypeAlias = str
+"""A job name, such as `shop/web`, or the name of a scheduled job's run, such as `backup:3`. Outside the
+`default` team, names include the team: `shop/web@ml` and `backup@ml:3`."""
+
+
+class RequestedResources(Model):
+    """The resources that were allocated to a task and its sidecars."""
+
+    all: str
+    """All scalar resources, such as `cpus:1; mem:128; licenses:2`."""
+
+    cpus: float
+    """Number of CPUs."""
+
+    gpus: float
+    """Number of GPUs."""
+
+    mem: float
+    """Memory in megabytes."""
+
+
+class AgentNeed(Model):
+    """Tasks with the same requirements that wait only for room on an agent."""
+
+    constraints: Sequence[str]
+    """The placement constraints, as in the job file."""
+
+    exclusive: bool
+    """Whether each task needs an agent to itself."""
+
+    gpu_mem_bytes: int | None = None
+    """The minimum memory of each GPU, in bytes."""
+
+    gpu_type: str | None = None
+    """The model of the GPUs, as in the job file."""
+
+    job: JobId | None = None
+
+    nodes: int
+    """Number of tasks that start together, each on a different agent. It is 1 unless the job is a gang."""
+
+    partitions: Sequence[str]
+    """The agent must be in one of these partitions, unless the list is empty."""
+
+    ports: Sequence[int]
+    """The fixed host ports of each task."""
+
+    resources: RequestedResources
+    """The resources of one task."""
+
+    since: float
+    """The time since which the first job has started no task."""
+
+    tasks: int
+    """Number of tasks without room, as far as quotas and limits would let them start."""
+
+
+class AgentDemand(Model):
+    """The work that further agents could start, and the agents without work."""
+
+    idle: Sequence[IdleAgent]
+    """The connected agents that run nothing but the services for every agent."""
+
+    needs: Sequence[AgentNeed]
+    """The waiting tasks, grouped by their owners and requirements. The oldest 1,000 groups are listed."""
+
+    settling: bool
+    """Whether agents are still returning after a failover or a restore. Both lists are empty until then."""
 
 
 class MoveNotice(Model):
@@ -88,11 +195,6 @@ class AgentNotices(Model):
 
     quarantines: Sequence[QuarantineNotice]
     """Agents that jobs avoid because tasks keep failing to launch there."""
-
-
-JobId: TypeAlias = str
-"""A job name, such as `shop/web`, or the name of a scheduled job's run, such as `backup:3`. Outside the
-`default` team, names include the team: `shop/web@ml` and `backup@ml:3`."""
 
 
 PeriodKind: TypeAlias = Annotated[Literal["service", "batch", "frameworks", "reservation", "maintenance"], OPEN_ENUM]
@@ -161,6 +263,211 @@ class ApiError(Model):
     """A human-readable message. Its wording may change in any version."""
 
 
+MemberEffect: TypeAlias = Annotated[Literal["started", "updated", "unchanged", "stopped", "removed"], OPEN_ENUM]
+"""The effect of a request on one job of an application."""
+
+
+class MemberChange(Model):
+    """A job of an application with the effect of a request."""
+
+    effect: MemberEffect
+    """The effect on the job."""
+
+    name: JobId
+    """The name of the job."""
+
+    version: int
+    """The version of the job after the request."""
+
+
+class QueuePlace(Model):
+    """The place of a waiting job in the queue."""
+
+    estimated_start: float | None = None
+    """Estimated start time of the next task, assuming that all tasks ahead of it run until their time limits.
+    Absent if any of them has no limit, or if the job cannot run on this cluster."""
+
+    position: int
+    """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
+    jobs."""
+
+    reserved: bool
+    """Whether agents are reserved for the job."""
+
+
+class JobPlan(Model):
+    """A preview of what submitting a job would change."""
+
+    changes: Sequence[str]
+    """The changed fields, with their old and new values."""
+
+    exists: bool
+    """Whether a job with this name is active."""
+
+    fits: bool
+    """Whether the cluster currently has room for all the tasks that the job would run at once."""
+
+    keep: int
+    """Number of tasks that would continue."""
+
+    message: str
+    """Why some tasks do not fit."""
+
+    name: JobId
+    """The name of the job."""
+
+    placements: Mapping[str, int]
+    """Number of new tasks that fit now, by host."""
+
+    queue: QueuePlace | None = None
+
+    start: int
+    """Number of tasks that would be started."""
+
+    stop: int
+    """Number of tasks that would be stopped."""
+
+
+class ApplicationPlan(Model):
+    """A preview of the changes to an application."""
+
+    jobs: Sequence[MemberChange]
+    """The effect on each job."""
+
+    missing_secrets: Sequence[str]
+    """Sentences about jobs whose secrets do not exist."""
+
+    name: JobId
+    """The name of the application."""
+
+    plans: Sequence[JobPlan]
+    """The details for the jobs that would start or change. Each plan counts the tasks of the earlier ones."""
+
+
+class ApplicationReceipt(Model):
+    """Confirms that a change of an application has been saved."""
+
+    jobs: Sequence[MemberChange]
+    """The effect on each job."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: Sequence[JobId]
+    """The named volumes that the application has after the request."""
+
+    warnings: Sequence[str]
+    """Sentences about jobs that cannot start on the present cluster, or about a likely mistake in the
+    team."""
+
+
+JobKind: TypeAlias = Annotated[Literal["service", "batch", "scheduled"], OPEN_ENUM]
+"""The type of a job."""
+
+
+JobState: TypeAlias = Annotated[Literal["pending", "running", "updating", "failing", "paused", "scheduled", "stopping", "succeeded", "failed", "stopped"], OPEN_ENUM]
+"""The current state of a job."""
+
+
+WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
+"""The reason why some of a job's tasks are not running yet."""
+
+
+class JobSummary(Model):
+    """A summary of a job. For a scheduled job, the counts are numbers of runs. For any other job, they are
+    numbers of tasks."""
+
+    attached: bool
+    """Whether the job was submitted with a lease."""
+
+    desired: int
+    """Number of instances, array tasks or nodes."""
+
+    ended_at: float | None = None
+    """For a finished job, the time its last task ended."""
+
+    exit_status: int
+    """The highest exit status among failed batch tasks. Tasks with no exit status of their own get one of the
+    codes listed in `meseta help run`."""
+
+    failed: int
+    """Number of tasks whose last attempt failed."""
+
+    failed_indices: str
+    """The indices of failed tasks, in the same syntax as a job's `array` field."""
+
+    healthy: int
+    """Number of running tasks that pass their checks."""
+
+    held: bool | None = None
+    """Whether the job is on hold. A held job starts no tasks until it is released."""
+
+    kind: JobKind
+    """The type of the job."""
+
+    message: str
+    """A human-readable explanation of why the job is waiting or has failed. Empty if there is none."""
+
+    name: JobId
+    """The name of the job."""
+
+    number: int | None = None
+    """The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers."""
+
+    overdue: bool
+    """Whether the current version of a service has missed its deadline."""
+
+    pending: int
+    """Number of tasks that have yet to run."""
+
+    queue: QueuePlace | None = None
+
+    running: int
+    """Number of running tasks."""
+
+    state: JobState
+    """The state of the job as a whole."""
+
+    submitted_at: float
+    """The time at which the job was created or restarted."""
+
+    submitter: str | None = None
+    """The principal that submitted the current version; absent for administrators."""
+
+    succeeded: int
+    """Number of tasks that have succeeded."""
+
+    team: str | None = None
+    """The team that owns the job."""
+
+    title: str | None = None
+    """The title of the job, if it has one."""
+
+    update_failure: str | None = None
+    """Why the service's last update failed. This remains set after an automatic rollback."""
+
+    user: str
+    """The user that the tasks run as."""
+
+    version: int
+    """The number of the current version."""
+
+    waiting: WaitReason | None = None
+
+
+class ApplicationStatus(Model):
+    """The state of an application."""
+
+    jobs: Sequence[JobSummary]
+    """Its jobs, in the order of their names."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: Sequence[JobId]
+    """Its named volumes, which remain after its jobs."""
+
+
 class AssignAttributes(ClosedModel):
     """Assigns attributes to an agent's host."""
 
@@ -185,6 +492,45 @@ class AuthorityStatus(Model):
 
     rotated: float | None = None
     """The time this authority replaced the previous one."""
+
+
+TextOrNumber: TypeAlias = int | str | float
+
+
+class AutoscaleSpec(ClosedModel):
+    """The bounds and targets by which a service scales. With several targets, the one that needs the most
+    instances decides."""
+
+    cpu_percent: int | None = None
+    """The target for the CPU use of an instance, as a percentage of its `resources.cpus`."""
+
+    gpu_percent: int | None = None
+    """The target for the utilization of an instance's GPUs, as a percentage."""
+
+    max: int | None = None
+    """Required. The highest number of instances."""
+
+    min: int | None = None
+    """The lowest number of instances. With 0, the service sleeps while it gets no requests through the
+    ingress."""
+
+    open_requests: int | None = None
+    """The target for the requests and streams that an instance serves at the same time."""
+
+    requests_per_second: TextOrNumber | None = None
+    """The target for the requests per second that the ingress sends to an instance."""
+
+    scale_down_after: TextOrNumber | None = None
+    """How long the load must stay low before instances are removed, or the service goes to sleep."""
+
+    scale_up_after: TextOrNumber | None = None
+    """How long the load must stay high before instances are added."""
+
+    start_timeout: TextOrNumber | None = None
+    """With `min = 0`: how long a request waits at the ingress for an instance to become ready."""
+
+    tolerance_percent: int | None = None
+    """The percentage by which the load may differ from a target before the service scales."""
 
 
 class BackupKeyFile(Model):
@@ -243,6 +589,74 @@ class BackupStatus(Model):
     """The URL that the leader uploads backups to."""
 
 
+CommandLine: TypeAlias = str | Sequence[str]
+"""A shell command, or a program with its arguments."""
+
+
+class TaskSize(ClosedModel):
+    """The resources that a task requests."""
+
+    cpus: TextOrNumber | None = None
+    """Number of CPUs, such as 0.5. A batch job with GPUs that leaves this out gets a part of the agent for
+    each GPU."""
+
+    custom: Mapping[str, TextOrNumber] | None = None
+    """Custom resources to request. Maps each resource name to an amount."""
+
+    disk: TextOrNumber | None = None
+    """Disk space for the sandbox."""
+
+    gpu_mem: TextOrNumber | None = None
+    """The minimum memory of each GPU, or of the requested part of a GPU, such as "40GB"."""
+
+    gpu_type: TextOrNumber | None = None
+    """The model of the GPUs, such as "a100", or "a100|h100" for either. Default: any model."""
+
+    gpus: float | None = None
+    """Number of GPUs, or a part of one GPU, such as 0.25."""
+
+    mem: TextOrNumber | None = None
+    """Memory, such as "2GB". A plain number means megabytes. A batch job that leaves this out gets a part of
+    the agent for each GPU, or for each CPU if it has steps or a shared or uploaded workplace."""
+
+
+class BeforeUpdate(ClosedModel):
+    """A task that must succeed before a new version of a service starts, such as a database migration. It has
+    the image, the environment, the secrets, the files and the network of the new version."""
+
+    command: CommandLine | None = None
+    """Required. A shell command, or a program and its arguments as a list."""
+
+    env: Mapping[str, str] | None = None
+    """Environment variables to set in addition to those of the service."""
+
+    resources: TaskSize | None = None
+    """Resources to allocate to the task. Default: those of one instance."""
+
+    retries: int | None = None
+    """How many times to retry the task if it fails."""
+
+    time_limit: TextOrNumber | None = None
+    """Kill the task once it has run for this long. Default: the deadline of the update."""
+
+
+class CertificateBundle(Model):
+    """The certificates of all routes, with their private keys."""
+
+    acme_hosts: Sequence[str] | None = None
+    """The host names for which the copy answers ACME's HTTP challenges."""
+
+    entries: Mapping[str, str | None] | None = None
+    """The chain and the key in PEM format, by host name or by `:PORT`. For a name without a value, the copy
+    continues with its previous certificate."""
+
+    revision: int | None = None
+    """Changes whenever another field does."""
+
+    thumbprint: str | None = None
+    """The thumbprint of the ACME account, which is a part of each answer."""
+
+
 class CertificatePeriod(Model):
     """The period in which a certificate is valid."""
 
@@ -251,6 +665,10 @@ class CertificatePeriod(Model):
 
     until: float
     """The end of the period."""
+
+
+ChangeReaction: TypeAlias = Annotated[Literal["update", "ignore", "rewrite", "SIGHUP", "SIGUSR1", "SIGUSR2"], OPEN_ENUM]
+"""The reaction of a service to a change of its files, or of their secrets and addresses."""
 
 
 class JobActionScaleScale(Model):
@@ -441,12 +859,9 @@ class ChangeTeam(ClosedModel):
     """Entries to remove. Each must exist. Members and groups are removed regardless of access level."""
 
 
-TextOrNumber: TypeAlias = int | str | float
-
-
 class CheckSpec(ClosedModel):
-    """A check that probes the task. If you set none of `http`, `https`, `grpc` or `command`, the check tries
-    to open a TCP connection."""
+    """A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the
+    check tries to open a TCP connection."""
 
     command: str | None = None
     """A shell command that must exit with 0."""
@@ -476,11 +891,20 @@ class CheckSpec(ClosedModel):
     port: TextOrNumber | None = None
     """The name of one of the job's ports, or a number. Default: the first port."""
 
+    program: Sequence[str] | None = None
+    """Like `command`, but a program and its arguments as a list, for images that have no shell."""
+
     statuses: Sequence[int] | None = None
     """Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399."""
 
     timeout: TextOrNumber | None = None
     """How long a probe may take before it counts as failed."""
+
+    tolerated_failures: int | None = None
+    """Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0."""
+
+    unready_interval: TextOrNumber | None = None
+    """Readiness checks: time between probes while the task is not ready. Default: the same as `interval`."""
 
 
 class ChunkList(Model):
@@ -557,10 +981,6 @@ class ClusterPage(Model):
 
     used_by_others: Mapping[str, Any]
     """The resources that other frameworks use in each role that has a quota."""
-
-
-CommandLine: TypeAlias = str | Sequence[str]
-"""A shell command, or a program with its arguments."""
 
 
 class Confirmation(ClosedModel):
@@ -696,6 +1116,9 @@ class DaemonReport(Model):
     kernel: str | None = None
     """The kernel release."""
 
+    network_problems: Sequence[str] | None = None
+    """The parts of the network `cluster` that do not work on the agent's host, each with its remedy."""
+
     now: float | None = None
     """The time of the report, by the daemon's clock."""
 
@@ -758,6 +1181,16 @@ DifferenceKind: TypeAlias = Annotated[Literal["agent", "framework", "team", "job
 """The kind of object that differs between the restored state and the running cluster."""
 
 
+class DiscoverySpec(ClosedModel):
+    """The names of a service in the network "cluster", and the teams that may reach it."""
+
+    aliases: Sequence[str] | None = None
+    """Further names under which the jobs of the same application reach the service."""
+
+    open_to: Sequence[str] | None = None
+    """Other teams whose containers may connect to the service, or "*" for all teams."""
+
+
 class DockerSpec(ClosedModel):
     """Settings for containers that the Docker daemon runs."""
 
@@ -768,28 +1201,18 @@ class DockerSpec(ClosedModel):
     """Run a privileged container."""
 
 
+class DownRequest(ClosedModel):
+    """Stops and removes all jobs of an application at once."""
+
+    name: JobId
+    """The name of the application."""
+
+    volumes: bool | None = None
+    """Destroy the data in its persistent volumes."""
+
+
 Empty: TypeAlias = Mapping[str, Any]
 """Body of a request without parameters, or of a response without a result: `{}`."""
-
-
-JobKind: TypeAlias = Annotated[Literal["service", "batch", "scheduled"], OPEN_ENUM]
-"""The type of a job."""
-
-
-class RequestedResources(Model):
-    """The resources that were allocated to a task and its sidecars."""
-
-    all: str
-    """All scalar resources, such as `cpus:1; mem:128; licenses:2`."""
-
-    cpus: float
-    """Number of CPUs."""
-
-    gpus: float
-    """Number of GPUs."""
-
-    mem: float
-    """Memory in megabytes."""
 
 
 class MeasuredUse(Model):
@@ -1161,6 +1584,162 @@ class ImageList(Model):
     """One entry for each name."""
 
 
+class IngressCopy(Model):
+    """One copy of the ingress."""
+
+    host: str | None = None
+    """The host on which the copy runs."""
+
+    http_port: int | None = None
+    """The port on which the copy accepts HTTP, if that is open."""
+
+    https_port: int | None = None
+    """The port on which the copy accepts HTTPS, if that is open."""
+
+    name: str | None = None
+    """The ID of its task, or another unique name if the copy is no task."""
+
+    problem: str | None = None
+    """The reason why the copy cannot serve all routes."""
+
+    version: int | None = None
+    """The version of the ingress's job whose settings the copy has tried to apply; zero if the copy is no
+    task."""
+
+
+class IngressInstructions(Model):
+    """The leader's response to a report."""
+
+    certificates: CertificateBundle | None = None
+
+    http_port: int | None = None
+    """The port for HTTP, if the administrator has chosen one."""
+
+    https_port: int | None = None
+    """The port for HTTPS, if the administrator has chosen one."""
+
+    version: int | None = None
+    """The version of the ingress's job."""
+
+
+class ServedPort(Model):
+    """A port of a service at one copy of the ingress."""
+
+    index: int | None = None
+    """The position of the port in the job file."""
+
+    is_reachable: bool | None = None
+    """Whether at least one instance accepts connections from the copy."""
+
+    problem: str | None = None
+    """The reason why the service port is not open."""
+
+
+class ServedService(Model):
+    """A service at one copy of the ingress."""
+
+    ports: Sequence[ServedPort] | None = None
+    """The ports that the copy serves."""
+
+    version: int | None = None
+    """The version of the job whose routes are in effect."""
+
+
+class ServiceTraffic(Model):
+    """The recent requests for a service at one copy of the ingress. On a TCP port, a connection counts as a
+    request."""
+
+    job: JobId
+    """The name of the service."""
+
+    open_millis: int
+    """The average number of unfinished requests and streams, in thousandths."""
+
+    requests_per_minute: int
+    """The rate of new requests."""
+
+    waiting: int
+    """Number of connections that wait for an instance now."""
+
+
+class IngressReport(Model):
+    """The state that each copy sends to the leader about once a second."""
+
+    copy: IngressCopy | None = None
+    """The sender of the report."""
+
+    in_use: Sequence[str] | None = None
+    """The instances that can still get requests from this copy, or have open streams."""
+
+    rejected: Sequence[str] | None = None
+    """The names whose newest certificates HAProxy has rejected."""
+
+    revision: int | None = None
+    """The revision of the certificates that the copy has received."""
+
+    secured: Sequence[str] | None = None
+    """The names for which the copy presents a certificate."""
+
+    services: Mapping[str, ServedService] | None = None
+    """The services that the copy is configured for."""
+
+    traffic: Sequence[ServiceTraffic] | None = None
+    """The recent requests of the services that scale by them."""
+
+
+class IngressScaling(Model):
+    """Asks the ingress to count the requests of a service."""
+
+    start_timeout_ms: int | None = None
+    """How long a request waits for an instance, in milliseconds. Absent if the service never sleeps."""
+
+
+class IngressSpec(ClosedModel):
+    """The settings of the ingress. A change of them restarts no task."""
+
+    acme: AcmeSpec | None = None
+    """The server that issues certificates. Default: the cluster's own authority issues them."""
+
+    http_port: int | None = None
+    """The port for HTTP. Default: 80, or 8080 on an agent that may not open port 80."""
+
+    https_port: int | None = None
+    """The port for HTTPS. Default: 443, or 8443 on an agent that may not open port 443."""
+
+
+class RouteAddress(Model):
+    """An address under which the ingress serves a job."""
+
+    job: JobId
+    """The service behind the address."""
+
+    message: str
+    """The reason why the address does not work, or details of its certificate."""
+
+    state: AddressState
+    """Whether requests reach the service."""
+
+    url: str
+    """The URL, such as `https://shop.example.com/api`. The host of a service port is `*`."""
+
+
+class IngressStatus(Model):
+    """The ingress with the addresses that the client may see."""
+
+    acme_server: str | None = None
+    """The URL of the ACME server, if there is one."""
+
+    addresses: Sequence[RouteAddress]
+    """The addresses of services."""
+
+    authority: str | None = None
+    """The certificate of the cluster's authority for routes, in PEM format. Absent while no copy has
+    reported."""
+
+    copies: Sequence[IngressCopy]
+    """The copies that have reported recently."""
+
+
 class IssuedTicket(Model):
     """A new ticket."""
 
@@ -1182,109 +1761,53 @@ class JobDefaults(Model):
     """The place in which a batch job works unless its submitter chooses another one."""
 
 
-class QueuePlace(Model):
-    """The place of a waiting job in the queue."""
+class ServiceReach(Model):
+    """The names and addresses under which containers reach a service."""
 
-    estimated_start: float | None = None
-    """Estimated start time of the next task, assuming that all tasks ahead of it run until their time limits.
-    Absent if any of them has no limit, or if the job cannot run on this cluster."""
+    names: Sequence[str]
+    """The short names within the service's application, followed by its full name."""
 
-    position: int
-    """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
-    jobs."""
+    vips: Sequence[str]
+    """The names or addresses of `VIP_n` labels, each with its port."""
 
-    reserved: bool
-    """Whether agents are reserved for the job."""
+    virtual_address: str | None = None
+    """The address that leads to the ready instances. Null for a service in another network."""
 
 
-JobState: TypeAlias = Annotated[Literal["pending", "running", "updating", "failing", "paused", "scheduled", "stopping", "succeeded", "failed", "stopped"], OPEN_ENUM]
-"""The current state of a job."""
+LoadMetric: TypeAlias = Annotated[Literal["cpu_percent", "gpu_percent", "requests_per_second", "open_requests"], OPEN_ENUM]
+"""A measure of load. The names are those of the targets in the table `autoscale`."""
 
 
-WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
-"""The reason why some of a job's tasks are not running yet."""
+class MeasuredLoad(Model):
+    """The load of a service by one metric."""
+
+    metric: LoadMetric
+    """The quantity that was measured."""
+
+    target: float
+    """The target per instance."""
+
+    value: float | None = None
+    """The average per instance; absent if nothing was measured."""
 
 
-class JobSummary(Model):
-    """A summary of a job. For a scheduled job, the counts are numbers of runs. For any other job, they are
-    numbers of tasks."""
+class ScalingStatus(Model):
+    """The measurements of a service that scales by its load, and the autoscaler's conclusion."""
 
-    attached: bool
-    """Whether the job was submitted with a lease."""
+    loads: Sequence[MeasuredLoad]
+    """One entry for each target."""
 
-    desired: int
-    """Number of instances, array tasks or nodes."""
+    max: int
+    """The highest number of instances."""
 
-    ended_at: float | None = None
-    """For a finished job, the time its last task ended."""
-
-    exit_status: int
-    """The highest exit status among failed batch tasks. Tasks with no exit status of their own get one of the
-    codes listed in `meseta help run`."""
-
-    failed: int
-    """Number of tasks whose last attempt failed."""
-
-    failed_indices: str
-    """The indices of failed tasks, in the same syntax as a job's `array` field."""
-
-    healthy: int
-    """Number of running tasks that pass their checks."""
-
-    held: bool | None = None
-    """Whether the job is on hold. A held job starts no tasks until it is released."""
-
-    kind: JobKind
-    """The type of the job."""
+    measured: bool
+    """Whether all measurements are current. Otherwise the service does not scale down."""
 
     message: str
-    """A human-readable explanation of why the job is waiting or has failed. Empty if there is none."""
+    """A human-readable reason for the present number of instances."""
 
-    name: JobId
-    """The name of the job."""
-
-    number: int | None = None
-    """The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers."""
-
-    overdue: bool
-    """Whether the current version of a service has missed its deadline."""
-
-    pending: int
-    """Number of tasks that have yet to run."""
-
-    queue: QueuePlace | None = None
-
-    running: int
-    """Number of running tasks."""
-
-    state: JobState
-    """The state of the job as a whole."""
-
-    submitted_at: float
-    """The time at which the job was created or restarted."""
-
-    submitter: str | None = None
-    """The principal that submitted the current version; absent for administrators."""
-
-    succeeded: int
-    """Number of tasks that have succeeded."""
-
-    team: str | None = None
-    """The team that owns the job."""
-
-    title: str | None = None
-    """The title of the job, if it has one."""
-
-    update_failure: str | None = None
-    """Why the service's last update failed. This remains set after an automatic rollback."""
-
-    user: str
-    """The user that the tasks run as."""
-
-    version: int
-    """The number of the current version."""
-
-    waiting: WaitReason | None = None
+    min: int
+    """The lowest number of instances."""
 
 
 class SidecarReport(Model):
@@ -1400,14 +1923,21 @@ class VersionReport(Model):
 class JobDetails(JobSummary):
     """A job with its tasks and its history."""
 
+    addresses: Sequence[RouteAddress] | None = None
+    """The addresses of a service at the ingress, and whether they work."""
+
     events: Sequence[EventReport]
     """Recent events, oldest first."""
 
     images: Sequence[str]
     """The exact images that the current version runs, as `NAME@DIGEST`."""
 
+    network: ServiceReach | None = None
+
     runs: Sequence[JobSummary]
     """The retained runs of a scheduled job, oldest first."""
+
+    scaling: ScalingStatus | None = None
 
     service_ports: Sequence[int]
     """The load balancer port for each of the service's ports."""
@@ -1422,6 +1952,37 @@ class JobDetails(JobSummary):
     """The retained versions, oldest first."""
 
 
+class JobFileEntry(ClosedModel):
+    """A file that each task gets. Set exactly one of `content`, `source` and `secret`."""
+
+    content: str | None = None
+    """The text of the file."""
+
+    gid: int | None = None
+    """The numeric group of the file in the image. Default: the group of the task's user."""
+
+    mode: str | None = None
+    """The permissions in octal, such as "600" or "755". Default: "444"."""
+
+    path: str | None = None
+    """Required. A path in the sandbox, or an absolute path in the job's image."""
+
+    secret: str | None = None
+    """The name of a secret whose value is the content."""
+
+    source: str | None = None
+    """A local text file, relative to the job file. The command line sends it as `content`."""
+
+    template: bool | None = None
+    """Render the text as a Jinja template, which can use secrets, variables and the addresses of services."""
+
+    uid: int | None = None
+    """The numeric owner of the file in the image. Default: the task's user."""
+
+    variables: Mapping[str, str] | None = None
+    """Values that the template reads as var.NAME. An application adds its own variables."""
+
+
 class JobList(Model):
     """A page of jobs visible to the client. Runs of scheduled jobs are not included."""
 
@@ -1433,39 +1994,6 @@ class JobList(Model):
 
     next: str | None = None
     """The value of `after` for the next page; absent on the last page."""
-
-
-class JobPlan(Model):
-    """A preview of what submitting a job would change."""
-
-    changes: Sequence[str]
-    """The changed fields, with their old and new values."""
-
-    exists: bool
-    """Whether a job with this name is active."""
-
-    fits: bool
-    """Whether the cluster currently has room for all the tasks that the job would run at once."""
-
-    keep: int
-    """Number of tasks that would continue."""
-
-    message: str
-    """Why some tasks do not fit."""
-
-    name: JobId
-    """The name of the job."""
-
-    placements: Mapping[str, int]
-    """Number of new tasks that fit now, by host."""
-
-    queue: QueuePlace | None = None
-
-    start: int
-    """Number of tasks that would be started."""
-
-    stop: int
-    """Number of tasks that would be stopped."""
 
 
 class JobReceipt(Model):
@@ -1639,6 +2167,37 @@ class NotifyRule(ClosedModel):
     the URL from a secret, replace it with "secret:NAME"."""
 
 
+class RouteSpec(ClosedModel):
+    """The host names and paths under which the ingress serves a port."""
+
+    certificate: str | None = None
+    """The source of the certificates: "acme", "cluster" (the cluster's own authority), "secret:NAME" (a
+    secret with the chain and the key in PEM format), or "none" for plain HTTP. Default: "acme" if the ingress
+    has an ACME server, and otherwise "cluster"."""
+
+    drain_timeout: TextOrNumber | None = None
+    """How long an instance that is being replaced may finish its open requests and streams. Default: 1m."""
+
+    hosts: Sequence[str] | None = None
+    """Required. The host names, such as "shop.example.com"."""
+
+    hsts: bool | None = None
+    """Instruct browsers to use only HTTPS for these host names for the next six months."""
+
+    http2: bool | None = None
+    """Connect to the instances with HTTP/2 without TLS, as gRPC servers expect."""
+
+    paths: Sequence[str] | None = None
+    """The paths, such as "/api", each with everything below it. The longest matching path wins. Default:
+    "/"."""
+
+    redirect: bool | None = None
+    """Redirect HTTP requests to HTTPS. Default: true, unless the certificate is "none"."""
+
+    strip_path: bool | None = None
+    """Remove the matching path from each request, so that "/api/users" arrives as "/users"."""
+
+
 class PortSpec(ClosedModel):
     """A port allocated to a task."""
 
@@ -1651,14 +2210,24 @@ class PortSpec(ClosedModel):
     labels: Mapping[str, str] | None = None
     """Labels for service discovery."""
 
+    loopback: bool | None = None
+    """In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent."""
+
     name: str | None = None
     """The port's name, used in checks, environment variables and SRV records."""
+
+    on_host: bool | None = None
+    """In the network "cluster": also take any free port of the agent, as all ports in other networks do."""
 
     protocol: str | None = None
     """ "tcp" (the default), "udp" or "udp,tcp". """
 
+    route: RouteSpec | None = None
+    """Services: the host names and paths under which the ingress serves this port over HTTPS."""
+
     service_port: int | None = None
-    """The port that load balancers expose the service on. Default: a free port from 10000 to 20000."""
+    """The port that load balancers expose the service on. In the network "cluster", every agent serves a port
+    that you set here. Default: a free port from 10000 to 20000."""
 
 
 class QueueOptions(ClosedModel):
@@ -1691,36 +2260,16 @@ class QueueOptions(ClosedModel):
     """The host from which the job was submitted, for information."""
 
 
-class TaskSize(ClosedModel):
-    """The resources that a task requests."""
-
-    cpus: TextOrNumber | None = None
-    """Number of CPUs, such as 0.5. A batch job with GPUs that leaves this out gets a part of the agent for
-    each GPU."""
-
-    custom: Mapping[str, TextOrNumber] | None = None
-    """Custom resources to request. Maps each resource name to an amount."""
-
-    disk: TextOrNumber | None = None
-    """Disk space for the sandbox."""
-
-    gpu_mem: TextOrNumber | None = None
-    """The minimum memory of each GPU, or of the requested part of a GPU, such as "40GB"."""
-
-    gpu_type: TextOrNumber | None = None
-    """The model of the GPUs, such as "a100", or "a100|h100" for either. Default: any model."""
-
-    gpus: float | None = None
-    """Number of GPUs, or a part of one GPU, such as 0.25."""
-
-    mem: TextOrNumber | None = None
-    """Memory, such as "2GB". A plain number means megabytes. A batch job that leaves this out gets a part of
-    the agent for each GPU, or for each CPU if it has steps or a shared or uploaded workplace."""
+RestartCondition: TypeAlias = Annotated[Literal["exit", "failure"], OPEN_ENUM]
+"""The exits after which an instance of a service starts again."""
 
 
 class RestartPolicy(ClosedModel):
     """Controls how long Meseta waits before it restarts a failed task. By default, the delay doubles with
     each consecutive failure."""
+
+    attempts: int | None = None
+    """Services: give up on an instance that fails again after this many restarts. Default: no limit."""
 
     delay: TextOrNumber | None = None
     """Delay after the first failure."""
@@ -1730,6 +2279,81 @@ class RestartPolicy(ClosedModel):
 
     max_delay: TextOrNumber | None = None
     """Maximum delay. An instance that ran at least this long before failing is restarted immediately."""
+
+    on: RestartCondition | None = None
+    """Services: restart after every "exit" (the default), or only after a "failure"."""
+
+    window: TextOrNumber | None = None
+    """Services: the period in which the attempts are counted, from the first failure on. Default: until the
+    next update."""
+
+
+class RuntimeSpec(ClosedModel):
+    """Settings for the container of a job with an image."""
+
+    cap_add: Sequence[str] | None = None
+    """Additional capabilities, such as "NET_ADMIN". The team needs the right to each one."""
+
+    cap_drop: Sequence[str] | None = None
+    """Default capabilities to remove, or "ALL"."""
+
+    devices: Sequence[str] | None = None
+    """Device files of the agent or directories of them, each written as "PATH" or "HOST_PATH:PATH"."""
+
+    dns: Sequence[str] | None = None
+    """The addresses of the name servers to use instead of the agent's."""
+
+    dns_search: Sequence[str] | None = None
+    """The domains in which short names are searched."""
+
+    docker_defaults: bool | None = None
+    """Use Docker's defaults: only `limits` restrict CPU and memory, `args` replace the image's whole CMD, the
+    working directory is that of the image or "/", every user of the container can read its secret files, and
+    missing host paths are created."""
+
+    extra_hosts: Mapping[str, str] | None = None
+    """Additional entries of /etc/hosts. Maps each name to an address, or to "host-gateway" for that of the
+    agent."""
+
+    group_add: Sequence[str] | None = None
+    """Additional groups of the user, as numbers or as names in the image."""
+
+    host_ipc: bool | None = None
+    """Use the shared memory and the message queues of the host."""
+
+    host_pid: bool | None = None
+    """Show the processes of the host in the container."""
+
+    image_user: str | None = None
+    """The user inside the image, as "USER" or "UID:GID". Unlike the job's `user`, it needs no account on the
+    agents."""
+
+    init: bool | None = None
+    """Run the command below an init process that reaps orphans, as every job without `docker_defaults` does.
+    With `docker_defaults` alone, the command is process 1."""
+
+    pids_limit: int | None = None
+    """The maximum number of processes and threads."""
+
+    privileged: bool | None = None
+    """Give the container all rights of the host's root, and all devices."""
+
+    shm_size: TextOrNumber | None = None
+    """The size of /dev/shm, such as "256MB". Its content counts as memory of the task."""
+
+    stop_signal: str | None = None
+    """The signal that asks the task to stop, such as "SIGINT". Default: the image's STOPSIGNAL, or
+    SIGTERM."""
+
+    sysctls: Mapping[str, TextOrNumber] | None = None
+    """Kernel parameters of the container's own network and IPC namespaces, such as "net.core.somaxconn"."""
+
+    ulimits: Mapping[str, TextOrNumber] | None = None
+    """Limits of each process by name, such as nofile = 4096. Write "SOFT:HARD" for two values, and -1 for no
+    limit."""
+
+    unconfined: bool | None = None
+    """Allow the system calls that the default seccomp profile denies."""
 
 
 Missed: TypeAlias = Annotated[Literal["run_once", "skip"], OPEN_ENUM]
@@ -1793,7 +2417,8 @@ class VolumeLender(ClosedModel):
 
 
 class VolumeSpec(ClosedModel):
-    """A volume to mount. Set exactly one of `size`, `from`, `host_path`, `secret`, `shared` or `tmpfs`."""
+    """A volume to mount. Its source is one of `name`, `size`, `local`, `from`, `host_path`, `secret`,
+    `shared`, `scratch` and `tmpfs`."""
 
     from_: VolumeLender | None = None
     """Batch jobs: mount a persistent volume from another job in the same team, even while that job is
@@ -1801,6 +2426,18 @@ class VolumeSpec(ClosedModel):
 
     host_path: str | None = None
     """Mount this path from the agent's host."""
+
+    local: str | None = None
+    """Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the
+    directory is the first content of that volume."""
+
+    name: str | None = None
+    """Mount the persistent volume with this name, which all jobs of the application or group share. It is
+    created on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your
+    team."""
+
+    no_copy: bool | None = None
+    """Do not fill an empty named volume or scratch directory with the image's files at `path`."""
 
     path: str | None = None
     """Required. The mount point in the container. Relative paths are resolved against the sandbox."""
@@ -1812,6 +2449,9 @@ class VolumeSpec(ClosedModel):
     read_only: bool | None = None
     """Mount the volume read-only."""
 
+    scratch: bool | None = None
+    """Mount a directory on the disk that lasts as long as the task."""
+
     secret: str | None = None
     """Mount this secret as a file."""
 
@@ -1820,10 +2460,16 @@ class VolumeSpec(ClosedModel):
 
     size: TextOrNumber | None = None
     """Create a persistent volume of this size. Without a `profile`, the instance or run is then always placed
-    on the agent that holds its data."""
+    on the agent that holds its data. With `name` or `tmpfs`, this is the size of that volume instead."""
+
+    subpath: str | None = None
+    """Mount only this directory of the named volume."""
 
     tmpfs: bool | None = None
     """Mount an in-memory directory."""
+
+    upload: str | None = None
+    """The hash of the uploaded `local` files. The command line sets it; remove it to upload them again."""
 
 
 class Sidecar(ClosedModel):
@@ -1953,9 +2599,12 @@ class JobSpec(ClosedModel):
 
     after: Sequence[TextOrNumber] | None = None
     """Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
-    until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. In a batch job,
-    "started:JOB" waits for a start, "ok:42_3" for one array task, and "each:JOB" lets each array task wait
-    for the success of the task with the same index."""
+    until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. "started:JOB" waits for
+    a start. In a batch job, "ok:42_3" waits for one array task, and "each:JOB" lets each array task wait for
+    the success of the task with the same index."""
+
+    application: str | None = None
+    """The application that the job belongs to. 'meseta up' sets it."""
 
     args: Sequence[str] | None = None
     """Arguments to pass to the image's entrypoint. Use this instead of `command`."""
@@ -1963,6 +2612,13 @@ class JobSpec(ClosedModel):
     array: TextOrNumber | None = None
     """Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     task gets its index in MESETA_INDEX."""
+
+    autoscale: AutoscaleSpec | None = None
+    """Services: let the load decide the number of tasks. Use this instead of `instances`."""
+
+    before_update: BeforeUpdate | None = None
+    """Services: a task that must succeed before the first start and before each update, such as a
+    migration."""
 
     class_: str | None = None
     """Queue class. From highest to lowest priority: "service", "urgent", "normal" or "scavenger". Default:
@@ -1977,6 +2633,9 @@ class JobSpec(ClosedModel):
     cwd: str | None = None
     """Working directory on the agent. Default: the image's working directory, or the task's sandbox."""
 
+    discovery: DiscoverySpec | None = None
+    """Services in the network "cluster": further names, and other teams that may connect."""
+
     docker: DockerSpec | None = None
     """Run the image with the Docker daemon instead of the built-in container runtime."""
 
@@ -1987,11 +2646,18 @@ class JobSpec(ClosedModel):
     env: Mapping[str, str] | None = None
     """Environment variables to set."""
 
+    every_agent: bool | None = None
+    """Services: run one task on every agent that meets the constraints, including agents that join later.
+    These tasks stay on an agent that is drained."""
+
     extra_networks: Sequence[str] | None = None
     """Additional CNI networks to join. Port mappings apply only to the first network."""
 
     fetch: Sequence[FetchSpec] | None = None
     """Files to download into the sandbox."""
+
+    files: Sequence[JobFileEntry] | None = None
+    """Configuration files for each task. Their templates can use secrets, variables and addresses."""
 
     force_pull: bool | None = None
     """Check the tag for a newer build at each update and restart, even if the agent has the image."""
@@ -2006,6 +2672,9 @@ class JobSpec(ClosedModel):
     image: str | None = None
     """A container image, such as "nginx:1.27"."""
 
+    ingress: IngressSpec | None = None
+    """Marks the job that runs the ingress. 'meseta ingress start' sets this table."""
+
     instances: int | None = None
     """Services: the number of tasks. Default: 1."""
 
@@ -2013,7 +2682,7 @@ class JobSpec(ClosedModel):
     """Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services."""
 
     labels: Mapping[str, str] | None = None
-    """Labels to attach to each task. Labels that start with HAPROXY_ configure 'meseta lb'."""
+    """Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress."""
 
     limits: TaskLimits | None = None
     """Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
@@ -2023,7 +2692,8 @@ class JobSpec(ClosedModel):
     """The job's name (required). Use letters, digits, '-', '_' and '.', and separate groups with '/'."""
 
     network: str | None = None
-    """Network to join, such as "bridge". Default: the host network."""
+    """Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
+    network. Default: the host network."""
 
     nodes: int | None = None
     """Batch jobs: run on this many agents at once, with one task per agent. The tasks start together, and if
@@ -2031,6 +2701,9 @@ class JobSpec(ClosedModel):
 
     notify: Sequence[NotifyRule] | None = None
     """Webhooks and email addresses to notify about this job, in addition to the team's recipients."""
+
+    on_change: ChangeReaction | None = None
+    """Services: what to do when a file, a secret or an address in a template changes. Default: "update"."""
 
     ports: Sequence[PortSpec] | None = None
     """Ports to allocate to each task. The port numbers are passed in the environment variables PORT, PORT0,
@@ -2069,7 +2742,7 @@ class JobSpec(ClosedModel):
     """Resources to allocate to each task."""
 
     restart: RestartPolicy | None = None
-    """How long to wait before restarting a failed task."""
+    """How long to wait before restarting a failed task, and when to give up."""
 
     results: Sequence[str] | None = None
     """Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
@@ -2084,6 +2757,9 @@ class JobSpec(ClosedModel):
     role: str | None = None
     """The role (a named share of the cluster) to take resources from. Default: the team's role. An
     administrator's job defaults to "*", or to "jobs" if it has persistent volumes."""
+
+    runtime: RuntimeSpec | None = None
+    """Capabilities, kernel parameters, devices and other settings for the container of an image."""
 
     schedule: Schedule | None = None
     """Scheduled jobs: when the job runs."""
@@ -2104,7 +2780,7 @@ class JobSpec(ClosedModel):
 
     shutdown_delay: TextOrNumber | None = None
     """Services: how long to wait after removing a task from DNS and load balancers before sending it SIGTERM.
-    Default: 2s if the service has ports."""
+    Default: 2s if the service has ports, or is in the network "cluster"."""
 
     sidecars: Sequence[Sidecar] | None = None
     """Additional containers that run alongside each task, on the same agent and network."""
@@ -2643,7 +3319,7 @@ class SecretDescription(Model):
     """A secret without its value."""
 
     changed: float
-    """Time of the last change, in seconds since 1970."""
+    """Time of the last new value, in seconds since 1970."""
 
     name: str
     """The name by which tasks refer to the secret."""
@@ -2656,6 +3332,10 @@ class SecretDescription(Model):
 
     version: int
     """Increases with each new value."""
+
+
+SecretEffect: TypeAlias = Annotated[Literal["update", "rewrite", "next_use"], OPEN_ENUM]
+"""The way in which a job gets the new value of a secret."""
 
 
 class SecretList(Model):
@@ -2676,6 +3356,32 @@ class SecretName(ClosedModel):
     administrator."""
 
 
+class SecretUse(Model):
+    """An active job that needs a secret."""
+
+    effect: SecretEffect
+    """The way in which the job gets a new value."""
+
+    job: JobId
+    """The name of the job."""
+
+
+class SecretReceipt(Model):
+    """The result of storing a secret."""
+
+    jobs: Sequence[SecretUse] | None = None
+    """The first 100 active jobs that get the new value. Empty if the master cannot ask the scheduler."""
+
+    name: str
+    """The name by which tasks refer to the secret."""
+
+    team: str | None = None
+    """The team that the request has named."""
+
+    unchanged: bool | None = None
+    """Whether the secret had this value already."""
+
+
 class ServicePort(Model):
     """One of a service's ports, with the addresses of the tasks that listen on it."""
 
@@ -2690,6 +3396,12 @@ class ServicePort(Model):
 
     name: str | None = None
     """The name in the job file."""
+
+    route: Mapping[str, Any] | None = None
+    """The route in the job file."""
+
+    served_by_agents: bool | None = None
+    """Whether the agents serve the service port themselves, so that load balancers must not open it."""
 
     service_port: int
     """The port exposed on load balancers."""
@@ -2710,8 +3422,13 @@ class ServiceEndpoints(Model):
     ports: Sequence[ServicePort]
     """The ports, in the order they appear in the job file."""
 
+    scaling: IngressScaling | None = None
+
     tasks: Mapping[str, bool]
     """Maps each active task's ID to whether it should receive traffic."""
+
+    version: int | None = None
+    """The current version of the job."""
 
 
 class SetSecret(ClosedModel):
@@ -2968,6 +3685,23 @@ class UnpinHost(ClosedModel):
     """The agent's ID or host name, or the host key shown in an error message."""
 
 
+class UpRequest(ClosedModel):
+    """The complete description of an application. Its present jobs that the request does not list are
+    removed."""
+
+    default_user: str | None = None
+    """The Unix account for the jobs that name none, as in the submission of one job."""
+
+    jobs: Sequence[Mapping[str, Any]]
+    """The job files, with whole names such as `shop/db`."""
+
+    name: JobId
+    """The name of the application, such as `shop` or `shop@web`."""
+
+    own_secrets: Sequence[str] | None = None
+    """The secrets that the client stores for the application. They are not reported as missing."""
+
+
 class UsageGroup(Model):
     """Identifies a row in a usage report. Only the fields that the report is grouped by are present."""
 
@@ -3104,6 +3838,8 @@ class VolumeSummary(VolumeAddress):
 
     job: JobId | None = None
 
+    name: JobId | None = None
+
     path: str
     """The path in the container."""
 
@@ -3118,6 +3854,9 @@ class VolumeSummary(VolumeAddress):
 
     team: str
     """The team that owns the role that the volume is reserved for."""
+
+    unlimited: bool | None = None
+    """Whether the volume has no size, so that it may fill the free space of its agent."""
 
     used_by: Sequence[JobId]
     """Jobs that have the volume mounted. Use by other frameworks is reflected only in `state`."""

@@ -5,7 +5,9 @@
 
 use std::fmt;
 
-use protocol::container::is_privileged_parameter;
+use protocol::container::{is_privileged_parameter, is_time_zone_volume};
+use protocol::container_options::{ContainerOptions, DEFAULT_CAPABILITIES, is_harmless_sysctl};
+use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::container_info::DockerInfo;
 use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::r_limit_info::r_limit::Type as LimitType;
@@ -61,13 +63,30 @@ impl fmt::Display for ContainerRight<'_> {
 pub(crate) fn requests<'a>(policy: &AccessPolicy, container: &'a ContainerInfo) -> Vec<ContainerRight<'a>> {
     let mut all = Vec::new();
     all.extend(container.linux_info.iter().flat_map(of_linux));
-    all.extend(container.volumes.iter().flat_map(of_volume));
+    // Docker would create a directory in the place of a missing file.
+    let needs_rights = |volume: &&Volume| container.docker.is_some() || !is_time_zone_volume(volume);
+    all.extend(container.volumes.iter().filter(needs_rights).flat_map(of_volume));
     all.extend(container.docker.iter().flat_map(of_docker));
     all.extend(container.mesos.iter().flat_map(|mesos| &mesos.image).flat_map(of_image));
     if policy.separates_teams() {
         all.extend(between_teams(container));
     }
     all
+}
+
+/// Returns the rights that the options of a container request.
+pub(crate) fn of_options(options: &ContainerOptions) -> Vec<ContainerRight<'_>> {
+    if options.privileged {
+        return vec![ContainerRight::Privileged("the field 'privileged'")];
+    }
+    let mut capabilities = options.added_capabilities();
+    // Agents add MKNOD, which is one of Docker's defaults, only in a user namespace.
+    capabilities.retain(|one| !DEFAULT_CAPABILITIES.contains(one) && *one != Capability::Mknod);
+    if !options.sysctls.keys().all(|name| is_harmless_sysctl(name)) {
+        capabilities.insert(Capability::NetAdmin);
+    }
+    let named = capabilities.into_iter().map(|one| ContainerRight::Capability(one.as_str_name().to_owned()));
+    named.chain(options.devices.values().flat_map(|path| of_path(path))).collect()
 }
 
 /// Returns the rights that everybody has in Mesos's model of permissions.
@@ -99,7 +118,9 @@ fn is_raised(limit: &RLimit) -> bool {
     // Source: the defaults of Linux. Those for processes and signals depend on the memory; these are for 1 GB.
     let usual = match limit.r#type() {
         Unknown | RlmtNice | RlmtRtprio => 0,
-        RlmtNofile | RlmtNproc | RlmtSigpending => 4096,
+        // Source: systemd. Tasks inherit this limit from their agent anyway.
+        RlmtNofile => 524_288,
+        RlmtNproc | RlmtSigpending => 4096,
         RlmtMemlock => 8 << 20,
         RlmtMsgqueue => 819_200,
         RlmtAs | RlmtCore | RlmtCpu | RlmtData | RlmtFsize | RlmtLocks | RlmtRss | RlmtRttime | RlmtStack => {
@@ -206,7 +227,8 @@ mod tests {
             (path("/"), vec![MountHostPath, UseDevice]),
             (json!({"mesos": {"image": image}}), vec![UseImage]),
             (volume("image", image), vec![UseImage]),
-            (limit(json!({"type": "RLMT_NOFILE", "soft": 64, "hard": 64})), vec![]),
+            (limit(json!({"type": "RLMT_NOFILE", "soft": 65535, "hard": 65535})), vec![]),
+            (limit(json!({"type": "RLMT_NOFILE", "soft": 64, "hard": 524_289})), vec![RaiseLimits]),
             (limit(json!({"type": "RLMT_RTPRIO", "soft": 0, "hard": 1})), vec![RaiseLimits]),
             (limit(json!({"type": "RLMT_MEMLOCK"})), vec![RaiseLimits]),
             (json!({"linux_info": {"seccomp": {"profile_name": "lax"}}}), vec![RunPrivileged]),
@@ -238,6 +260,39 @@ mod tests {
                 needs_grant.then_some(true),
                 "{json}"
             );
+        }
+    }
+
+    #[test]
+    fn options_need_rights_only_beyond_the_defaults() {
+        use ActionKind::*;
+        for (json, expected) in [
+            (json!({"cap_drop": ["ALL"], "cap_add": ["CHOWN", "MKNOD"]}), vec![]),
+            (json!({"sysctls": {"net.core.somaxconn": "9"}}), vec![]),
+            (json!({"sysctls": {"net.ipv4.ip_forward": "1"}}), vec![RequestCapability]),
+            (json!({"cap_add": ["net_raw"]}), vec![RequestCapability]),
+            (json!({"devices": {"/dev/a": "/dev/sda"}}), vec![MountHostPath, UseDevice]),
+            (json!({"privileged": true}), vec![RunPrivileged]),
+        ] {
+            let options = serde_json::from_value(json).unwrap();
+            let kinds = Vec::from_iter(of_options(&options).iter().map(|one| one.action("bob").kind));
+            assert_eq!(kinds, expected, "{options:?}");
+        }
+    }
+
+    #[test]
+    fn only_reading_the_time_zone_needs_no_grant() {
+        for (source, target, mode, needs_grant) in [
+            ("/etc/localtime", "/etc/localtime", "RO", false),
+            ("/etc/timezone", "/etc/timezone", "RO", false),
+            ("/etc/localtime", "/etc/localtime", "RW", true),
+            ("/etc/shadow", "/etc/localtime", "RO", true),
+            ("/etc/shadow", "/etc/shadow", "RO", true),
+        ] {
+            let volume = json!({"host_path": source, "container_path": target, "mode": mode});
+            let json = json!({"type": "MESOS", "volumes": [volume]});
+            let container = decode(Format::Json, json.to_string().as_bytes()).unwrap();
+            assert_eq!(requests_privileges(&AccessPolicy::default(), &container), needs_grant, "{json}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! Actions that a task requests by its description: an owner, a user, and the rights of its containers.
 
-use super::container_rights::{ContainerRight, requests};
+use super::container_rights::{ContainerRight, of_options, requests};
 use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
+use protocol::container_options::ContainerOptions;
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
 use protocol::validate::Invalid;
@@ -52,7 +53,8 @@ pub fn authorize_task(
     // A task of a pod inherits the user of its executor.
     let inherited = executor_user.unwrap_or(&framework.user);
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), inherited));
-    for user in [executor_user, own_user].into_iter().flatten() {
+    let options = ContainerOptions::from_labels(&task.labels)?;
+    for user in [executor_user, own_user, options.privileged.then_some(AGENT_USER)].into_iter().flatten() {
         let decision = decide(policy, &subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to launch as user '{user}'"))));
@@ -60,6 +62,12 @@ pub fn authorize_task(
     }
     if subject.is_admin() {
         return Ok(AuthorizedOwner { team: owner.team, subject });
+    }
+    let mut labels = task.labels.iter().chain(executor.into_iter().flat_map(|executor| &executor.labels));
+    if labels.any(|label| label.key == protocol::job_access::ANY_PORT_LABEL) {
+        return Err(Invalid(
+            "Only an administrator may run the ingress, or use its label meseta.any_port".to_owned(),
+        ));
     }
     let mut of_task = task.details.as_ref().and_then(|details| details.read().container);
     if let Some(container) = of_task.as_mut().filter(|_| has_disk) {
@@ -70,6 +78,7 @@ pub fn authorize_task(
     }
     let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
     let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
+    authorize_rights(policy, &subject, &owner.team, user, of_options(&options))?;
     for container in [of_task, of_executor].iter().flatten() {
         authorize_container(policy, &subject, &owner.team, user, container)?;
     }
@@ -118,7 +127,17 @@ pub fn authorize_container(
     user: &str,
     container: &ContainerInfo,
 ) -> Result<(), Invalid> {
-    for request in requests(policy, container) {
+    authorize_rights(policy, subject, team, user, requests(policy, container))
+}
+
+fn authorize_rights(
+    policy: &AccessPolicy,
+    subject: &Subject,
+    team: &TeamName,
+    user: &str,
+    rights: Vec<ContainerRight<'_>>,
+) -> Result<(), Invalid> {
+    for request in rights {
         let decision = decide(policy, subject, &request.action(user).in_team(team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to {request}"))));
@@ -133,6 +152,20 @@ mod tests {
     use protocol::{CommandInfo, Label, Resources};
 
     use super::*;
+
+    #[test]
+    fn only_an_administrator_may_listen_on_any_port() {
+        let principal = Some("bob".to_owned());
+        let bob = Subject { level: Some(Level::Framework), principal: principal.clone() };
+        let framework = FrameworkInfo { principal, user: "bob".to_owned(), ..FrameworkInfo::new("") };
+        let mut task = TaskInfo::command("t", "a".into(), Resources::default(), CommandInfo::shell("true"));
+        task.labels.push(Label { key: protocol::job_access::ANY_PORT_LABEL.to_owned(), value: None });
+        let authorize =
+            |subject: &Subject| authorize_task(&AccessPolicy::default(), subject, &framework, None, &task);
+        let denial = authorize(&bob).unwrap_err();
+        assert!(denial.0.contains("meseta.any_port"), "{denial}");
+        authorize(&Subject { level: Some(Level::Admin), principal: None }).unwrap();
+    }
 
     #[test]
     fn member_cannot_name_a_disk_with_the_label_of_the_scheduler() {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use linux::task_dir::{Create, TaskDir, TaskFile};
 use nix::unistd::{getegid, geteuid, setfsgid, setfsuid};
 use protocol::ContainerId;
+use protocol::container::is_time_zone_volume;
 use protocol::resources::PersistentVolume;
 use protocol::wire::v1;
 use protocol::wire::v1::volume::{self, source};
@@ -32,6 +33,9 @@ pub use super::settings::FilesystemSettings;
 
 /// Directories that all users can write to, and their private replacements in the sandbox.
 const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+/// Directories in which root creates the host paths of a team with Docker's defaults. Elsewhere, as in /etc, a
+/// directory of a user could control programs of root.
+const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];
 /// Maximum depth of a created host path below the directory of the operator. Nothing removes such paths.
 const MAX_CREATED_LEVELS: usize = 16;
 
@@ -56,7 +60,7 @@ impl FilesystemIsolator {
         }
     }
 
-    /// Creates the missing host path of a volume for the container's user, if the operator allows that there.
+    /// Creates the missing host path of a volume for the container's user, if the operator or its options ask for that.
     fn create_host_path(
         &self,
         volume: &v1::Volume,
@@ -64,14 +68,24 @@ impl FilesystemIsolator {
     ) -> Result<(), VolumeSetupError> {
         let requested = host_source(volume).map(|source| &source.path).or(volume.host_path.as_ref());
         let Some(path) = requested.map(Path::new) else { return Ok(()) };
-        let Some(base) = self.settings.creatable_paths.iter().find(|base| path.starts_with(base)) else {
-            return Ok(());
-        };
         if path.components().any(|part| part == Component::ParentDir) || path.exists() {
             return Ok(());
         }
-        create_on_host(container.user()?.as_ref(), base, path)
-            .during(format_args!("cannot create the host path '{}'", path.display()))?;
+        // A directory in the place of a socket would keep its daemon from starting.
+        let is_socket = path.extension().is_some_and(|extension| extension == "sock");
+        let is_requested = path.is_absolute() && !is_socket && container.spec.options().docker_defaults;
+        let for_data = DATA_DIRECTORIES
+            .map(Path::new)
+            .into_iter()
+            .filter(|_| is_requested && !container.spec.team.is_default());
+        let mut bases = self.settings.creatable_paths.iter().map(PathBuf::as_path).chain(for_data);
+        let step = format!("cannot create the host path '{}'", path.display());
+        if let Some(base) = bases.find(|base| path.starts_with(base)) {
+            create_on_host(container.user()?.as_ref(), base, path).during(step)?;
+        } else if is_requested {
+            create_with_rights_of(container.user()?.as_ref(), path)
+                .during(format_args!("{step} as the task's user, so an administrator must create it"))?;
+        }
         Ok(())
     }
 
@@ -97,7 +111,14 @@ impl Isolator for FilesystemIsolator {
             let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
             private_tmp(container.sandbox, plan).map_err(failed)?;
         }
-        for volume in &container.info().volumes {
+        for requested in &container.info().volumes {
+            let resolved = if is_time_zone_volume(requested) {
+                with_real_file(requested)
+            } else {
+                Some(requested.clone())
+            };
+            // Many hosts have no /etc/timezone. The container then retains the file of its image.
+            let Some(volume) = &resolved else { continue };
             let mount = self
                 .create_host_path(volume, container)
                 .and_then(|()| volume_mount(volume, container))
@@ -130,6 +151,12 @@ impl Isolator for FilesystemIsolator {
     fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
         Ok(())
     }
+}
+
+/// Follows the links in the host path of a volume, which only root must control. Returns `None` without such a file.
+fn with_real_file(volume: &v1::Volume) -> Option<v1::Volume> {
+    let file = Path::new(volume.host_path.as_ref()?).canonicalize().ok().filter(|path| path.is_file())?;
+    Some(v1::Volume { host_path: Some(file.to_str()?.to_owned()), ..volume.clone() })
 }
 
 fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
@@ -204,7 +231,9 @@ fn persistent_volume_mount(
 fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
     let target = mount_point(&volume.container_path, container)?;
     if let Some(content) = secret_content(volume)? {
-        return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
+        // An empty, writable secret is the place of a configuration file.
+        let read_only = volume.mode() == volume::Mode::Ro || !content.0.is_empty();
+        return Ok(Mount { target, read_only, content: Some(content), ..Mount::default() });
     }
     if let Some(path) = parent_paths::requested(volume).filter(|path| !container.has_volume_at(path)) {
         let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();
@@ -300,6 +329,19 @@ fn create_on_host(user: Option<&Account>, base: &Path, path: &Path) -> io::Resul
     Ok(())
 }
 
+/// Creates a path as a user, or else as the agent, without following links.
+fn create_with_rights_of(user: Option<&Account>, path: &Path) -> io::Result<()> {
+    let mut current = TaskDir::open_trusted(Path::new("/"))?;
+    for name in path.iter().skip(1).take(MAX_CREATED_LEVELS) {
+        match create_as(user, &current, name) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
+        current = current.directory(name)?;
+    }
+    Ok(())
+}
+
 /// Creates a directory as a user, or else as the agent. Other threads retain their IDs.
 fn create_as(user: Option<&Account>, parent: &TaskDir, name: &OsStr) -> io::Result<()> {
     let (uid, gid) = user.map_or((geteuid(), getegid()), Account::ids);
@@ -363,6 +405,18 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn time_zone_may_be_a_link_or_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let zone = directory.path().canonicalize().unwrap().join("Berlin");
+        let link = directory.path().join("localtime");
+        let volume = v1::Volume { host_path: Some(link.display().to_string()), ..v1::Volume::default() };
+        assert!(with_real_file(&volume).is_none());
+        std::fs::write(&zone, "").unwrap();
+        std::os::unix::fs::symlink(&zone, &link).unwrap();
+        assert_eq!(with_real_file(&volume).unwrap().host_path.as_deref(), zone.to_str());
+    }
 
     #[test]
     fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {

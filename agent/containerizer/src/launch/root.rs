@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path};
 
 use linux::task_dir::{Create, Mounts, TaskDir, TaskFile};
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
@@ -156,7 +156,8 @@ pub(super) fn enter(
         .and_then(|()| open_working_directory(&root.working_dir, container));
     let working_dir = entered
         .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
-    mount_proc(&masks, borrowed.as_ref()).during("cannot mount /proc")?;
+    mount_proc((!plan.tuning.privileged).then_some(&masks), borrowed.as_ref())
+        .during("cannot mount /proc")?;
     fchdir(working_dir).during("cannot enter the working directory")?;
     if root.read_only {
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
@@ -360,7 +361,8 @@ fn mount_sys(
         return attach_at(&borrowed.sys, "/sys");
     }
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
-    mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
+    let flags = if plan.tuning.privileged { ONLY_DATA } else { ONLY_DATA | MsFlags::MS_RDONLY };
+    mount_new("sysfs", "/sys", flags, "")?;
     if let Some(hierarchies) = hierarchies {
         return syscalls::attach_mount(hierarchies.as_fd(), files::locate(Path::new(CGROUPS))?.as_fd());
     }
@@ -387,8 +389,27 @@ fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
     }
 }
 
-/// Mounts `/proc`, and protects parts of it and of `/sys`. Changes the working directory.
-fn mount_proc(masks: &Masks, borrowed: Option<&BorrowedMounts>) -> io::Result<()> {
+/// Replaces `/proc` by one for the PID namespace of this process, with the same protected paths. No task may run yet.
+pub(super) fn replace_proc(plan: &LaunchPlan) -> io::Result<()> {
+    let protected = READ_ONLY.iter().chain(&MASKED_FILES).chain(&MASKED_DIRECTORIES);
+    let mut covers = Vec::new();
+    for name in protected.filter(|name| !plan.tuning.privileged && !name.starts_with('/')) {
+        let path = format!("/proc/{name}");
+        match files::locate(Path::new(&path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            cover => covers.push((syscalls::clone_mount(cover?.as_fd())?, path)),
+        }
+    }
+    let proc = NewFileSystem::open(c"proc")?;
+    proc.set(c"source", Some(c"proc"))?;
+    let proc = proc.mount(MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC)?;
+    umount2("/proc", MntFlags::MNT_DETACH)?;
+    attach_at(&proc, "/proc")?;
+    covers.iter().try_for_each(|(cover, path)| attach_at(cover, path))
+}
+
+/// Mounts `/proc`, and with `masks` protects parts of it and of `/sys`. Changes the working directory.
+fn mount_proc(masks: Option<&Masks>, borrowed: Option<&BorrowedMounts>) -> io::Result<()> {
     let ignore_missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
@@ -397,6 +418,7 @@ fn mount_proc(masks: &Masks, borrowed: Option<&BorrowedMounts>) -> io::Result<()
         Some(borrowed) => attach_at(&borrowed.proc, "/proc")?,
         None => mount_new("proc", "/proc", ONLY_DATA, "")?,
     }
+    let Some(masks) = masks else { return Ok(()) };
     std::env::set_current_dir("/proc")?;
     // Bind mounts inherit the flags of their source.
     make_read_only(".", ONLY_DATA)?;

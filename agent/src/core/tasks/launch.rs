@@ -8,6 +8,7 @@ use std::time::Duration;
 use access::launch::authorize_task;
 use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
+use protocol::container_options::ContainerOptions;
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::volumes::BorrowedVolume;
@@ -16,12 +17,12 @@ use protocol::{
     StatusUpdate, Task, TaskId, TaskInfo, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
-use crate::core::Output;
 use crate::core::executors::command_executor_info;
 use crate::core::limits::MAX_TASKS;
 use crate::core::state::{Agent, Executor, ExecutorState, Framework};
 use crate::core::status_updates::TaskTermination;
 use crate::core::tasks::TaskOrGroup;
+use crate::core::{ContainerSpec, Output};
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries for an executor that
 /// never started. Source: Mesos.
@@ -137,7 +138,7 @@ impl Agent {
     ) -> Result<(), TaskRejection> {
         validate_tasks(framework_id, work, new_tasks)?;
         self.authorize_tasks(framework, work)?;
-        self.check_borrowed_volumes(work)?;
+        self.check_extensions(work)?;
         if self.drain.is_some() {
             let message = "the agent is draining and accepts no new tasks".to_owned();
             let state = dropped_state_for(framework);
@@ -177,15 +178,19 @@ impl Agent {
         }
     }
 
-    /// Checks that the volumes which tasks borrow exist. The master has checked that their role is that of the tasks.
-    fn check_borrowed_volumes(&self, work: &TaskOrGroup) -> Result<(), TaskRejection> {
+    /// Checks that the volumes which tasks borrow exist, and that their options are valid. The master has authorized both.
+    fn check_extensions(&self, work: &TaskOrGroup) -> Result<(), TaskRejection> {
         let invalid =
             |message| TaskRejection { state: TaskState::Error, reason: Reason::TaskInvalid, message };
         for task in work.tasks() {
             let borrowed =
                 BorrowedVolume::resolve(task, self.latest_total()).map_err(|error| invalid(error.0))?;
-            if !borrowed.is_empty() && self.master().is_none_or(|master| master.is_libprocess()) {
-                return Err(invalid("a master of Apache Mesos cannot authorize borrowed volumes".to_owned()));
+            let options = ContainerOptions::from_labels(&task.labels).map_err(|error| invalid(error.0))?;
+            let is_extended = !borrowed.is_empty() || options != ContainerOptions::default();
+            if is_extended && self.master().is_none_or(|master| master.is_libprocess()) {
+                return Err(invalid(
+                    "a master of Apache Mesos cannot authorize borrowed volumes or options".to_owned(),
+                ));
             }
         }
         Ok(())
@@ -206,7 +211,8 @@ impl Agent {
             let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
             // ACLs name no teams, so the task is checked as if its submitter had a framework of its own.
             let own = FrameworkInfo { labels: Vec::new(), principal: principal.clone(), ..framework.clone() };
-            let mut task = TaskInfo { labels: Vec::new(), ..task.clone() };
+            let labels = Vec::from_iter(ContainerOptions::from_labels(&task.labels)?.to_label());
+            let mut task = TaskInfo { labels, ..task.clone() };
             if let Some(executor) = &mut task.executor {
                 executor.labels.clear();
             }
@@ -328,6 +334,7 @@ impl Agent {
         }
         info.remove_secret_values();
         tracing::info!(%executor_id, %framework_id, %container_id, "launching executor");
+        let resources = self.with_grown_volumes(spec.resources.clone());
         let executor = Executor {
             info,
             command_executor,
@@ -349,13 +356,13 @@ impl Agent {
             reregistration_timeout: Duration::ZERO,
             task_resources: live,
             volumes: spec.resources.filtered(|one| one.volume().is_some()),
-            container_resources: spec.resources.clone(),
+            container_resources: resources.clone(),
         };
         let framework = self.frameworks.get_mut(framework_id).expect("ensure_framework was called before");
         framework.executors.insert(executor_id.clone(), executor);
         self.containers.insert(container_id.clone(), (framework_id.clone(), executor_id));
         self.persist_executor(&container_id);
-        self.launch_container(spec, out);
+        self.launch_container(ContainerSpec { resources, ..spec }, out);
     }
 }
 

@@ -54,11 +54,13 @@ impl TestRunner {
         let file = |name| File::create(sandbox.path().join(name)).unwrap();
         let output = TaskOutput::Files { stdout: file("stdout"), stderr: file("stderr") };
         let runner = Runner {
+            serving: Default::default(),
             driver,
             callbacks: receiver,
             destroy: destroy.clone(),
             clock,
             context: Arc::new(LaunchContext {
+                spawner: None,
                 runtime: Default::default(),
                 environment,
                 sandbox: Some(sandbox.path().to_owned()),

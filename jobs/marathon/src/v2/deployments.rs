@@ -333,6 +333,10 @@ impl ApiCall<'_> {
             Obstacle::Constraint(_)
             | Obstacle::Member
             | Obstacle::FailedLaunches
+            | Obstacle::NoClusterNetwork
+            | Obstacle::InClusterRange
+            | Obstacle::NoSubnet
+            | Obstacle::VolumeNeighbor(_)
             | Obstacle::OlderRelease => "UnfulfilledConstraint",
             Obstacle::Volume(_)
             | Obstacle::Lender(_)

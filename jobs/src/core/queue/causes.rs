@@ -54,15 +54,25 @@ impl<'a> HostSearch<'a> {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
             Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
+            Obstacle::NoClusterNetwork => {
+                "the network 'cluster' needs an agent of this release that runs as root with nftables, or \
+                 'meseta local' on a host that allows user namespaces; otherwise, choose another network"
+                    .to_owned()
+            }
+            Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),
+            Obstacle::NoSubnet => "all subnets of --cluster_network are used".to_owned(),
             Obstacle::FailedLaunches => "its launches keep failing there".to_owned(),
             Obstacle::Volume(host) => format!("the volume on {host} is not available"),
             Obstacle::DiskProfile(name) => format!("the profile '{name}' is not in --disk_profiles"),
             Obstacle::DiskPlugin(name) => format!("the plugin '{name}' is not in the agent's --disk_plugins"),
             Obstacle::DiskZone => "its disk is in another zone".to_owned(),
+            Obstacle::VolumeNeighbor(job) => format!("'{job}' shares its volumes, and cannot run there"),
             Obstacle::Lender(job) => format!("the volume of '{job}' is not there"),
             Obstacle::Resource(name) => {
                 let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
-                let needed = self.demand.shape().size.clone() + volumes.collect();
+                let needed = self.demand.shape().size.clone()
+                    + volumes.collect::<protocol::Resources>()
+                    + self.jobs.space_for_named_volumes(spec);
                 let amounts = available.iter().map(|free| free.allocatable_to(&spec.role()).scalar(name));
                 format!(
                     "{name}: {} needed, {} available",
@@ -101,6 +111,9 @@ impl<'a> HostSearch<'a> {
     pub(super) fn explain_impossible(self) -> Option<Wait> {
         let is_usable = |id: &_| self.fleet().get(id).is_some_and(|host| host.is_usable);
         if let Some(message) = self.jobs.explain_lender(&self.demand.version().spec, is_usable) {
+            return Some(Wait::new(WaitReason::VolumeAgent, message));
+        }
+        if let Some(message) = self.jobs.explain_named_volumes(&self.demand.version().spec) {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
         if let Some(host) = self.quarantined_host()
@@ -155,6 +168,16 @@ impl<'a> HostSearch<'a> {
     /// Lists the obstacles of the agents for a task that fits on none of them.
     fn explain_idle_agents(self) -> Wait {
         let fleet = self.fleet();
+        if let Some(host) = self.post().and_then(|id| fleet.get(id))
+            && let Err(obstacle) = self.placer.fit(self.jobs, host, &host.total, self.position)
+        {
+            let message = format!(
+                "can never fit on the agent {}: {}; exclude that agent with a constraint",
+                host.info().hostname,
+                self.describe(&obstacle, &[&host.total])
+            );
+            return Wait::new(WaitReason::NeverFits, message);
+        }
         let mut obstacles: BTreeMap<Obstacle, Vec<&Resources>> = BTreeMap::new();
         for host in fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
             let total = &host.total;

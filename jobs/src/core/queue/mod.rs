@@ -7,6 +7,7 @@
 //!                └──────────────────────── the master reports a conflict ◄─────────────┘
 //! ```
 
+mod agent_demand;
 mod bookings;
 mod causes;
 mod fair_size;
@@ -71,6 +72,8 @@ pub(super) struct JobQueue {
     /// The resources of other frameworks in the roles with a quota.
     used_by_others: BTreeMap<Role, Resources>,
     fleet: fleet::Fleet,
+    /// The last time at which work ended on each registered agent, or else the time at which the agent appeared.
+    last_uses: BTreeMap<AgentId, Time>,
     bookings: BTreeMap<BookingKey, Arc<Booking>>,
     consumption: quotas::Consumption,
     /// The standings of all bookings and demands, which share them.
@@ -140,6 +143,7 @@ impl JobQueue {
             .chain(self.demands.values_mut().map(|demand| &mut demand.since))
             .chain(self.promotions.values_mut().map(|promotion| &mut promotion.until))
             .chain(self.plan.reservations.iter_mut().map(|reservation| &mut reservation.made_at))
+            .chain(self.last_uses.values_mut())
             .chain([&mut self.next_pass_at, &mut self.recovers_until]);
         for time in times {
             *time = convert(*time);
@@ -151,6 +155,11 @@ impl Jobs {
     /// Returns an agent that is registered.
     pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
         self.queue.fleet.get(id).map(|host| &host.capacity)
+    }
+
+    /// Returns the IDs of the registered agents.
+    pub(super) fn agent_ids(&self) -> impl Iterator<Item = &AgentId> {
+        self.queue.fleet.all().map(|host| &host.id)
     }
 
     /// Returns the time after which the machine needs the next update of the cluster, unless it is idle.
@@ -178,6 +187,7 @@ impl Jobs {
     /// Keeps new tasks from an agent, or admits them again. The agent need not be registered.
     pub fn exclude_agent(&mut self, id: &AgentId, is_excluded: bool) {
         self.queue.fleet.exclude(id, is_excluded);
+        self.stale.extend(self.rosters.keys().cloned());
         self.queue.needs_pass = true;
     }
 
@@ -194,7 +204,11 @@ impl Jobs {
     }
 
     pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
-        self.masters_protocol = update.masters_protocol.unwrap_or(self.masters_protocol);
+        if let Some(version) = update.masters_protocol.filter(|version| *version != self.masters_protocol) {
+            self.masters_protocol = version;
+            // The entries of services in the network's directory depend on it.
+            self.stale.extend(self.catalog.services_after(None).cloned());
+        }
         if update.is_complete {
             for host in self.queue.fleet.all() {
                 update.agents.entry(host.id.clone()).or_default();
@@ -222,19 +236,31 @@ impl Jobs {
         if old == capacity.as_ref() {
             return;
         }
+        let has_same_info = old.zip(capacity.as_ref()).is_some_and(|(old, new)| old.info == new.info);
         let has_same_state = old.zip(capacity.as_ref()).is_some_and(|(old, new)| {
             old.connected == new.connected
                 && old.deactivated == new.deactivated
                 && old.draining == new.draining
+                && old.network == new.network
+                && old.address == new.address
         });
         if capacity.as_ref().is_some_and(|new| old.is_none_or(|old| !fair_size::has_same_hardware(old, new)))
         {
             self.stale.append(&mut self.queue.open_sizes);
         }
         if !has_same_state {
+            self.network.is_outdated = true;
             self.stale
                 .extend(self.queue.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
             self.stale.append(&mut self.queue.unkept);
+        }
+        if capacity.is_none() {
+            self.queue.last_uses.remove(id);
+        } else if self.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
+            self.queue.last_uses.insert(id.clone(), self.now);
+        }
+        if !has_same_state || !has_same_info {
+            self.stale.extend(self.rosters.keys().cloned());
         }
         self.queue.fleet.set(id, capacity);
         self.queue.needs_pass = true;

@@ -9,6 +9,7 @@ use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::fleet::Host;
 use super::gpus::{GpuNeed, GpuShortage};
+use crate::core::named_volumes::VolumeGroup;
 use crate::core::records::VolumeClaim;
 use crate::core::volumes::{self, VolumePlan};
 use crate::core::{Instance, JobVersion, Jobs, VolumeKey};
@@ -47,10 +48,18 @@ pub enum Obstacle {
     FailedLaunches,
     /// The job uses a feature that the release of the agent lacks.
     OlderRelease,
+    /// The agent cannot join the network `cluster`.
+    NoClusterNetwork,
+    /// The agent's own address is in the range of that network.
+    InClusterRange,
+    /// Other agents have all subnets of that network.
+    NoSubnet,
     /// The instance's volumes are on this host, or are in use.
     Volume(String),
     /// The agent lacks the volumes that the task borrows from this job.
     Lender(JobId),
+    /// The agent does not suit this job, with which the task shares a new volume.
+    VolumeNeighbor(JobId),
     /// The scheduler lacks the disk profile with this name.
     DiskProfile(String),
     /// The agent lacks the CSI plugin with this name.
@@ -79,6 +88,7 @@ pub(super) struct Placer {
     by_agent: BTreeMap<AgentId, usize>,
     /// Agents on which the job's launches keep failing.
     pub(super) barred: Vec<AgentId>,
+    volume_group: VolumeGroup,
 }
 
 impl Placer {
@@ -95,6 +105,7 @@ impl Placer {
             counts,
             by_agent: BTreeMap::new(),
             barred: jobs.barred_agents(&spec.name).to_vec(),
+            volume_group: jobs.volume_group(spec),
         };
         let is_admitted =
             |id| spec.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()));
@@ -140,6 +151,9 @@ impl Placer {
         if spec.nodes.is_some() && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Member);
         }
+        if *spec.every_agent && self.by_agent.contains_key(&host.id) {
+            return Err(Obstacle::Constraint("one task on each agent".to_owned()));
+        }
         for (constraint, counts) in spec.constraints.iter().zip(&self.counts) {
             let here =
                 constraint.value(host.info()).and_then(|value| counts.get(&value).copied()).unwrap_or(0);
@@ -166,7 +180,9 @@ impl Placer {
 
     /// Returns the volumes that bind an instance to an agent.
     pub(super) fn claim<'a>(&self, jobs: &'a Jobs, position: u32) -> Option<&'a VolumeClaim> {
-        jobs.lent_claim(&self.version.spec).or_else(|| self.own_claim(jobs, position))
+        jobs.lent_claim(&self.version.spec)
+            .or_else(|| self.own_claim(jobs, position))
+            .or_else(|| self.volume_group.anchor(jobs))
     }
 
     fn own_claim<'a>(&self, jobs: &'a Jobs, position: u32) -> Option<&'a VolumeClaim> {
@@ -182,7 +198,21 @@ impl Placer {
         if !protocol::version::understands(host.capacity.protocol, &self.version.spec) {
             return Err(Obstacle::OlderRelease);
         }
+        if host.capacity.protocol < api::job_file::RUNTIME_PROTOCOL && self.version.spec.has_uploaded_image()
+        {
+            return Err(Obstacle::OlderRelease);
+        }
+        self.volume_group.admits(jobs, &host.id, host.info())?;
+        if let Some(claim) = self.volume_group.anchor(jobs) {
+            if jobs.explain_named_volumes(&self.version.spec).is_some() {
+                return Err(Obstacle::Volume(claim.host.clone()));
+            }
+            return self.check_constraints(host);
+        }
         jobs.borrow_on(&self.version.spec, &host.id)?;
+        if self.version.spec.joins_cluster_network() {
+            jobs.check_network_on(&host.id, &host.capacity)?;
+        }
         jobs.check_disk_on(&self.version.spec, position, &host.id)?;
         match self.own_claim(jobs, position) {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
@@ -199,7 +229,10 @@ impl Placer {
     /// Reports whether the amounts of the standard resources alone decide if an instance fits on an agent.
     pub(super) fn is_simple_on(&self, host: &Host) -> bool {
         let spec = &self.version.spec;
-        let has_extras = spec.has_data() || !spec.ports.is_empty() || !spec.sidecars.is_empty();
+        let has_extras = spec.has_data()
+            || spec.has_named_volumes()
+            || !spec.ports.is_empty()
+            || !spec.sidecars.is_empty();
         let size = &spec.resources;
         let has_simple_gpus = size.gpus.is_zero() || (host.has_plain_gpus && !size.has_gpu_details());
         host.is_plain && !has_extras && has_simple_gpus && spec.resources.custom.is_empty()
@@ -234,6 +267,11 @@ impl Placer {
         let mut rest = free.clone();
         let plan = || volumes::plan(&self.version, self.own_claim(jobs, position), position, salt, &mut rest);
         let volumes = spec.has_data().then(plan).transpose()?;
+        let new_space = jobs.space_for_named_volumes(spec);
+        if !rest.contains(&new_space) {
+            return Err(Obstacle::Resource("disk".to_owned()));
+        }
+        rest -= &new_space;
         let mut ordinary =
             rest.filtered(|resource| resource.allocatable_to(&role) && volumes::is_ordinary(resource));
         let ports = choose_ports(spec, ordinary.ranges("ports"), salt)?;
@@ -320,7 +358,11 @@ fn choose_ports(spec: &JobSpec, offered: Ranges, salt: u64) -> Result<Vec<u16>, 
         free.subtract(&range(port, port));
         Some(port)
     };
-    let wanted =
-        spec.ports.iter().map(|port| port.host_port).chain(std::iter::repeat_n(None, spec.gang_ports()));
+    let own = spec
+        .ports
+        .iter()
+        .enumerate()
+        .map(|(index, port)| if spec.needs_host_port(index) { port.host_port } else { Some(0) });
+    let wanted = own.chain(std::iter::repeat_n(None, spec.gang_ports()));
     wanted.map(|fixed| fixed.or_else(&mut any).ok_or(Obstacle::Port(None))).collect()
 }

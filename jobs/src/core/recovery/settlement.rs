@@ -41,7 +41,7 @@ impl Jobs {
         let mut positions: Vec<u32> = self.tasks(name).map(|task| task.position).collect();
         positions.sort_unstable();
         if self.recovery.last.is_some_and(|hold| hold.cause == HoldCause::NoState)
-            && positions.into_iter().eq(0..self.current(name).spec.size())
+            && positions.into_iter().eq(0..self.size(name))
             && self.tasks(name).all(|task| task.template != UNKNOWN_TEMPLATE)
         {
             self.edit_recovery(name).is_exempt = true;
@@ -67,6 +67,7 @@ impl Jobs {
             self.add_results(name, &succeeded, &failed);
         }
         self.adopt_tasks(name, adoptable);
+        self.adopt_size(name);
         if kind == JobKind::Scheduled {
             self.continue_schedule(name, &runs, confirmation);
         } else {

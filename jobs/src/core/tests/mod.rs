@@ -1,10 +1,14 @@
 //! Tests of the machine on a [`ModelCluster`].
 
 mod adjustments;
+mod agent_demand;
+mod applications;
 mod attached;
+mod autoscaler;
 mod backoff;
 mod batch;
 mod clocks;
+mod configuration;
 mod credentials;
 mod digests;
 mod disks;
@@ -16,6 +20,10 @@ mod golden;
 mod gpus;
 mod history;
 mod idleness;
+mod ingress;
+mod lifecycle;
+mod named_volumes;
+mod network;
 mod placement;
 mod pods;
 mod queue;

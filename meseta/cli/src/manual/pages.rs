@@ -52,6 +52,9 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Run services and jobs", entries: &[
         entry("submit", ["submit web.toml --wait", "submit --array=0-499%50 -- ./sim.sh"]),
         entry("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
+        entry("up", ["up", "up shop.toml --name=staging --var=tag=1.4"]),
+        entry("down", ["down", "down staging --volumes"]),
+        entry("convert", ["convert", "convert compose.yaml --profile=debug"]),
         entry("results", ["results sweep", "results 17 'logs/*.csv' --into=run17"]),
         entry("queue", ["queue", "queue --team=ml --watch"]),
         entry("slurm", ["slurm link ~/.local/bin", "slurm link /usr/local/bin"]),
@@ -61,6 +64,7 @@ pub const SECTIONS: &[Section] = &[
         entry("notify", ["notify add chat slack:secret:slack-url --team=ml", "notify test chat@ml"]),
         entry("usage", ["usage --by=team,month --since=365d -o csv", "usage --tasks --job=train"]),
         entry("simulate", ["simulate --add_nodes=8 --weight=ml=2", "simulate trace.swf.gz"]),
+        entry("ingress", ["ingress start --acme_email=ops@example.com", "ingress authority > ca.pem"]),
         entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
         entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
     ] },

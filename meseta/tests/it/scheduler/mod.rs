@@ -1,11 +1,13 @@
 //! The built-in scheduler of jobs, and the store that it uses.
 
+mod applications;
 mod backups;
 mod controls;
 mod downloads;
 mod events;
 mod faults;
 mod gpus;
+mod ingress;
 mod job_files;
 mod lost_masters;
 mod numbers;

@@ -17,6 +17,8 @@ impl JobSpec {
     pub fn validate_new(&self) -> Result<(), SpecError> {
         self.validate()?;
         check_notifications(self)?;
+        self.validate_vips()?;
+        self.validate_balancer_labels()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
         check_probe("health", self.health.as_deref())?;
         check_probe("readiness", self.readiness.as_deref())?;
@@ -71,17 +73,22 @@ fn check_notifications(spec: &JobSpec) -> Validity {
         require(!rule.to.has_password(), "notify.to", problem)?;
         for event in &rule.on {
             let problem = format!("has '{event}', which never happens to this type of job: remove it");
-            require(can_happen(*event, spec.kind()), "notify.on", &problem)?;
+            require(can_happen(*event, spec), "notify.on", &problem)?;
         }
     }
     Ok(())
 }
 
-fn can_happen(event: EventKind, job: JobKind) -> bool {
+fn can_happen(event: EventKind, spec: &JobSpec) -> bool {
+    let job = spec.kind();
     match event {
         EventKind::Stopped | EventKind::TaskFailed | EventKind::RolledBack | EventKind::Info => true,
         EventKind::Submitted => job != JobKind::Batch,
-        EventKind::Started | EventKind::Succeeded | EventKind::Failed => job != JobKind::Service,
+        EventKind::Started => job != JobKind::Service,
+        EventKind::Succeeded => {
+            job != JobKind::Service || *spec.restart.on == super::RestartCondition::Failure
+        }
+        EventKind::Failed => job != JobKind::Service || spec.restart.attempts.is_some(),
         EventKind::Ready | EventKind::Degraded | EventKind::Recovered | EventKind::UpdateFailed => {
             job == JobKind::Service
         }
@@ -110,7 +117,7 @@ fn check_container(
 fn check_probe(field: &str, check: Option<&CheckSpec>) -> Validity {
     let Some(check) = check else { return Ok(()) };
     require(
-        check.command.is_none() || check.port.is_none(),
+        !check.starts_process() || check.port.is_none(),
         &format!("{field}.port"),
         "has no effect on a command: remove it, and use $PORT in the command",
     )?;

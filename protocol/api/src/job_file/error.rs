@@ -26,6 +26,9 @@ pub enum ValueError {
     /// The value is no signal with a time.
     #[error("{0}")]
     Signal(protocol::validate::Invalid),
+    /// The value is no limit of a process.
+    #[error("'{0}' is not a limit such as 4096, \"1024:4096\" or -1")]
+    Ulimit(String),
     /// The value is no size of memory or disk space.
     #[error("'{0}' is not a size such as 512MB or 2GB")]
     Size(String),
@@ -80,6 +83,9 @@ pub enum ValueError {
         "'{0:.200}' is not the path of a file with the placeholders %j, %J, %A, %a, %x, %u, %N, %n, %t, %s and %%"
     )]
     FilePattern(String),
+    /// The value names no [`CertificateSource`](super::CertificateSource).
+    #[error("'{0:.100}' is not a source of certificates: expected acme, cluster, secret:NAME or none")]
+    Certificate(String),
     /// The value names no [`Workplace`](super::Workplace).
     #[error("'{0}' is not a workplace: expected shared, upload or sandbox")]
     Workplace(String),

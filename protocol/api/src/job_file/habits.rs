@@ -72,7 +72,9 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
     habit("completions parallelism", r#"array = "0-99%10""#)
         .note("use 'nodes' for tasks that must start together"),
     habit("backoff_limit restart_policy reschedule requeue attempts", "retries = 3")
-        .note("only batch jobs need this, because services always restart"),
+        .note("a service restarts without a limit unless it sets 'restart.attempts'"),
+    habit("mode global system daemon", "every_agent = true"),
+    habit("prestart release_command lifecycle", r#"before_update = { command = "./migrate" }"#),
     habit("periodic cron", r#"schedule = { cron = "30 2 * * *" }"#)
         .note(r#"the type of the job must be "scheduled""#),
     habit("stop_grace_period kill_timeout termination_grace_period_seconds", r#"kill_grace = "30s""#),
@@ -80,9 +82,13 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
     habit("pull_policy image_pull_policy", "force_pull = true"),
     habit("image_pull_secrets", r#"pull_secret = "registry""#),
     habit("build", r#"image = "nginx:1.27""#)
-        .note("Meseta builds no images, so push yours to a registry first"),
+        .note("push your image to a registry, or let 'meseta up' build it from a Compose file"),
     habit("driver config container", r#"image = "nginx:1.27""#)
         .note("a job without an image runs on the files of its agent"),
+    habit(
+        "template templates configs",
+        r#"files = [{ path = "app.conf", content = "port={{ env.PORT }}", template = true }]"#,
+    ),
     habit("artifact uris", r#"fetch = [{ uri = "https://example.com/app.tar.gz" }]"#),
     habit("meta annotations tags", r#"labels = { tier = "web" }"#),
     habit("mail_user mail_type", r#"notify = [{ to = "ann@example.com" }]"#),
@@ -90,8 +96,8 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
         .note("or remove the field, because 'meseta logs' shows all output"),
     habit("containers init_containers", r#"sidecars = [{ name = "proxy", image = "envoy" }]"#)
         .note("the main container is the job itself"),
-    habit("services group task spec api_version version", r#"name = "web""#)
-        .note("a file describes one job, with its fields at the top, as 'meseta job init' shows"),
+    habit("jobs services group task spec api_version version", r#"name = "web""#)
+        .note("a file describes one job, with its fields at the top; 'meseta up' starts several"),
     habit("cpu cores", "cpus = 0.5")
         .within("resources limits")
         .note("the number counts cores, not MHz or millicores"),
@@ -170,9 +176,10 @@ pub(super) fn value_remedy(field: &str, value: &Value) -> Option<String> {
         "resources.cpus" | "limits.cpus" => millicores(&text),
         "ports" => port_mapping(&text),
         "volumes" => value.as_str().and_then(mount),
+        "ports.route" if value.is_string() => Some(format!("write route = {{ hosts = [{value}] }}")),
         "time_limit" => clock_time(&text),
         "schedule" if value.is_string() => Some(format!("write schedule = {{ cron = {value} }}")),
-        "restart" => Some("remove it, because services always restart; a batch job can have retries = 3".to_owned()),
+        "restart" => Some("remove it, because services always restart by default; restart = { attempts = 3 } limits that".to_owned()),
         "type" => Some(
             r#"write "service" to run until stopped, "batch" to run once, or "scheduled" to run at certain times"#
                 .to_owned(),
@@ -197,12 +204,9 @@ fn port_mapping(text: &str) -> Option<String> {
     let mut numbers = text.split('/').next()?.rsplit(':').map(str::parse::<u16>);
     let inner = numbers.next()?.ok()?;
     let outer = numbers.next().unwrap_or(Ok(inner)).ok()?;
-    // The load balancer forwards only TCP.
-    let field = if protocol.is_empty() { "service_port" } else { "host_port" };
     Some(format!(
-        "write ports = [{{ {field} = {outer}, container_port = {inner}{protocol} }}] and network = \"bridge\"\n\
-         a service_port is opened by 'meseta lb', and a host_port on the task's agent\n\
-         a program that listens on $PORT needs neither container_port nor network"
+        "write ports = [{{ service_port = {outer}, container_port = {inner}{protocol} }}] and network = \"cluster\"\n\
+         every agent then serves the port {outer}"
     ))
 }
 
@@ -214,10 +218,15 @@ fn mount(text: &str) -> Option<String> {
     let mode = if parts.next() == Some("ro") { ", read_only = true" } else { "" };
     Some(if source.starts_with('/') {
         format!("write {{ path = {path}, host_path = {}{mode} }}", Value::from(source))
-    } else if source.starts_with(['.', '~']) {
+    } else if source.starts_with('.') {
+        format!(
+            "write {{ path = {path}, local = {}, read_only = true }} to upload these files",
+            Value::from(source)
+        )
+    } else if source.starts_with('~') {
         format!("write {{ path = {path}, host_path = \"/...\"{mode} }}, with an absolute path on the agent")
     } else {
-        format!("write {{ path = {path}, size = \"1GB\" }} for a persistent volume")
+        format!("write {{ path = {path}, name = {}{mode} }} for a persistent volume", Value::from(source))
     })
 }
 
@@ -243,8 +252,11 @@ pub(super) fn foreign_format(text: &str) -> Option<FileProblem> {
     signs.into_iter().find_map(|(sign, format)| {
         let start = if head.starts_with(sign) { 0 } else { head.find(&format!("\n{sign}"))? + 1 };
         let message = format!("this looks like {format}, but a job file is TOML or JSON");
-        let remedy =
-            "'meseta job init' writes a file to start from, and docs/job-files.md translates the fields";
+        let remedy = if sign == "services:" {
+            "start it with 'meseta up FILE'"
+        } else {
+            "'meseta job init' writes a file to start from, and docs/job-files.md translates the fields"
+        };
         Some(FileProblem::new(text, Some(start..start + sign.len()), &message, Some(remedy.to_owned())))
     })
 }

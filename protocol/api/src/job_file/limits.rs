@@ -21,6 +21,12 @@ pub const MAX_SCRIPT_BYTES: usize = 100 << 10;
 pub const MAX_PATH_BYTES: usize = 4096;
 /// Maximum number of tasks of a job at one time. The indices between them must fit into one `Ranges`.
 pub const MAX_INSTANCES: u32 = 30_000;
+/// Maximum time for which a request waits at the ingress while a sleeping service starts.
+pub const MAX_START_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Maximum size of a service with a limit for restarts. The count of each instance is a part of the job's record.
+pub const MAX_LIMITED_INSTANCES: u32 = 1000;
+/// Maximum of `restart.attempts`.
+pub const MAX_RESTART_ATTEMPTS: u32 = 1_000_000;
 /// Maximum number of tasks of an array.
 pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
 /// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
@@ -31,6 +37,12 @@ pub const MAX_STEP_NODES: u32 = 512;
 pub const MAX_TASKS_PER_NODE: u32 = 1024;
 /// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
+/// Maximum length of a host name or a path of a route, in bytes. Source: DNS.
+pub const MAX_HOST_BYTES: usize = 253;
+/// Maximum number of paths of a route. The ingress may compare each request with all of them.
+pub const MAX_ROUTE_PATHS: usize = 16;
+/// Maximum time for which open streams can delay the end of an instance.
+pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// Maximum number of preferences of a job. Each one can cause a further search for an agent.
 pub const MAX_PREFERENCES: usize = 8;
 /// Maximum of any duration in a job file, so that sums of times cannot overflow.

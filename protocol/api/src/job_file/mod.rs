@@ -11,21 +11,29 @@
 //! # Ok::<(), api::job_file::JobFileError>(())
 //! ```
 
+mod autoscale;
+mod balancing;
 mod calendar;
 mod constraint;
-mod diagnose;
+pub(crate) mod diagnose;
 mod effects;
 mod error;
 mod file_pattern;
+mod files;
 mod gpus;
 mod habits;
 mod id;
+mod lifecycle;
 pub mod limits;
-mod outline;
+mod mounts;
+pub(crate) mod outline;
 mod parse;
 mod policies;
 mod project;
 mod queue;
+mod reach;
+mod route;
+mod runtime;
 mod session;
 mod shape;
 mod sparse;
@@ -53,14 +61,21 @@ use utoipa::ToSchema;
 
 use crate::notifications::NotifyRule;
 
+pub use autoscale::AutoscaleSpec;
+pub use balancing::PortBalancing;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
 pub use constraint::{Constraint, Pattern, Rule};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
 pub use file_pattern::{FilePattern, PatternField, PatternValues};
+pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
 pub use id::JobId;
+pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
+pub use reach::{ALL_TEAMS, CLUSTER_NETWORK_PROTOCOL, DiscoverySpec, VipHost, VipLabel};
+pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
+pub use runtime::{RUNTIME_PROTOCOL, RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
 pub use steps::StepsSpec;
@@ -102,6 +117,10 @@ pub struct JobSpec {
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub team: Option<TeamName>,
+    /// The application that the job belongs to. 'meseta up' sets it.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub application: Since<40, Option<String>>,
     /// The job type (required). A service runs until it is stopped, a batch job runs to completion, and a
     /// scheduled job starts batch runs on a schedule.
     #[serde(rename = "type")]
@@ -144,8 +163,17 @@ pub struct JobSpec {
     pub read_only: bool,
     /// Run the image with the Docker daemon instead of the built-in container runtime.
     pub docker: Option<DockerSpec>,
-    /// Network to join, such as "bridge". Default: the host network.
+    /// Capabilities, kernel parameters, devices and other settings for the container of an image.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
+    pub runtime: Since<51, Sparse<RuntimeSpec>>,
+    /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
+    /// network. Default: the host network.
     pub network: Option<String>,
+    /// Services in the network "cluster": further names, and other teams that may connect.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
+    pub discovery: Since<61, Sparse<DiscoverySpec>>,
     /// Additional CNI networks to join. Port mappings apply only to the first network.
     #[serde(skip_serializing_if = "is_default")]
     pub extra_networks: Vec<String>,
@@ -182,7 +210,8 @@ pub struct JobSpec {
     /// Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
     /// spare capacity.
     #[serde(skip_serializing_if = "is_default")]
-    pub limits: TaskLimits,
+    #[cfg_attr(test, schemars(with = "TaskLimits"))]
+    pub limits: Sparse<TaskLimits>,
     /// Placement constraints, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
     #[serde(deserialize_with = "constraint::read_list")]
     pub constraints: Vec<Written<Constraint>>,
@@ -194,7 +223,15 @@ pub struct JobSpec {
     pub env: BTreeMap<String, String>,
     /// Secrets to expose as environment variables. Maps each variable name to a secret name.
     pub secrets: BTreeMap<String, String>,
-    /// Labels to attach to each task. Labels that start with HAPROXY_ configure 'meseta lb'.
+    /// Configuration files for each task. Their templates can use secrets, variables and addresses.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Vec<JobFileEntry>"))]
+    pub files: Since<64, Sparse<Vec<JobFileEntry>>>,
+    /// Services: what to do when a file, a secret or an address in a template changes. Default: "update".
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "ChangeReaction"))]
+    pub on_change: Since<65, ChangeReaction>,
+    /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
     pub labels: BTreeMap<String, String>,
     /// Files to download into the sandbox.
     pub fetch: Vec<FetchSpec>,
@@ -221,12 +258,12 @@ pub struct JobSpec {
     /// Never run two copies of a task at once. The old task stops before its replacement starts, and tasks
     /// are not replaced while their agent is unreachable.
     pub single: bool,
-    /// How long to wait before restarting a failed task.
+    /// How long to wait before restarting a failed task, and when to give up.
     #[cfg_attr(test, schemars(with = "RestartPolicy"))]
     pub restart: Sparse<RestartPolicy>,
     /// Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
-    /// until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. In a batch job,
-    /// "started:JOB" waits for a start, "ok:42_3" for one array task, and "each:JOB" lets each array task wait for
+    /// until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. "started:JOB" waits for
+    /// a start. In a batch job, "ok:42_3" waits for one array task, and "each:JOB" lets each array task wait for
     /// the success of the task with the same index.
     pub after: Vec<Written<Dependency>>,
     /// Webhooks and email addresses to notify about this job, in addition to the team's recipients.
@@ -237,12 +274,29 @@ pub struct JobSpec {
     pub instances: Option<u32>,
     /// Services: a check that a task must pass to receive traffic. Failing it never kills the task.
     pub readiness: Option<Box<CheckSpec>>,
+    /// Services: let the load decide the number of tasks. Use this instead of `instances`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<AutoscaleSpec>"))]
+    pub autoscale: Since<70, Option<Box<AutoscaleSpec>>>,
     /// Services: how to roll out a new version.
     #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
     pub update: Sparse<UpdatePolicy>,
+    /// Services: a task that must succeed before the first start and before each update, such as a migration.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<BeforeUpdate>"))]
+    pub before_update: Since<42, Option<Box<BeforeUpdate>>>,
+    /// Services: run one task on every agent that meets the constraints, including agents that join later. These
+    /// tasks stay on an agent that is drained.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub every_agent: Since<41, bool>,
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
-    /// SIGTERM. Default: 2s if the service has ports.
+    /// SIGTERM. Default: 2s if the service has ports, or is in the network "cluster".
     pub shutdown_delay: Option<Written<Span>>,
+    /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<IngressSpec>"))]
+    pub ingress: Since<69, Option<Box<IngressSpec>>>,
     /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     /// task gets its index in MESETA_INDEX.
     pub array: Option<Written<Array>>,
@@ -364,6 +418,8 @@ pub struct TaskLimits {
     pub mem: Option<Written<ByteSize>>,
 }
 
+crate::share_defaults!(TaskLimits);
+
 impl TaskLimits {
     /// Reports whether neither limit is set.
     pub fn is_empty(&self) -> bool {
@@ -410,8 +466,21 @@ pub struct PortSpec {
     pub host_port: Option<u16>,
     /// The port inside the container, if the job sets `network`. Default: the same as the host port.
     pub container_port: Option<u16>,
-    /// The port that load balancers expose the service on. Default: a free port from 10000 to 20000.
+    /// The port that load balancers expose the service on. In the network "cluster", every agent serves a
+    /// port that you set here. Default: a free port from 10000 to 20000.
     pub service_port: Option<u16>,
+    /// In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub loopback: Since<62, bool>,
+    /// In the network "cluster": also take any free port of the agent, as all ports in other networks do.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub on_host: Since<63, bool>,
+    /// Services: the host names and paths under which the ingress serves this port over HTTPS.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<RouteSpec>"))]
+    pub route: Since<68, Option<Box<RouteSpec>>>,
     /// "tcp" (the default), "udp" or "udp,tcp".
     pub protocol: Option<String>,
     /// Labels for service discovery.
@@ -419,13 +488,19 @@ pub struct PortSpec {
 }
 
 impl PortSpec {
+    /// Reports whether the port accepts TCP.
+    pub fn has_tcp(&self) -> bool {
+        self.protocols().any(|protocol| protocol == "tcp")
+    }
+
     /// Returns the names of the port's protocols.
     pub fn protocols(&self) -> impl Iterator<Item = &str> {
         self.protocol.as_deref().unwrap_or("tcp").split(',')
     }
 }
 
-/// A volume to mount. Set exactly one of `size`, `from`, `host_path`, `secret`, `shared` or `tmpfs`.
+/// A volume to mount. Its source is one of `name`, `size`, `local`, `from`, `host_path`, `secret`, `shared`,
+/// `scratch` and `tmpfs`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -433,7 +508,7 @@ pub struct VolumeSpec {
     /// Required. The mount point in the container. Relative paths are resolved against the sandbox.
     pub path: String,
     /// Create a persistent volume of this size. Without a `profile`, the instance or run is then always placed on
-    /// the agent that holds its data.
+    /// the agent that holds its data. With `name` or `tmpfs`, this is the size of that volume instead.
     pub size: Option<Written<ByteSize>>,
     /// Create the volume as a network disk that follows its instance to other agents. The operator defines the
     /// available profiles with `--disk_profiles`.
@@ -454,6 +529,32 @@ pub struct VolumeSpec {
     pub tmpfs: bool,
     /// Mount the volume read-only.
     pub read_only: bool,
+    /// Mount the persistent volume with this name, which all jobs of the application or group share. It is created
+    /// on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your team.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub name: Since<52, Option<String>>,
+    /// Mount only this directory of the named volume.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub subpath: Since<53, Option<String>>,
+    /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
+    /// is the first content of that volume.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub local: Since<54, Option<String>>,
+    /// The hash of the uploaded `local` files. The command line sets it; remove it to upload them again.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub upload: Since<55, Option<Box<ChunkHash>>>,
+    /// Mount a directory on the disk that lasts as long as the task.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub scratch: Since<56, bool>,
+    /// Do not fill an empty named volume or scratch directory with the image's files at `path`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub no_copy: Since<57, bool>,
 }
 
 /// The fields of a volume that is a network disk.
@@ -554,7 +655,11 @@ impl JobSpec {
     }
 
     /// Returns the number of instances, array tasks or nodes.
+    /// For a service that scales by its load, this is the upper bound.
     pub fn size(&self) -> u32 {
+        if let Some(rules) = self.autoscale.as_deref() {
+            return rules.max;
+        }
         self.instances.unwrap_or_else(|| self.elements().saturating_mul(self.members()))
     }
 
@@ -580,7 +685,7 @@ impl JobSpec {
 
     /// Returns the persistent volumes on agents with their sizes.
     pub fn persistent_volumes(&self) -> impl Iterator<Item = (&VolumeSpec, Scalar)> {
-        let local = self.volumes.iter().filter(|volume| volume.profile.is_none());
+        let local = self.volumes.iter().filter(|volume| volume.is_per_instance() && volume.profile.is_none());
         local.filter_map(|volume| Some((volume, volume.size.as_ref()?.amount())))
     }
 
@@ -613,14 +718,14 @@ impl JobSpec {
         Some(JobId::from(from.job.as_str()).in_team(&self.name.team()))
     }
 
-    /// Reports whether own or borrowed volumes bind the job's tasks to agents.
+    /// Reports whether own, named or borrowed volumes bind the job's tasks to agents.
     pub fn is_bound(&self) -> bool {
-        self.has_data() || self.borrowed_volumes().next().is_some()
+        self.has_data() || self.has_named_volumes() || self.borrowed_volumes().next().is_some()
     }
 
     /// Reports whether a task must have ended before its replacement starts.
     pub fn is_exclusive(&self) -> bool {
-        self.single || self.is_stateful()
+        self.single || self.is_stateful() || self.serves_named_volume()
     }
 
     /// Returns the job without the fields that can change while its tasks continue.
@@ -629,6 +734,7 @@ impl JobSpec {
             instances: None,
             priority: 0,
             class: None,
+            autoscale: self.autoscale_of_tasks().into(),
             prefer: Vec::new(),
             time_limit: None,
             update: Sparse::default(),
@@ -643,9 +749,14 @@ impl JobSpec {
             array: self.array.as_ref().and_then(|array| array.with_limit(None).ok()),
             ..self.clone()
         };
-        for port in &mut spec.ports {
+        *spec.ingress = self.ingress.is_some().then(Box::default);
+        for (index, port) in spec.ports.iter_mut().enumerate() {
+            // In the network of the cluster, only a routed port takes a port of its host.
+            let is_mapped = self.joins_cluster_network() && self.is_routed(index);
+            *port.route = is_mapped.then(Box::default);
             port.service_port = None;
         }
+        spec.clear_live_configuration();
         spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
         spec
     }

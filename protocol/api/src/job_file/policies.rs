@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use protocol::check::ReadinessPolicy;
 use protocol::notation::Span;
+use protocol::version::Since;
 use protocol::{Scalar, UnixTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Cron, Dependency, Interval, Portion, Written, Zone, is_default};
+use super::{Cron, Dependency, Interval, Portion, RestartCondition, Written, Zone, is_default};
 
 crate::share_defaults!(UpdatePolicy, RestartPolicy);
 
-/// A check that probes the task. If you set none of `http`, `https`, `grpc` or `command`, the check tries to
-/// open a TCP connection.
+/// A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the check
+/// tries to open a TCP connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -26,6 +28,10 @@ pub struct CheckSpec {
     pub grpc: Option<String>,
     /// A shell command that must exit with 0.
     pub command: Option<String>,
+    /// Like `command`, but a program and its arguments as a list, for images that have no shell.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub program: Since<48, Vec<String>>,
     /// The name of one of the job's ports, or a number. Default: the first port.
     pub port: Option<Written<String>>,
     /// Time before the first probe.
@@ -40,6 +46,29 @@ pub struct CheckSpec {
     pub failures: u32,
     /// Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399.
     pub statuses: Vec<u32>,
+    /// Readiness checks: time between probes while the task is not ready. Default: the same as `interval`.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
+    pub unready_interval: Since<49, Option<Written<Span>>>,
+    /// Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "u32"))]
+    pub tolerated_failures: Since<50, u32>,
+}
+
+impl CheckSpec {
+    /// Reports whether the check starts a process, instead of connecting to a port.
+    pub fn starts_process(&self) -> bool {
+        self.command.is_some() || !self.program.is_empty()
+    }
+
+    /// Returns the settings of a readiness check that Mesos's checks lack.
+    pub fn readiness_policy(&self) -> ReadinessPolicy {
+        ReadinessPolicy {
+            unready_interval: self.unready_interval.as_ref().map(|interval| interval.0),
+            tolerated_failures: *self.tolerated_failures,
+        }
+    }
 }
 
 impl Default for CheckSpec {
@@ -49,6 +78,7 @@ impl Default for CheckSpec {
             https: None,
             grpc: None,
             command: None,
+            program: Since::default(),
             port: None,
             delay: Written::of("0s"),
             interval: Written::of("2s"),
@@ -56,6 +86,8 @@ impl Default for CheckSpec {
             grace: Written::of("1m"),
             failures: 3,
             statuses: Vec::new(),
+            unready_interval: Since::default(),
+            tolerated_failures: Since::default(),
         }
     }
 }
@@ -110,11 +142,30 @@ pub struct RestartPolicy {
     pub factor: Written<Scalar>,
     /// Maximum delay. An instance that ran at least this long before failing is restarted immediately.
     pub max_delay: Written<Span>,
+    /// Services: give up on an instance that fails again after this many restarts. Default: no limit.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<u32>"))]
+    pub attempts: Since<43, Option<u32>>,
+    /// Services: the period in which the attempts are counted, from the first failure on. Default: until the next update.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
+    pub window: Since<44, Option<Written<Span>>>,
+    /// Services: restart after every "exit" (the default), or only after a "failure".
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "RestartCondition"))]
+    pub on: Since<45, RestartCondition>,
 }
 
 impl Default for RestartPolicy {
     fn default() -> Self {
-        Self { delay: Written::of("1s"), factor: Written::of("2"), max_delay: Written::of("5m") }
+        Self {
+            delay: Written::of("1s"),
+            factor: Written::of("2"),
+            max_delay: Written::of("5m"),
+            attempts: Since::default(),
+            window: Since::default(),
+            on: Since::default(),
+        }
     }
 }
 

@@ -99,9 +99,17 @@ impl JobSpec {
 
     /// Returns the oldest protocol version whose masters understand the fields of the job, and their notations.
     pub fn masters_protocol(&self) -> u32 {
+        if self.joins_cluster_network() {
+            return required_protocol(self).max(super::CLUSTER_NETWORK_PROTOCOL);
+        }
         let has_new_notation = (self.array.is_some() && self.nodes.is_some())
             || self.constraints.iter().chain(&self.prefer).any(|one| matches!(one.rule, Rule::Has(_)))
             || self.after.iter().any(|dependency| dependency.follows_tasks());
+        let mut volumes =
+            self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        if volumes.any(|volume| volume.tmpfs && volume.size.is_some()) || self.has_uploaded_image() {
+            return required_protocol(self).max(super::RUNTIME_PROTOCOL);
+        }
         required_protocol(self).max(if has_new_notation { NOTATION_PROTOCOL } else { 0 })
     }
 
@@ -134,8 +142,14 @@ impl JobSpec {
             "have no effect on a whole agent: remove them",
         )?;
         let parents = self.schedule.iter().flat_map(|schedule| &schedule.parents);
-        let follows_tasks = self.after.iter().chain(parents).any(|dependency| dependency.follows_tasks());
-        require(is_batch || !follows_tasks, "after", "can name a start or array tasks only in a batch job")?;
+        let of_ends =
+            self.after.iter().filter(|dependency| dependency.scope != super::DependencyScope::Start);
+        let follows_tasks = of_ends.chain(parents).any(|dependency| dependency.follows_tasks());
+        require(
+            is_batch || !follows_tasks,
+            "after",
+            "can name array tasks only in a batch job, and a schedule cannot follow a start",
+        )?;
         require(
             self.nodes.is_none() || self.size() <= MAX_ARRAY_TASKS,
             "array",

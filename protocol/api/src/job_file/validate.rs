@@ -29,7 +29,7 @@ pub(super) fn require(holds: bool, field: &str, problem: &str) -> Validity {
     if holds { Ok(()) } else { Err(SpecError { field: field.to_owned(), problem: problem.to_owned() }) }
 }
 
-fn is_word(text: &str) -> bool {
+pub(super) fn is_word(text: &str) -> bool {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     text.starts_with(|letter: char| letter.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
 }
@@ -71,6 +71,7 @@ impl JobSpec {
         )?;
         self.validate_user()?;
         self.validate_gpus()?;
+        self.validate_routes()?;
         let lists = [
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),
@@ -94,16 +95,22 @@ impl JobSpec {
             "must not start with 'meseta.'",
         )?;
         self.validate_kind()?;
+        self.validate_autoscale()?;
         self.validate_queueing()?;
         self.validate_policies()?;
+        self.validate_lifecycle()?;
         self.validate_queue_options()?;
         self.validate_containers()?;
+        self.validate_mounts()?;
+        self.validate_runtime()?;
         self.validate_workplace()?;
         self.validate_project()?;
         self.validate_steps()?;
         self.validate_session()?;
         self.validate_pod()?;
         self.validate_network()?;
+        self.validate_reach()?;
+        self.validate_files()?;
         self.validate_ports()
     }
 
@@ -331,7 +338,7 @@ impl JobSpec {
         )?;
         self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
         require(
-            sidecar.volumes.iter().all(|volume| volume.size.is_none()),
+            sidecar.volumes.iter().all(|volume| !volume.is_per_instance()),
             "sidecars.volumes.size",
             "is only for the job's own volumes",
         )?;
@@ -342,7 +349,8 @@ impl JobSpec {
     /// Checks that all volumes of a task can be on one agent.
     fn validate_bindings(&self) -> Validity {
         if self.disk().is_some() {
-            let lasting = self.volumes.iter().filter(|volume| volume.size.is_some() || volume.from.is_some());
+            let lasting =
+                self.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
             require(
                 lasting.count() == 1,
                 "volumes.profile",
@@ -384,32 +392,7 @@ impl JobSpec {
 
     fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
         require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
-        for VolumeSpec { path, size, profile, from, host_path, secret, shared, tmpfs, read_only } in volumes {
-            require(profile.is_none() || size.is_some(), &format!("{field}.profile"), "needs a size")?;
-            let sources = count(&[
-                size.is_some(),
-                from.is_some(),
-                host_path.is_some(),
-                secret.is_some(),
-                shared.is_some(),
-                *tmpfs,
-            ]);
-            require(
-                sources == 1 && !path.is_empty(),
-                field,
-                "need a path, and exactly one of size, from, host_path, secret, shared and tmpfs",
-            )?;
-            require(
-                size.is_none() || !read_only,
-                &format!("{field}.read_only"),
-                "would leave a persistent volume empty",
-            )?;
-            require(
-                size.as_ref().is_none_or(|size| size.amount() > Scalar::ZERO),
-                &format!("{field}.size"),
-                "must be above zero",
-            )?;
-        }
+        volumes.iter().try_for_each(|volume| volume.validate(field))?;
         require(
             !self.is_bound() || !self.role().is_default(),
             "role",
@@ -426,9 +409,10 @@ impl JobSpec {
                 check.https.is_some(),
                 check.grpc.is_some(),
                 check.command.is_some(),
+                !check.program.is_empty(),
             ]) <= 1,
             field,
-            "can have only one of http, https, grpc and command",
+            "can have only one of http, https, grpc, command and program",
         )?;
         require(
             check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),
@@ -437,12 +421,18 @@ impl JobSpec {
         )?;
         let has_port = self.port_of(check, &vec![1; self.ports.len()]).is_some();
         require(
-            check.command.is_some() || has_port,
+            check.starts_process() || has_port,
             &within("port"),
             "must be a number, or name an entry of 'ports'",
         )?;
         require(check.interval.0.as_millis() >= 100, &within("interval"), "must be at least 100ms")?;
         let default = CheckSpec::default();
+        require(
+            check.readiness_policy() == default.readiness_policy()
+                || (matches!(purpose, Purpose::Traffic) && check.statuses.is_empty()),
+            field,
+            "cannot have unready_interval and tolerated_failures, which are for readiness checks without statuses",
+        )?;
         let can_kill = check.grace != default.grace || check.failures != default.failures;
         let is_for_health = can_kill || check.https.is_some() || check.grpc.is_some();
         require(
@@ -509,7 +499,7 @@ impl JobSpec {
     }
 }
 
-fn validate_container(
+pub(super) fn validate_container(
     prefix: &str,
     command: Option<&CommandLine>,
     has_image: bool,

@@ -20,6 +20,7 @@ pub use self::environment::{
 };
 pub use self::files::{JobText, ParsedJob, TemplateQuery};
 pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, ShareList, ShareReport};
+pub use self::reach::ServiceReach;
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;
 pub use self::signals::{SignalScope, TaskSignal};
@@ -33,6 +34,7 @@ pub mod exit_status;
 mod files;
 mod lines;
 mod nodes;
+mod reach;
 mod reason_name;
 mod rows;
 mod selector;
@@ -660,12 +662,19 @@ pub struct JobDetails {
     pub spec: JobSpec,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
+    /// The names and addresses of a service in the network `cluster`.
+    pub network: Option<ServiceReach>,
+    /// The addresses of a service at the ingress, and whether they work.
+    #[serde(default)]
+    pub addresses: Vec<crate::ingress::RouteAddress>,
     /// The exact images that the current version runs, as `NAME@DIGEST`.
     pub images: Vec<String>,
     /// Active tasks, followed by finished tasks from newest to oldest.
     pub tasks: Vec<TaskReport>,
     /// The retained runs of a scheduled job, oldest first.
     pub runs: Vec<JobSummary>,
+    /// The state of the autoscaler, if the job is an active service that scales by its load.
+    pub scaling: Option<crate::scaling::ScalingStatus>,
     /// The retained versions, oldest first.
     pub versions: Vec<VersionReport>,
     /// Recent events, oldest first.
@@ -817,6 +826,9 @@ pub struct JobPlan {
 pub struct ServiceEndpoints {
     /// The name of the service.
     pub name: JobId,
+    /// The current version of the job.
+    #[serde(default)]
+    pub version: u64,
     /// The labels of the service.
     pub labels: BTreeMap<String, String>,
     /// The ports, in the order they appear in the job file.
@@ -824,6 +836,8 @@ pub struct ServiceEndpoints {
     /// Maps each active task's ID to whether it should receive traffic.
     #[schema(value_type = BTreeMap<String, bool>)]
     pub tasks: BTreeMap<TaskId, bool>,
+    /// Present if the service scales by its requests.
+    pub scaling: Option<crate::scaling::IngressScaling>,
 }
 
 /// One of a service's ports, with the addresses of the tasks that listen on it.
@@ -835,6 +849,12 @@ pub struct ServicePort {
     pub service_port: u16,
     /// Whether the job file names the service port.
     pub explicit: bool,
+    /// Whether the agents serve the service port themselves, so that load balancers must not open it.
+    #[serde(default)]
+    pub served_by_agents: bool,
+    /// The route in the job file.
+    #[schema(value_type = Option<Object>)]
+    pub route: Option<Box<crate::job_file::RouteSpec>>,
     /// Whether the port accepts TCP.
     pub tcp: bool,
     /// Whether a check uses HTTP on this port.

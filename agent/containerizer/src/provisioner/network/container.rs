@@ -10,12 +10,13 @@ use linux::netlink::shaping::{self, ShapedRates};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
-use protocol::container::{BRIDGE_NETWORK, NO_NETWORK};
+use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, NO_NETWORK};
 use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId, Resources, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::bridge;
+use super::cluster::attachment;
 use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
@@ -32,7 +33,7 @@ const RECORD: &str = "networks.json";
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Attachment {
     pub(super) interface: String,
-    /// Absent for the built-in bridge.
+    /// Absent for the built-in networks.
     pub(super) plugins: Option<PluginChain>,
     /// The request with the assigned addresses, once the network is added.
     status: Option<Carried<NetworkInfo>>,
@@ -52,23 +53,34 @@ impl ContainerNetwork<'_> {
         self.directory.join("network")
     }
 
+    /// Lets the namespace belong to a new user namespace with these IDs. Must precede [`Self::create`].
+    pub(crate) fn create_for_users(&self, first_id: u32) -> io::Result<()> {
+        namespace::create_owned_network(first_id, |process| self.retain_namespace(process))
+    }
+
+    /// Mounts the namespace of the process with this directory in `/proc`.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    fn retain_namespace(&self, process: &str) -> io::Result<()> {
+        File::create(self.namespace())?;
+        let source = format!("{process}/ns/net");
+        Ok(mount(Some(source.as_str()), &self.namespace(), None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+    }
+
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn create_namespace(&self) -> io::Result<File> {
-        File::create(self.namespace())?;
-        namespace::on_own_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET)?;
+        if !self.namespace().exists() {
+            namespace::on_own_thread(|| {
+                unshare(CloneFlags::CLONE_NEWNET)?;
+                self.retain_namespace("/proc/thread-self")
+            })?;
+        }
+        namespace::in_namespace(&File::open(self.namespace())?, || {
             route::set_up("lo")?;
-            // Capabilities in a user namespace do not apply to this network.
+            // Capabilities in a user namespace usually do not apply to this network.
             fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
             let last_group = if rootless::is_active() { 0 } else { i32::MAX };
             fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {last_group}"))?;
-            Ok(mount(
-                Some("/proc/thread-self/ns/net"),
-                &self.namespace(),
-                None::<&str>,
-                MsFlags::MS_BIND,
-                None::<&str>,
-            )?)
+            Ok(())
         })?;
         File::open(self.namespace())
     }
@@ -99,11 +111,13 @@ impl ContainerNetwork<'_> {
             "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
             address.as_deref().unwrap_or("127.0.1.1")
         );
-        self.write_name_files([
-            hosts,
-            format!("{hostname}\n"),
-            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file()),
-        ])
+        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK);
+        let resolver = if is_in_cluster {
+            dns::of_cluster(resolver)
+        } else {
+            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file())
+        };
+        self.write_name_files([hosts, format!("{hostname}\n"), resolver])
     }
 
     /// Maps the ports and limits the bandwidth: after [`Self::create`], and when the resources of the container change.
@@ -142,12 +156,25 @@ impl ContainerNetwork<'_> {
         namespace::in_namespace(&File::open(self.namespace())?, shaping::rates)
     }
 
-    /// Replaces [`Self::create`] in an agent without root. The container has no address that others can reach.
+    /// Replaces [`Self::create`] in an agent without root. On the bridge, the container has no address that others can reach.
     pub(crate) fn create_without_root(
         &self,
+        settings: &NetworkSettings,
+        team: &TeamName,
         requests: &[NetworkInfo],
         hostname: &str,
     ) -> Result<Option<Slirp>, StepError> {
+        if let Some(hub) = &settings.hub
+            && let [request] = requests
+            && request.name() == CLUSTER_NETWORK
+        {
+            hub.connect()?;
+            hub.enter(|| {
+                self.create(settings, team, requests, hostname)?;
+                self.apply_resources(settings, &Resources::new())
+            })?;
+            return hub.forward(request).map(|()| None);
+        }
         self.create_namespace().during("cannot create a network namespace")?;
         let hosts = format!("127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {hostname}\n");
         self.write_name_files([hosts, format!("{hostname}\n"), slirp::RESOLVER.to_owned()])?;
@@ -162,7 +189,7 @@ impl ContainerNetwork<'_> {
                     .during("cannot record the network")?;
                 Slirp::start(self.directory, &self.namespace(), request).map(Some)
             }
-            _ => Err(io::Error::other("use bridge, none or host"))
+            _ => Err(io::Error::other("use one of cluster, bridge, none and host"))
                 .during("CNI networks and fixed addresses need root"),
         }
     }
@@ -193,8 +220,9 @@ impl ContainerNetwork<'_> {
         request: &NetworkInfo,
         all: &mut Vec<Attachment>,
     ) -> Result<(), NetworkError> {
-        let plugins = if replaces_host(request) { None } else { PluginChain::find(settings, request)? };
-        if plugins.is_none() && request.name() != BRIDGE_NETWORK {
+        let is_built_in = replaces_host(request) || request.name() == CLUSTER_NETWORK;
+        let plugins = if is_built_in { None } else { PluginChain::find(settings, request)? };
+        if plugins.is_none() && !is_built_in && request.name() != BRIDGE_NETWORK {
             return Err(NetworkError::Unknown);
         }
         let record = |all: &Vec<Attachment>| {
@@ -209,6 +237,9 @@ impl ContainerNetwork<'_> {
             Some(plugins) => plugins
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
                 .map(|()| plugins.addresses())?,
+            None if request.name() == CLUSTER_NETWORK => {
+                vec![attachment::attach(self, settings, team, namespace, name, request)?.into()]
+            }
             None => bridge::add(settings, team, namespace, name, request)?,
         };
         *status = Carried::new(&NetworkInfo {
@@ -239,14 +270,35 @@ impl ContainerNetwork<'_> {
         Ok(all)
     }
 
-    /// Removes the networks and the namespace, as far as they exist.
+    /// Opens the namespace, if it exists. After a reboot, only the mount point is left.
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
-    pub(crate) fn remove(&self) -> Result<(), NetworkError> {
-        let Self { container_id, directory } = self;
-        // After a reboot, only the mount point is left.
-        let mounted = File::open(self.namespace())
+    pub(super) fn mounted_namespace(&self) -> Option<File> {
+        File::open(self.namespace())
             .ok()
-            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC));
+            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC))
+    }
+
+    /// Disconnects a container of an agent without root, if it is in the network `cluster`.
+    fn leave_hub(
+        &self,
+        settings: &NetworkSettings,
+        namespace: Option<&File>,
+        interface: &str,
+        added: Option<NetworkInfo>,
+    ) -> Result<(), NetworkError> {
+        // A container of an earlier process has lost its namespace, and its hub too.
+        let Some(hub) = settings.hub.as_ref().filter(|_| namespace.is_some()) else { return Ok(()) };
+        let Some(added) = added.filter(|added| added.name() == CLUSTER_NETWORK) else { return Ok(()) };
+        hub.release(&added).during("cannot free its ports")?;
+        let leave = || bridge::remove(self.container_id, namespace, interface, Some(&added));
+        Ok(hub.enter(|| leave().during("cannot leave the network"))?)
+    }
+
+    /// Removes the networks and the namespace, as far as they exist.
+    pub(crate) fn remove(&self, settings: &NetworkSettings) -> Result<(), NetworkError> {
+        let Self { container_id, directory } = self;
+        attachment::detach(self, settings)?;
+        let mounted = self.mounted_namespace();
         let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };
         let mut outcome = Ok(());
         for Attachment { interface: name, plugins, status } in self.attachments()?.iter().rev() {
@@ -254,11 +306,13 @@ impl ContainerNetwork<'_> {
                 Some(plugins) => plugins
                     .delete(&Interface { container_id, name, namespace, directory })
                     .map_err(NetworkError::from),
-                None if rootless::is_active() => Ok(()),
+                None if rootless::is_active() => {
+                    self.leave_hub(settings, mounted.as_ref(), name, status.as_ref().map(Carried::read))
+                }
                 None => {
                     let added = status.as_ref().map(Carried::read);
                     bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())
-                        .during("cannot leave the bridge")
+                        .during("cannot leave the network")
                         .map_err(NetworkError::from)
                 }
             });

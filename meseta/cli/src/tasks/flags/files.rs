@@ -30,7 +30,7 @@ fn read_text(source: impl Read, max_bytes: usize) -> io::Result<String> {
 }
 
 /// Reads the description of a job in any format. The path `-` is the standard input.
-pub(super) fn read_description(path: &Path) -> io::Result<String> {
+pub(in crate::tasks) fn read_description(path: &Path) -> io::Result<String> {
     if path == Path::new("-") {
         read_text(io::stdin(), MAX_JOB_FILE_BYTES)
     } else {
@@ -51,11 +51,19 @@ impl<'a> JobFile<'a> {
         let text = read_description(path).map_err(|error| {
             usage(format!("cannot read the job file {shown}: {error}; put -- before a command"))
         })?;
+        if crate::tasks::application::is_application_file(path) {
+            return Err(usage(format!(
+                "{shown} is an application, so only the flags of 'meseta up' apply to it"
+            )));
+        }
         if text.starts_with("#!") {
             return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
         }
         match JobSpec::parse_incomplete(&text) {
-            Ok(spec) => Ok(Self { path, text, spec }),
+            Ok(mut spec) => {
+                crate::tasks::file_sources::read_file_sources(&mut spec, path.parent().unwrap_or(path))?;
+                Ok(Self { path, text, spec })
+            }
             Err(error) => Err(FaultyJobFile { path: shown.to_string(), text, error }.into()),
         }
     }

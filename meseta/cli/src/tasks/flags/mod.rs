@@ -30,8 +30,9 @@ use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobFile;
+pub(super) use self::files::read_description;
 use self::upload::UploadFlags;
-pub(super) use self::upload::UploadMode;
+pub(super) use self::upload::{UploadMode, Uploader};
 use self::values::PortRoute;
 pub(super) use self::values::{Assignments, parse_time_limit};
 pub(super) use self::workplace::Attendance;

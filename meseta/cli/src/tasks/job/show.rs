@@ -2,6 +2,7 @@
 
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobPlan, JobState, JobSummary, TaskReport};
+use api::scaling::ScalingStatus;
 use client::Client;
 use protocol::TaskState;
 
@@ -38,6 +39,9 @@ fn state_name(state: JobState) -> &'static str {
 }
 
 fn counts(job: &JobSummary) -> String {
+    if job.kind == JobKind::Service && job.state == JobState::Succeeded {
+        return format!("{} finished", job.desired);
+    }
     if job.kind == JobKind::Service {
         return format!("{}/{} ready", job.healthy, job.desired);
     }
@@ -71,7 +75,7 @@ pub(in crate::tasks) fn headline(job: &JobSummary) -> String {
     single_line(&parts.join("; "))
 }
 
-fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
+pub(in crate::tasks) fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
     let jobs: Vec<&JobSummary> = jobs.collect();
     // The cluster of one person shows nothing of teams.
     let shows_owners = jobs.iter().any(|job| !job.team.is_default());
@@ -130,7 +134,7 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
         Listing::new(&["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "MESSAGE"], &["EXIT", "ENDED"]);
     for task in tasks {
         let is_unready = task.state == TaskState::Running && task.healthy == Some(false);
-        let ports: Vec<String> = task.ports.iter().map(u16::to_string).collect();
+        let ports: Vec<String> = task.ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
         let cells = [
             task.id.to_string(),
             task.version.to_string(),
@@ -145,6 +149,19 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
         listing.push(cells, task);
     }
     listing
+}
+
+fn scaling_lines(status: &ScalingStatus) -> Vec<String> {
+    let mut lines = vec![single_line(&format!(
+        "autoscale: {} to {} instances; {}",
+        status.min, status.max, status.message
+    ))];
+    for load in &status.loads {
+        let value =
+            load.value.map_or_else(|| "not measured".to_owned(), |value| format!("{value:.1} per instance"));
+        lines.push(format!("  {}: {value} (target {})", load.metric, load.target));
+    }
+    lines
 }
 
 /// Returns the tasks of a job, with its runs, events and state as notes.
@@ -176,12 +193,36 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend((job.summary.number > 0).then(|| format!("number: {}", job.summary.number)));
     notes.extend(job.spec.title.iter().map(|title| single_line(&format!("title: {title}"))));
     notes.extend(job.spec.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))));
-    notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
+    notes.extend(network_lines(&job));
+    notes.extend(job.addresses.iter().map(crate::tasks::ingress::address_line));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
+    notes.extend(job.scaling.iter().flat_map(scaling_lines));
     notes.extend(job.spec.class.map(|class| format!("class: {class}")));
     notes.extend(job.spec.time_limit.as_ref().map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
+}
+
+/// Returns the ports, names and virtual addresses of a service.
+fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (port, number) in job.spec.ports.iter().zip(&job.service_ports) {
+        let is_member = job.spec.joins_cluster_network();
+        if !is_member && (port.route.is_none() || port.service_port.is_some()) {
+            lines.push(format!("service port: {number}"));
+        } else if port.service_port.is_some() {
+            let place = if *port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
+            lines.push(format!("service port: {number} on {place}"));
+        }
+    }
+    if let Some(reach) = &job.network {
+        if let Some(address) = &reach.virtual_address {
+            lines.push(format!("names: {}", reach.names.join(", ")));
+            lines.push(format!("virtual address: {address}"));
+        }
+        lines.extend(reach.vips.iter().map(|vip| format!("VIP: {vip}")));
+    }
+    lines
 }
 
 pub(super) fn versions(client: &Client, name: &JobId) -> anyhow::Result<Listing> {

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::ingress::AddressState;
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, TaskReport};
 use client::Client;
@@ -10,6 +11,7 @@ use client::Client;
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress, single_line};
+use crate::tasks::ingress::{address_line, await_addresses};
 use crate::tasks::scheduler::JobWatch;
 
 /// Time without progress after which the reason is printed.
@@ -44,7 +46,7 @@ impl FailureLog {
 }
 
 /// Returns the exit status for a job that needs no further waiting.
-fn exit_status(job: &JobSummary) -> Option<u8> {
+pub(in crate::tasks) fn exit_status(job: &JobSummary) -> Option<u8> {
     match job.state {
         JobState::Succeeded => Some(0),
         JobState::Failed | JobState::Stopped => Some(job.exit_status.clamp(1, 255) as u8),
@@ -73,6 +75,19 @@ pub(in crate::tasks) fn wait_for_all(
     for name in names {
         let JobOutcome { job, exit_status } = wait_for(client, name)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
+        if job.kind == JobKind::Service && exit_status == 0 {
+            let addresses = await_addresses(client, &[job.name])?;
+            if addresses.iter().any(|address| address.state != AddressState::Works) {
+                highest = highest.max(exit::FAILED);
+            }
+            for line in addresses.iter().map(address_line) {
+                if format.is_table() {
+                    print(&(line + "\n"));
+                } else {
+                    print_progress("wait", &line);
+                }
+            }
+        }
         highest = highest.max(exit_status);
     }
     Ok(highest.into())
@@ -141,7 +156,7 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
 }
 
 /// Waits until a stopped or removed job has no task left.
-pub(super) fn wait_until_stopped(client: &Client, name: &JobId) -> anyhow::Result<()> {
+pub(in crate::tasks) fn wait_until_stopped(client: &Client, name: &JobId) -> anyhow::Result<()> {
     let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL);
     let mut progress = Progress::transient();
     loop {

@@ -1,0 +1,206 @@
+//! Mounts of paths. Compose assumes one machine, so they need rules for a cluster: see `docs/compose.md`.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+
+use api::job_file::VolumeSpec;
+use protocol::container::TIME_ZONE_FILES;
+
+use super::ComposeService;
+use super::mounts::{ComposeMount, ComposeMountSource, container_path};
+use crate::key::ComposeKey;
+use crate::project::ComposeProject;
+
+/// Paths that every host has, and that contain no data of an application.
+const SYSTEM_PATHS: [&str; 9] =
+    ["/dev", "/etc/localtime", "/etc/timezone", "/lib", "/proc", "/run", "/sys", "/usr/lib", "/var/run"];
+/// The usual places of source code in a container.
+const CODE_PATHS: [&str; 4] = ["/app", "/code", "/src", "/usr/src"];
+/// The empty volume that ties services to the agent on which their host paths have data.
+const ANCHOR_VOLUME: &str = "host-paths";
+
+/// The directories in which the services of a project store data.
+#[derive(Default)]
+pub(crate) struct WrittenPaths {
+    directories: BTreeSet<PathBuf>,
+    /// The project's directory, the contexts of its builds, and their parents.
+    source_trees: BTreeSet<PathBuf>,
+}
+
+impl WrittenPaths {
+    pub(crate) fn of(project: &ComposeProject<'_>) -> Self {
+        let mut written = Self::default();
+        let contexts =
+            project.services.values().filter_map(|service| service.get("build").get("context").path());
+        for tree in contexts.chain([project.directory().to_owned()]) {
+            written.source_trees.extend(tree.ancestors().map(Path::to_owned));
+        }
+        for mount in project.services.values().flat_map(|service| ComposeMount::all(service, project)) {
+            let ComposeMountSource::Bind { path, is_in_project } = mount.source else { continue };
+            let has_data = if is_in_project { !written.is_copied(&path) } else { !is_system_path(&path) };
+            if has_data && !mount.volume.read_only {
+                written.directories.insert(path);
+            }
+        }
+        written
+    }
+
+    /// Reports whether tasks get a fresh copy of a path of the project, even if they write to it.
+    fn is_copied(&self, path: &Path) -> bool {
+        path.is_file() || (self.source_trees.contains(path) && path.exists())
+    }
+
+    /// Reports whether a path is within a written directory, or contains one.
+    fn overlaps(&self, path: &Path) -> bool {
+        path.ancestors().any(|parent| self.directories.contains(parent))
+            || self.directories.range(path.to_owned()..).next().is_some_and(|next| next.starts_with(path))
+    }
+}
+
+fn is_system_path(path: &Path) -> bool {
+    path.parent().is_none() || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
+}
+
+/// Escapes the characters that the name of a volume cannot have.
+pub(super) fn volume_word(text: &str) -> String {
+    let mut word = String::new();
+    for letter in text.chars() {
+        if letter.is_ascii_alphanumeric() || "-_.".contains(letter) {
+            word.push(letter);
+        } else {
+            word += &format!("_{:x}_", u32::from(letter));
+        }
+    }
+    word
+}
+
+/// Returns the way from an absolute directory to an absolute path, starting with `.` or `..`.
+pub(super) fn relative(path: &Path, directory: &Path) -> PathBuf {
+    let common =
+        path.components().zip(directory.components()).take_while(|(left, right)| left == right).count();
+    let start = path.starts_with(directory).then_some(Component::CurDir);
+    let upwards = directory.components().skip(common).map(|_| Component::ParentDir);
+    start.into_iter().chain(upwards).chain(path.components().skip(common)).collect()
+}
+
+/// Stores `./data/db` as `db` in the volume `dir.data`. The place depends on no other mount, so no edit moves data.
+fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
+    let inside = relative.trim_start_matches("./").trim_start_matches("../");
+    let (first, rest) = inside.split_once('/').unwrap_or((inside, ""));
+    let upwards = "parent.".repeat(relative.split('/').filter(|part| *part == "..").count());
+    *volume.name = Some(format!("{upwards}dir.{}", volume_word(first)));
+    *volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
+}
+
+/// Stores `~/data` in a volume. As a host path, the data would depend on the teammate who runs `meseta up`.
+pub(super) fn bind_home(rest: &str, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
+    let inside = container_path(&format!("{rest}/{}", volume.subpath.take().unwrap_or_default()));
+    store_in_volume(&format!(".{inside}"), volume);
+    *volume.name = volume.name.take().map(|name| format!("home.{name}"));
+    *volume.no_copy = true;
+    key.warn(&format!(
+        "replaces ~/{rest} by a volume that starts empty: write an absolute path for files on the agent"
+    ));
+}
+
+pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
+    if path.ends_with("docker.sock") {
+        key.warn("mounts the socket of Docker: the agent needs Docker, which does not see the containers of Meseta");
+    }
+    // Agents follow no links in the host paths of a team, and /var/run is a link.
+    let real: PathBuf = match path.strip_prefix("/var/run") {
+        Ok(rest) => Path::new("/run").components().chain(rest.components()).collect(),
+        Err(_) => path.to_owned(),
+    };
+    let source = real.display().to_string();
+    if source == volume.path && TIME_ZONE_FILES.contains(&source.as_str()) {
+        if !volume.read_only {
+            key.warn(&format!("cannot change the time zone of the agent: add ':ro' to {source}"));
+        }
+        volume.read_only = true;
+    } else {
+        let has_devices = real.starts_with("/dev") && !real.starts_with("/dev/shm");
+        let privilege = if has_devices || source == "/" { " --privileges=devices" } else { "" };
+        let alternative = if is_system_path(path) {
+            "remove the mount"
+        } else {
+            "use a named volume or a path that starts with ./"
+        };
+        key.needs_grant(&format!("--host_paths={source}{privilege}"), alternative);
+    }
+    volume.host_path = Some(source);
+}
+
+impl ComposeService<'_> {
+    /// Reports whether a mount of a whole source tree may receive data, as `.:/etc/wireguard` does.
+    fn stores_data_in_tree(&self, volume: &VolumeSpec) -> bool {
+        let is_code = self.key.get("build").is_used()
+            || CODE_PATHS.iter().any(|code| Path::new(&volume.path).starts_with(code))
+            || self
+                .key
+                .get("working_dir")
+                .text()
+                .is_some_and(|path| Path::new(path).starts_with(&volume.path));
+        !(is_code || volume.read_only || self.is_replicated() || *self.job.every_agent)
+    }
+
+    pub(super) fn bind_project_path(
+        &self,
+        path: &Path,
+        volume: &mut VolumeSpec,
+        key: &ComposeKey<'_>,
+        written: &WrittenPaths,
+    ) {
+        let name = relative(path, self.project.directory()).display().to_string();
+        let is_data = !written.is_copied(path) && written.overlaps(path) && !*self.job.every_agent;
+        let exists = path.exists();
+        if exists {
+            *volume.local = Some(name.clone());
+        } else {
+            *volume.no_copy = true;
+            if !is_data || path.extension().is_some() {
+                key.warn(&format!("mounts an empty directory, because {name} does not exist"));
+            }
+        }
+        if is_data {
+            store_in_volume(&name, volume);
+        } else if path.is_dir() && self.stores_data_in_tree(volume) {
+            *volume.name =
+                Some(format!("project{}-files", volume_word(name.strip_prefix('.').unwrap_or(&name))));
+        }
+        if volume.name.is_some() {
+            if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+                key.warn(&format!("copies {name} into a volume, which keeps deleted files, and takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
+            }
+            return;
+        }
+        *volume.scratch = !volume.read_only || !exists;
+        if !volume.read_only {
+            key.warn(&format!("gives each task a copy of {name}, and discards its changes: add ':ro', or store data in a volume"));
+        }
+    }
+
+    /// Prevents that a service leaves its data behind on an agent, or that two versions write to it at once.
+    pub(super) fn stay_with_host_paths(&mut self, written: &WrittenPaths) {
+        let has_data = |volume: &&VolumeSpec| {
+            volume
+                .host_path
+                .as_deref()
+                .map(Path::new)
+                .is_some_and(|path| !is_system_path(path) && written.overlaps(path))
+        };
+        let access = self.job.volumes.iter().filter(has_data).map(|volume| volume.read_only);
+        let Some(read_only) = access.reduce(|left, right| left && right) else { return };
+        if *self.job.every_agent || !self.job.constraints.is_empty() || self.overrides("constraints") {
+            self.job.single = self.is_service() && !self.is_replicated() && !read_only;
+            return;
+        }
+        self.job.volumes.push(VolumeSpec {
+            path: format!(".{ANCHOR_VOLUME}"),
+            name: Some(ANCHOR_VOLUME.to_owned()).into(),
+            no_copy: true.into(),
+            read_only,
+            ..VolumeSpec::default()
+        });
+    }
+}
