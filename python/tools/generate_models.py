@@ -22,6 +22,8 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from meseta._model import OPEN_ENUM, ClosedModel, Model'''
 SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", "null": "None"}
+# The methods of the base class whose names a field could have.
+MODEL_METHODS = {"construct", "copy", "dict", "json", "schema", "to_dict", "validate"}
 
 Schema = dict[str, Any]
 
@@ -80,7 +82,8 @@ class ModelWriter:
                 annotation = self.annotation(name + camel_case(field), definition)
                 if field not in part.get("required", []):
                     annotation = annotation.removesuffix(" | None") + " | None = None"
-                attribute = f"{field}_" if keyword.iskeyword(field) else field
+                is_reserved = keyword.iskeyword(field) or field in MODEL_METHODS
+                attribute = f"{field}_" if is_reserved else field
                 body += ["", f"    {attribute}: {annotation}", *docstring(definition, "    ")]
         return [f"class {name}({', '.join(bases) or default_base}):", *(body or ["    pass"])]
 

@@ -1665,7 +1665,7 @@ class ServiceTraffic(Model):
 class IngressReport(Model):
     """The state that each copy sends to the leader about once a second."""
 
-    copy: IngressCopy | None = None
+    copy_: IngressCopy | None = None
     """The sender of the report."""
 
     in_use: Sequence[str] | None = None
