@@ -256,7 +256,7 @@ fn rendered_file_follows_its_secret_and_reaches_no_disk() {
     assert_eq!(files_with(directory.path(), &[FIRST, SECOND]), "");
     assert!(secret(address, &["rm", "db"], "").1.contains("it is used by api;"));
     assert_eq!(secret(address, &["rm", "db", "--force"], "").0, Some(0));
-    run(&["stop", "api"]);
+    run(&["stop", "api", "--wait"]);
 }
 
 #[test]
