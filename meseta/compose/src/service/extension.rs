@@ -1,5 +1,6 @@
 //! The key `x-meseta`, which adds any fields of a job file to a service.
 
+use api::application::merge_tables;
 use api::job_file::limits::MAX_LIST_ITEMS;
 use api::job_file::{CheckSpec, JobSpec, PortSpec, RouteSpec};
 use serde_json::Value;
@@ -28,20 +29,6 @@ fn to_json(key: &ComposeKey<'_>, is_text: bool) -> Value {
                 .map(|(name, entry)| (name, to_json(&entry, is_text || TEXT_FIELDS.contains(&name))))
                 .collect()
         }
-    }
-}
-
-fn overlay(base: &mut Value, name: &str, addition: Value) {
-    match (base, addition) {
-        (Value::Object(fields), Value::Object(additions)) => {
-            for (name, value) in additions {
-                overlay(fields.entry(name.clone()).or_insert(Value::Null), &name, value);
-            }
-        }
-        (Value::Array(items), Value::Array(additions)) if GROWING_LISTS.contains(&name) => {
-            items.extend(additions)
-        }
-        (base, addition) => *base = addition,
     }
 }
 
@@ -95,7 +82,7 @@ impl ComposeService<'_> {
             value = Value::from_iter([("cron", value)]);
         }
         let mut job = self.job.to_json();
-        overlay(&mut job[name], name, value);
+        merge_tables(&mut job, Value::from_iter([(name, value)]), &GROWING_LISTS);
         match JobSpec::parse_incomplete(&job.to_string()) {
             Ok(job) => self.job = job,
             Err(error) => {

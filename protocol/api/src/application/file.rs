@@ -81,12 +81,20 @@ impl ApplicationText {
     }
 }
 
-/// Merges tables field by field. Other values, including lists, are replaced.
-fn merge(base: &mut Value, later: Value) {
+/// Merges tables field by field. The lists whose fields are named in `growing_lists` get the later entries in addition.
+/// All other values are replaced.
+pub fn merge_tables(base: &mut Value, later: Value, growing_lists: &[&str]) {
     match later {
         Value::Object(fields) if base.is_object() => {
-            for (name, value) in fields {
-                merge(&mut base[name], value);
+            for (name, mut value) in fields {
+                if growing_lists.contains(&name.as_str())
+                    && let Some(items) = base[&name].as_array_mut()
+                    && let Some(additions) = value.as_array_mut()
+                {
+                    items.append(additions);
+                } else {
+                    merge_tables(&mut base[name], value, growing_lists);
+                }
             }
         }
         other => *base = other,
@@ -132,7 +140,7 @@ impl ApplicationFiles {
             if let Some(secrets) = document.get_mut("secrets").and_then(Value::as_object_mut) {
                 secrets.retain(|name, _| own["secrets"].get(name).is_none());
             }
-            merge(&mut document, own);
+            merge_tables(&mut document, own, &[]);
         }
         for (name, value) in values {
             if variables.insert(name.clone(), Some(value)).is_none() {

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use protocol::TeamName;
 use serde::{Deserialize, Serialize};
 
-pub use self::file::{ApplicationFiles, ApplicationText};
+pub use self::file::{ApplicationFiles, ApplicationText, merge_tables};
 pub use self::names::{check_application_name, start_order};
 pub use self::requests::{
     ApplicationPlan, ApplicationReceipt, ApplicationStatus, DOWN, DownRequest, MemberChange, MemberEffect,
