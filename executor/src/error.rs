@@ -19,6 +19,13 @@ pub(crate) enum LaunchFailure {
     InvalidCheck(String),
     #[error("a check in an image runs as the user of its task; leave its 'user' out")]
     UserOfCheck,
+    #[error("the image has no HEALTHCHECK; set 'readiness.command', or 'healthcheck.test' in a Compose file")]
+    NoImageCheck,
+    #[error(
+        "this agent's runtime cannot use the HEALTHCHECK of an image; set 'readiness.command', or \
+         'healthcheck.test' in a Compose file"
+    )]
+    ImageCheckUnsupported,
     #[error(transparent)]
     Secret(#[from] MissingSecret),
     #[error(transparent)]

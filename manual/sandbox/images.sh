@@ -36,6 +36,12 @@ for name; do
     busybox)
         pack busybox:latest '"Env":["PATH=/bin"]'
         ;;
+    checked-by-shell)
+        pack "$name:latest" '"Env":["PATH=/bin"],"Healthcheck":{"Test":["CMD-SHELL","cat $MARK"],"Interval":5000000000}'
+        ;;
+    checked-by-program)
+        pack "$name:latest" '"Env":["PATH=/bin"],"Healthcheck":{"Test":["CMD","cat","/ready"]}'
+        ;;
     postgres)
         add_system
         installed=(/usr/lib/postgresql/*/bin/initdb)

@@ -10,6 +10,8 @@ use crate::{CommandInfo, Label};
 const UNREADY_INTERVAL_LABEL: &str = "meseta.check.unready_interval_ms";
 /// The label of a task with [`ReadinessPolicy::tolerated_failures`].
 const TOLERATED_FAILURES_LABEL: &str = "meseta.check.tolerated_failures";
+/// The label of a task with [`ReadinessPolicy::from_image`].
+const FROM_IMAGE_LABEL: &str = "meseta.check.from_image";
 
 /// A health check. A task that fails it several times in a row is killed. Source: Mesos `HealthCheck`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub struct ReadinessPolicy {
     pub unready_interval: Option<Duration>,
     /// Number of consecutive failures after a success that are not reported.
     pub tolerated_failures: u32,
+    /// Whether the `HEALTHCHECK` of the task's image replaces the command of the check.
+    pub from_image: bool,
 }
 
 impl ReadinessPolicy {
@@ -52,6 +56,9 @@ impl ReadinessPolicy {
         }
         if self.tolerated_failures > 0 {
             labels.push(label(TOLERATED_FAILURES_LABEL, self.tolerated_failures));
+        }
+        if self.from_image {
+            labels.push(label(FROM_IMAGE_LABEL, 1));
         }
         labels
     }
@@ -69,6 +76,7 @@ impl ReadinessPolicy {
         Ok(Self {
             unready_interval: number(UNREADY_INTERVAL_LABEL)?.map(u64::from).map(Duration::from_millis),
             tolerated_failures: number(TOLERATED_FAILURES_LABEL)?.unwrap_or(0),
+            from_image: number(FROM_IMAGE_LABEL)?.is_some_and(|value| value > 0),
         })
     }
 }

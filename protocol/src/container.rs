@@ -3,6 +3,7 @@
 use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
+use crate::version::HintSince;
 use crate::wire::v1::{self, container_info::Type};
 use crate::{Carried, Command, Label};
 
@@ -156,6 +157,9 @@ pub struct ImageCommand {
     /// Number of the `STOPSIGNAL` of the image, which a kill sends in place of SIGTERM.
     #[serde(default)]
     pub stop_signal: Option<i32>,
+    /// The program and the arguments of the image's `HEALTHCHECK`. Empty if the image has none.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub health_check: HintSince<73, Vec<String>>,
 }
 
 impl ImageCommand {
@@ -254,8 +258,12 @@ mod tests {
             ("e 1", "c 2", true, "p", "a", Some("p a")),
             ("", "", false, "", "", None),
         ] {
-            let image =
-                ImageCommand { entrypoint: words(entrypoint), cmd: words(cmd), docker, stop_signal: None };
+            let image = ImageCommand {
+                entrypoint: words(entrypoint),
+                cmd: words(cmd),
+                docker,
+                ..ImageCommand::default()
+            };
             let expected =
                 expected.map(|text| Command::Argv { path: text[..1].into(), arguments: words(text) });
             assert_eq!(

@@ -83,7 +83,10 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 69 | `JobSpec::ingress` |
 /// | 70 | `JobSpec::autoscale` |
 /// | 71 | `JobRecord::scaled_to` |
-pub const PROTOCOL: u32 = 71;
+/// | 72 | `CheckSpec::from_image` |
+/// | 73 | `ImageCommand::health_check` |
+/// | 74 | `RuntimeDefaults::healthcheck` |
+pub const PROTOCOL: u32 = 74;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 5;

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 
 use libactor::Machine;
 use protocol::check::ReadinessPolicy;
+use protocol::container::TaskRuntime;
 use protocol::wire::convert;
-use protocol::{Check, CheckStatus, HealthCheck, Probe, TaskInfo};
+use protocol::{Check, CheckStatus, Command, HealthCheck, Probe, TaskInfo};
 
 use super::machine::{CheckKind, Checks, Input, Output, ProbeResult};
 use super::probe::{ProbeTarget, RunningProbe};
@@ -38,6 +39,23 @@ impl TaskChecks {
                 .map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
             general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
         })
+    }
+
+    /// Replaces the command of the general check by the `HEALTHCHECK` of the image, if the task requests that.
+    ///
+    /// # Errors
+    /// The image has no such command, or the executor runs outside the image.
+    pub(crate) fn with_image_check(mut self, runtime: &TaskRuntime) -> Result<Self, LaunchFailure> {
+        if self.policy.from_image
+            && let Some(Check { probe: Probe::Command(info), .. }) = &mut self.general
+        {
+            let TaskRuntime::Image(image) = runtime else {
+                return Err(LaunchFailure::ImageCheckUnsupported);
+            };
+            let path = image.health_check.first().ok_or(LaunchFailure::NoImageCheck)?.clone();
+            info.command = Command::Argv { path, arguments: image.health_check.to_vec() };
+        }
+        Ok(self)
     }
 
     /// Returns the status of the check before its first result, or `None` if the task has no check.

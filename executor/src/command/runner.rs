@@ -107,6 +107,7 @@ impl Runner {
         self.serving.follow(&info, &self.clock);
         let checks = TaskChecks::from_task(&info);
         let check = checks.as_ref().ok().and_then(TaskChecks::initial_status);
+        let checks = checks.and_then(|checks| checks.with_image_check(&self.context.runtime));
         let status =
             |state| with_check(TaskStatus::new(info.task_id.clone(), state, Source::Executor), check);
         self.update(status(TaskState::Starting));

@@ -5,10 +5,13 @@ use protocol::wire::v1::{CheckInfo, CommandInfo, HealthCheck, check_info, health
 
 use super::TaskContext;
 
+/// The command of a check with `from_image`. Only the agent knows the image, so the executor replaces this command.
+const IMAGE_CHECK_PLACEHOLDER: &str = "false";
+
 /// Returns the command of a check that starts a process.
 fn process(check: &CheckSpec) -> Option<CommandInfo> {
-    if let Some(text) = &check.command {
-        return Some(CommandInfo { value: Some(text.clone()), ..CommandInfo::default() });
+    if let Some(text) = check.command.as_deref().or(check.from_image.then_some(IMAGE_CHECK_PLACEHOLDER)) {
+        return Some(CommandInfo { value: Some(text.to_owned()), ..CommandInfo::default() });
     }
     Some(CommandInfo {
         shell: Some(false),

@@ -31,6 +31,8 @@ pub(crate) struct ComposeProject<'a> {
     disabled: BTreeSet<String>,
     /// The services for whose end another one waits.
     pub one_shots: BTreeSet<&'a str>,
+    /// The services for whose health another one waits.
+    pub awaited_healthy: BTreeSet<&'a str>,
     /// The further names that `links` give to each service.
     pub linked_names: BTreeMap<&'a str, BTreeSet<String>>,
 }
@@ -63,12 +65,16 @@ impl<'a> ComposeProject<'a> {
             return key.fail("all have 'profiles': enable one with --profile");
         }
         let mut one_shots = BTreeSet::new();
+        let mut awaited_healthy = BTreeSet::new();
         let mut linked_names: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for service in services.values() {
             service.get("profiles");
             for (name, dependency) in service.get("depends_on").entries() {
-                if dependency.get("condition").text() == Some("service_completed_successfully") {
+                let condition = dependency.get("condition").text();
+                if condition == Some("service_completed_successfully") {
                     one_shots.insert(name);
+                } else if condition == Some("service_healthy") {
+                    awaited_healthy.insert(name);
                 }
             }
             for (name, alias) in
@@ -77,7 +83,7 @@ impl<'a> ComposeProject<'a> {
                 linked_names.entry(name).or_default().insert(alias.to_owned());
             }
         }
-        Some(Self { root, services, disabled, one_shots, linked_names })
+        Some(Self { root, services, disabled, one_shots, awaited_healthy, linked_names })
     }
 
     pub(crate) fn directory(&self) -> &'a Path {

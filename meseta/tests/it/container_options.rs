@@ -46,3 +46,9 @@ fn command_is_process_1_with_the_defaults_of_docker() {
 fn command_is_process_1_on_an_agent_without_root() {
     run(include_str!("container_options/process_1.sh"), "nobody");
 }
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn compose_service_waits_for_the_healthcheck_of_an_image() {
+    run(include_str!("container_options/image_check.sh"), "root");
+}

@@ -860,8 +860,8 @@ class ChangeTeam(ClosedModel):
 
 
 class CheckSpec(ClosedModel):
-    """A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the
-    check tries to open a TCP connection."""
+    """A check that probes the task. If you set none of `http`, `https`, `grpc`, `command`, `program` or
+    `from_image`, the check tries to open a TCP connection."""
 
     command: str | None = None
     """A shell command that must exit with 0."""
@@ -871,6 +871,10 @@ class CheckSpec(ClosedModel):
 
     failures: int | None = None
     """Health checks: kill the task after this many consecutive failures. Use 0 to never kill it."""
+
+    from_image: bool | None = None
+    """Readiness checks: run the command of the image's HEALTHCHECK, with the timing of this check. The task
+    fails if its image has none."""
 
     grace: TextOrNumber | None = None
     """Health checks: startup grace period. Failures are ignored until it ends or the check first passes."""

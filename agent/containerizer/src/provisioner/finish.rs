@@ -171,7 +171,9 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
-    let image = ImageCommand { entrypoint, cmd, docker: provision.follows_docker(), stop_signal };
+    let health_check = provision.defaults.health_check().unwrap_or_default().into();
+    let image =
+        ImageCommand { entrypoint, cmd, docker: provision.follows_docker(), stop_signal, health_check };
     match &mut launch.command {
         Some(command) => {
             *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?

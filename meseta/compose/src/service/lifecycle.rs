@@ -37,7 +37,7 @@ pub(super) fn kind(project: &ComposeProject<'_>, name: &str, service: &ComposeKe
     }
 }
 
-/// Returns the probe of a health check, unless it is disabled or left to the image.
+/// Returns the probe of a health check, unless it is disabled.
 fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
     let test = healthcheck.get("test");
     if healthcheck.get("disable").is_true() {
@@ -46,10 +46,8 @@ fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
     let words: Vec<&str> = test.items().iter().map(|word| word.raw().unwrap_or_default()).collect();
     let mut check = CheckSpec::default();
     match words.as_slice() {
-        [] if healthcheck.is_used() => {
-            healthcheck.warn("has no effect without 'test': copy the image's HEALTHCHECK there")
-        }
-        [] | ["NONE", ..] => {}
+        [] => *check.from_image = true,
+        ["NONE", ..] => {}
         ["CMD", program @ ..] if !program.is_empty() => {
             *check.program = program.iter().map(ToString::to_string).collect()
         }
@@ -68,13 +66,9 @@ fn require_probe(condition: &ComposeKey<'_>, name: &str, awaited: &ComposeKey<'_
     if probe(&awaited.get("healthcheck")).is_some() || extension.entry("readiness").is_some() {
         return;
     }
-    let remedy = format!("give '{name}' a 'healthcheck' with a 'test'");
-    if ["routes", "health"].iter().any(|field| extension.entry(field).is_some()) {
-        condition.warn(&format!("relies on 'x-meseta' instead of the image's HEALTHCHECK: {remedy}"));
-    } else {
-        condition
-            .refuse(&format!("cannot use the HEALTHCHECK of an image: {remedy}, or write 'service_started'"));
-    }
+    condition.refuse(&format!(
+        "needs the disabled 'healthcheck' of '{name}': enable it, or write 'service_started'"
+    ));
 }
 
 impl ComposeService<'_> {
@@ -154,6 +148,14 @@ impl ComposeService<'_> {
         let retries = key.get("retries").number().filter(|count: &u32| *count > 0).unwrap_or(CHECK_RETRIES);
         let start_period = key.get("start_period").period().map_or(Duration::ZERO, |period| period.0);
         let Some(mut check) = probe(&key) else { return };
+        // Whether an image has a HEALTHCHECK is unknown here. Docker requires one only if a service waits for it.
+        let needs_check = self.project.awaited_healthy.contains(self.name) && !self.overrides("readiness");
+        if *check.from_image && !needs_check {
+            if key.is_used() {
+                key.warn("has no effect without 'test': copy the image's HEALTHCHECK there");
+            }
+            return;
+        }
         if !self.is_service() {
             return key.warn("has no effect: the service runs to completion");
         }

@@ -122,7 +122,21 @@ fn a_service_without_a_network_has_no_ports_and_no_names() {
 #[test]
 fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
     let text = with_keys("depends_on: {db: {condition: service_healthy}}") + "  db: {image: a}";
-    assert_refused(&text, "'services.web.depends_on.db.condition' cannot use the HEALTHCHECK");
+    let checked: Vec<_> = jobs(&text).into_iter().filter(|job| job.readiness.is_some()).collect();
+    assert_eq!(checked.len(), 1);
+    assert!(checked[0].name.as_str().ends_with("db"));
+    assert!(*checked[0].readiness.as_ref().unwrap().from_image);
+    for disabled in ["disable: true", "test: [NONE]"] {
+        let text = text.replace("image: a", &format!("image: a, healthcheck: {{{disabled}}}"));
+        assert_refused(&text, "'services.web.depends_on.db.condition' needs the disabled 'healthcheck'");
+    }
+}
+
+#[test]
+fn an_image_needs_no_healthcheck_unless_a_service_waits_for_it() {
+    let keys = "healthcheck: {interval: 5s}";
+    assert_eq!(job(keys).readiness, None);
+    assert_warned(&with_keys(keys), "has no effect without 'test'");
 }
 
 #[test]

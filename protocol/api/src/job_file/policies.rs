@@ -12,8 +12,8 @@ use super::{Cron, Dependency, Interval, Portion, RestartCondition, Written, Zone
 
 crate::share_defaults!(UpdatePolicy, RestartPolicy);
 
-/// A check that probes the task. If you set none of `http`, `https`, `grpc`, `command` or `program`, the check
-/// tries to open a TCP connection.
+/// A check that probes the task. If you set none of `http`, `https`, `grpc`, `command`, `program` or `from_image`,
+/// the check tries to open a TCP connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -54,12 +54,17 @@ pub struct CheckSpec {
     #[serde(skip_serializing_if = "Since::is_omitted")]
     #[cfg_attr(test, schemars(with = "u32"))]
     pub tolerated_failures: Since<50, u32>,
+    /// Readiness checks: run the command of the image's HEALTHCHECK, with the timing of this check. The task fails
+    /// if its image has none.
+    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[cfg_attr(test, schemars(with = "bool"))]
+    pub from_image: Since<72, bool>,
 }
 
 impl CheckSpec {
     /// Reports whether the check starts a process, instead of connecting to a port.
     pub fn starts_process(&self) -> bool {
-        self.command.is_some() || !self.program.is_empty()
+        self.command.is_some() || !self.program.is_empty() || *self.from_image
     }
 
     /// Returns the settings of a readiness check that Mesos's checks lack.
@@ -67,6 +72,7 @@ impl CheckSpec {
         ReadinessPolicy {
             unready_interval: self.unready_interval.as_ref().map(|interval| interval.0),
             tolerated_failures: *self.tolerated_failures,
+            from_image: *self.from_image,
         }
     }
 }
@@ -88,6 +94,7 @@ impl Default for CheckSpec {
             statuses: Vec::new(),
             unready_interval: Since::default(),
             tolerated_failures: Since::default(),
+            from_image: Since::default(),
         }
     }
 }

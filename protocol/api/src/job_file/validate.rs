@@ -410,9 +410,19 @@ impl JobSpec {
                 check.grpc.is_some(),
                 check.command.is_some(),
                 !check.program.is_empty(),
+                *check.from_image,
             ]) <= 1,
             field,
-            "can have only one of http, https, grpc, command and program",
+            "can have only one of http, https, grpc, command, program and from_image",
+        )?;
+        let can_use_image = matches!(purpose, Purpose::Traffic)
+            && self.image.is_some()
+            && self.sidecars.is_empty()
+            && self.docker.is_none();
+        require(
+            !*check.from_image || can_use_image,
+            &within("from_image"),
+            "is only for the readiness check of a job with an image, and without sidecars or 'docker': use 'command'",
         )?;
         require(
             check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),

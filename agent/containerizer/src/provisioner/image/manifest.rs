@@ -5,6 +5,7 @@ use std::io;
 
 use nix::sys::signal::Signal;
 use oci_spec::image::{self as oci, Arch, Os, Platform};
+use protocol::version::HintSince;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -108,9 +109,29 @@ pub(crate) struct RuntimeDefaults {
     pub(crate) user: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, Value>>,
     pub(crate) stop_signal: Option<String>,
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(crate) healthcheck: HintSince<74, Option<ImageHealthcheck>>,
+}
+
+/// The `HEALTHCHECK` of an image, without its timing. Source: Docker's image specification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ImageHealthcheck {
+    /// The command, after a first word that is `CMD`, `CMD-SHELL` or `NONE`.
+    test: Option<Vec<String>>,
 }
 
 impl RuntimeDefaults {
+    /// Returns the program and the arguments of the `HEALTHCHECK`, unless it is absent or disabled.
+    pub(crate) fn health_check(&self) -> Option<Vec<String>> {
+        let (form, words) = self.healthcheck.as_ref()?.test.as_ref()?.split_first()?;
+        match form.as_str() {
+            "CMD" => Some(words.to_vec()),
+            "CMD-SHELL" => Some([&["/bin/sh".to_owned(), "-c".to_owned()], words].concat()),
+            _ => None,
+        }
+    }
+
     /// Returns the `STOPSIGNAL`, which is a name or a number. Real-time signals are not supported.
     pub(crate) fn stop_signal(&self) -> Option<Signal> {
         let name = self.stop_signal.as_ref()?.to_uppercase();
