@@ -139,3 +139,25 @@ fn event_stream_of_marathon_shows_one_team_and_ends_with_the_membership() {
     create("ml", "afterwards");
     assert!(!events.text().contains("afterwards"));
 }
+
+/// The Compose adapter recognizes these refusals by their wording.
+#[test]
+fn refusal_of_a_compose_file_names_the_key_that_needs_a_right() {
+    let cluster = University::start();
+    cluster.command("", "team add ml --images=nginx --ports=9000-9100").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    let plan = format!("plan --team=ml --name=shop --file={}", file.display());
+    for (keys, expected) in [
+        ("image: redis", "image' is not allowed"),
+        ("image: nginx, cap_add: [NET_ADMIN]", "cap_add' needs the grant --capabilities=NET_ADMIN"),
+        ("image: nginx, volumes: ['/srv/a:/a']", "volumes' needs the grant --host_paths=/srv/a"),
+        ("image: nginx, ports: ['81:80']", "ports' needs the grant --ports=81"),
+        ("image: nginx, ports: ['8081:80']", "ports' publishes the port 8081"),
+        ("image: nginx, ulimits: {memlock: -1}", "ulimits.memlock' needs the grant"),
+        ("image: nginx, privileged: true", "privileged' needs the grant"),
+    ] {
+        std::fs::write(&file, format!("services: {{web: {{{keys}}}}}")).unwrap();
+        assert_refused(cluster.command(&cluster.owner, &plan), &format!("'services.web.{expected}"));
+    }
+}
