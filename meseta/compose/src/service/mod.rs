@@ -2,6 +2,7 @@
 
 mod binds;
 mod container;
+mod databases;
 mod extension;
 mod files;
 mod grants;

@@ -208,6 +208,9 @@ impl ComposeService<'_> {
             make_tmpfs(&mut volume, options, &item);
             volumes.push(volume);
         }
+        if let Some(mount) = self.database_mount(&volumes) {
+            volumes.push(self.volume(mount, self.name, written));
+        }
         // The order of the paths mounts each directory before those within it.
         let by_path: BTreeMap<_, _> =
             volumes.into_iter().map(|volume| (volume.path.clone(), volume)).collect();

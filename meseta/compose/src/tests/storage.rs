@@ -80,3 +80,15 @@ fn a_project_that_is_mounted_as_code_needs_no_volume() {
         assert!(*job(keys).volumes[0].scratch, "{keys}");
     }
 }
+
+#[test]
+fn a_database_without_a_volume_retains_its_data() {
+    let volumes = |keys: &str| jobs(&format!("services:\n  db: {{{keys}}}\n")).remove(0).volumes;
+    for keys in ["image: 'postgres:16'", "image: docker.io/library/mysql, command: --skip-name-resolve"] {
+        assert_eq!(volumes(keys)[0].name.as_deref(), Some("anonymous.db"), "{keys}");
+    }
+    for keys in ["command: psql", "entrypoint: backup", "scale: 2", "tmpfs: /var/lib/postgresql/data"] {
+        let found = volumes(&format!("image: postgres, {keys}"));
+        assert!(found.iter().all(|volume| volume.name.is_none()), "{keys}");
+    }
+}

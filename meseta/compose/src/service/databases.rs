@@ -1,0 +1,56 @@
+//! Anonymous volumes for the official images of databases.
+//!
+//! Docker creates a volume for each `VOLUME` of an image. A job must name its volumes before any agent has pulled the
+//! image, so the most common ones are listed here. Agents report the others in the output of the task.
+
+use std::path::Path;
+
+use api::job_file::VolumeSpec;
+
+use super::ComposeService;
+use super::mounts::{ComposeMount, ComposeMountSource};
+
+struct DatabaseImage {
+    name: &'static str,
+    directory: &'static str,
+}
+
+const DATABASES: [DatabaseImage; 4] = [
+    DatabaseImage { name: "mariadb", directory: "/var/lib/mysql" },
+    DatabaseImage { name: "mongo", directory: "/data/db" },
+    DatabaseImage { name: "mysql", directory: "/var/lib/mysql" },
+    // The subdirectory with the data depends on the version.
+    DatabaseImage { name: "postgres", directory: "/var/lib/postgresql" },
+];
+/// The servers in these images. Other commands, such as a client for backups, store no data.
+const SERVERS: [&str; 4] = ["mariadbd", "mongod", "mysqld", "postgres"];
+/// Fields of `x-meseta` that provide the storage, or that exclude named volumes.
+const STORAGE_FIELDS: [&str; 3] = ["docker", "sidecars", "volumes"];
+
+impl ComposeService<'_> {
+    /// Returns a mount for the data of a single database server, unless its volumes have one.
+    pub(super) fn database_mount(&self, volumes: &[VolumeSpec]) -> Option<ComposeMount<'_>> {
+        let key = self.key.get("image");
+        let image = key.text()?.trim_start_matches("docker.io/").trim_start_matches("library/");
+        let name = image.split([':', '@']).next()?;
+        let directory = DATABASES.iter().find(|database| database.name == name)?.directory;
+        let is_mounted = volumes.iter().any(|volume| {
+            Path::new(&volume.path).starts_with(directory) || Path::new(directory).starts_with(&volume.path)
+        });
+        let has_storage = is_mounted || STORAGE_FIELDS.iter().any(|field| self.overrides(field));
+        if has_storage || self.is_replicated() || !self.runs_database_server() {
+            return None;
+        }
+        let volume = VolumeSpec { path: directory.to_owned(), ..VolumeSpec::default() };
+        Some(ComposeMount { key, source: ComposeMountSource::Anonymous, volume })
+    }
+
+    fn runs_database_server(&self) -> bool {
+        let is_server = self
+            .job
+            .args
+            .first()
+            .is_none_or(|word| word.starts_with('-') || SERVERS.contains(&word.as_str()));
+        is_server && self.is_service() && !self.key.get("entrypoint").is_used()
+    }
+}
