@@ -52,3 +52,9 @@ fn command_is_process_1_on_an_agent_without_root() {
 fn compose_service_waits_for_the_healthcheck_of_an_image() {
     run(include_str!("container_options/image_check.sh"), "root");
 }
+
+#[test]
+#[ignore = "system test: needs root and BusyBox"]
+fn entry_point_has_its_host_name_reaches_the_host_and_changes_hosts_dev_and_stdout() {
+    run(include_str!("container_options/entry_point.sh"), "root");
+}

@@ -94,9 +94,9 @@ pub(super) fn prepare(
     enter_network(&spec.plan)?;
     let image_user =
         spec.plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
-    let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
+    let owner = image_user.as_ref().or(user.as_ref());
     if surroundings.has_streams {
-        own_streams(owner).map_err(LaunchError::Streams)?;
+        own_streams(owner.map(|user| user.ids().0.as_raw())).map_err(LaunchError::Streams)?;
     }
     if let Some(pipes) = &surroundings.pipes {
         pipes.give_to(owner).map_err(LaunchError::Streams)?;

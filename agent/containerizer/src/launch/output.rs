@@ -10,7 +10,7 @@
 use std::fs::{File, Permissions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{PermissionsExt, fchown};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
@@ -19,6 +19,7 @@ use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifoat;
 
+use crate::host::account::Account;
 use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, NewFileSystem};
 use crate::host::terminal;
 use crate::plan::LaunchPlan;
@@ -108,9 +109,11 @@ impl PipeEnds {
     }
 
     /// Gives the pipes to the user of the container, because the scripts of some images change their owner again.
-    pub(super) fn give_to(&self, owner: Option<u32>) -> io::Result<()> {
-        fchown(&self.stdout, owner, None)?;
-        fchown(&self.stderr, owner, None)
+    /// The kernel permits that only if the container's user namespace also maps their group.
+    pub(super) fn give_to(&self, user: Option<&Account>) -> io::Result<()> {
+        let Some(user) = user else { return Ok(()) };
+        user.chown(&self.stdout)?;
+        user.chown(&self.stderr)
     }
 
     /// Mounts the FIFOs at `/proc/1/fd`, if they have names. This process must be in its image, and from now on cannot

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Component, Path};
 
 use linux::task_dir::{Create, Mounts, TaskDir, TaskFile};
@@ -134,6 +134,9 @@ pub(super) fn enter(
     let terminal = clone_terminal().during("cannot mount the terminal")?;
     change_root(&root.overlay, plan.empty_mounts())?;
     let masks = create_devices(&plan.devices, borrowed.as_ref()).during("cannot create /dev")?;
+    // A syslog daemon creates /dev/log. The kernel still denies new devices in a user namespace.
+    let image_root = Some(root.overlay.first_id);
+    chown("/dev", image_root, image_root).during("cannot change the owner of /dev")?;
     if let Some(terminal) = terminal {
         let attach = |point: File| syscalls::attach_mount(terminal.as_fd(), point.as_fd());
         File::create_new("/dev/console").and_then(attach).during("cannot create /dev/console")?;

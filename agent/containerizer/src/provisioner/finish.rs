@@ -57,6 +57,7 @@ impl Provisioner {
             None if has_image => {
                 run_in_image(&provision, launch)?;
                 self.apply_options(&provision, &mut launch.plan)?;
+                self.apply_docker_defaults(&provision, launch)?;
             }
             None => {}
         }

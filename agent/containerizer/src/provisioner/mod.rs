@@ -13,6 +13,7 @@
 
 pub(crate) mod admit;
 pub mod docker;
+mod docker_defaults;
 pub(crate) mod error;
 mod features;
 mod finish;

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::net::{IpAddr, Ipv4Addr};
 
 use nix::sys::resource::Resource;
 use protocol::container::image_name;
@@ -14,6 +14,7 @@ use protocol::wire::v1::capability_info::Capability;
 use super::admit::Provision;
 use super::error::ProvisionError;
 use super::image::users;
+use super::network::container::ContainerNetwork;
 use super::network::request::is_requested;
 use super::state::Provisioner;
 use crate::host::context::During;
@@ -169,17 +170,29 @@ fn add_limit(plan: &mut LaunchPlan, resource: Resource, limit: Option<u64>) {
 pub(super) fn edit_name_files(
     options: &ContainerOptions,
     spec: &ContainerSpec,
-    directory: &Path,
+    network: &ContainerNetwork<'_>,
 ) -> io::Result<()> {
-    let agent = spec.environment.iter().rfind(|(name, _)| name == "LIBPROCESS_IP");
-    let agent = agent.map_or("127.0.0.1", |(_, address)| address.as_str());
+    let directory = network.directory;
     let mut hosts = fs::read_to_string(directory.join("hosts"))?;
     for (name, address) in &options.extra_hosts {
-        hosts += &format!("{} {name}\n", if address == HOST_GATEWAY { agent } else { address.as_str() });
+        let address =
+            if address == HOST_GATEWAY { host_address(spec, network)?.to_string() } else { address.clone() };
+        hosts += &format!("{address} {name}\n");
     }
     fs::write(directory.join("hosts"), hosts)?;
     let path = directory.join("resolv.conf");
     fs::write(&path, resolver_file(options, &fs::read_to_string(&path)?))
+}
+
+/// Returns the address at which a container reaches the host of its agent.
+fn host_address(spec: &ContainerSpec, network: &ContainerNetwork<'_>) -> io::Result<IpAddr> {
+    let variable = spec.environment.iter().rfind(|(name, _)| name == "LIBPROCESS_IP");
+    let agent = variable.and_then(|(_, address)| address.parse::<IpAddr>().ok());
+    let agent = agent.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    if !agent.is_loopback() && !agent.is_unspecified() {
+        return Ok(agent);
+    }
+    Ok(network.gateway_to_host()?.map_or(agent, IpAddr::V4))
 }
 
 fn resolver_file(options: &ContainerOptions, original: &str) -> String {

@@ -410,7 +410,7 @@ impl Provisioner {
             return Ok(());
         }
         if options.changes_name_files() {
-            edit_name_files(options, spec, directory).during("cannot add host names and name servers")?;
+            edit_name_files(options, spec, &own).during("cannot add host names and name servers")?;
         }
         for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
             if source.exists() && (plan.root.is_some() || target.exists()) {

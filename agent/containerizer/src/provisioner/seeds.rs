@@ -89,6 +89,18 @@ impl Provisioner {
     }
 }
 
+/// Adds a line to the output of the task, which has not started yet.
+pub(super) fn tell_user(sandbox: &TaskDir, line: &str) -> io::Result<()> {
+    let mut output = match sandbox.create_file("stderr", 0o640) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => sandbox.overwrite_file("stderr")?,
+        created => created?,
+    };
+    let owner = sandbox.status()?;
+    fchown(&output, Some(owner.uid), Some(owner.gid))?;
+    output.seek(SeekFrom::End(0))?;
+    output.write_all(line.as_bytes())
+}
+
 impl Seeder<'_> {
     /// Fills a directory of a volume if it is empty, and applies the edits of an upload. Returns the owner of the volume.
     fn fill_volume(
@@ -131,7 +143,7 @@ impl Seeder<'_> {
                 .during("cannot apply the edits of the uploaded files")?;
             if let Some(notice) = notice
                 && let Err(error) =
-                    self.tell_user(&format!("meseta: a volume with uploaded files {notice}\n"))
+                    tell_user(self.sandbox, &format!("meseta: a volume with uploaded files {notice}\n"))
             {
                 tracing::warn!(%error, %notice, "cannot write to the output of a task");
             }
@@ -144,20 +156,6 @@ impl Seeder<'_> {
             new_owner: Some(&self.user),
             source_uid: self.account.as_ref().map(|account| account.uid),
         }
-    }
-
-    /// Adds a line to the output of the task, which has not started yet.
-    fn tell_user(&self, line: &str) -> io::Result<()> {
-        let mut output = match self.sandbox.create_file("stderr", 0o640) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                self.sandbox.overwrite_file("stderr")?
-            }
-            created => created?,
-        };
-        let owner = self.sandbox.status()?;
-        fchown(&output, Some(owner.uid), Some(owner.gid))?;
-        output.seek(SeekFrom::End(0))?;
-        output.write_all(line.as_bytes())
     }
 
     /// Creates a directory at the top of the sandbox. Its account could otherwise swap in the directory of another user.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -45,6 +46,13 @@ pub(crate) struct ContainerNetwork<'a> {
     pub(crate) container_id: &'a ContainerId,
     /// The provisioner's directory for the container.
     pub(crate) directory: &'a Path,
+}
+
+/// Returns the gateway in a line of `/proc/net/route`, if that line is a default route.
+fn default_gateway(line: &str) -> Option<Ipv4Addr> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let [_, "00000000", gateway, ..] = fields[..] else { return None };
+    Some(Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes()))
 }
 
 impl ContainerNetwork<'_> {
@@ -154,6 +162,17 @@ impl ContainerNetwork<'_> {
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn rates(&self) -> io::Result<ShapedRates> {
         namespace::in_namespace(&File::open(self.namespace())?, shaping::rates)
+    }
+
+    /// Returns the address that leads from the namespace to the host. Returns `None` without a namespace or a default route.
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+    pub(crate) fn gateway_to_host(&self) -> io::Result<Option<Ipv4Addr>> {
+        let Some(own) = self.mounted_namespace() else { return Ok(None) };
+        if rootless::is_active() {
+            return Ok(Some(slirp::HOST_LOOPBACK));
+        }
+        let routes = namespace::in_namespace(&own, || fs::read_to_string("/proc/thread-self/net/route"))?;
+        Ok(routes.lines().find_map(default_gateway))
     }
 
     /// Replaces [`Self::create`] in an agent without root. On the bridge, the container has no address that others can reach.
