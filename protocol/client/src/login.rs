@@ -224,7 +224,8 @@ impl Login {
         let known = lock(&self.trust).clone();
         // A cluster has one authority, so the first server that presents it is enough.
         let Some(token) = self.token().filter(|_| known.is_none()) else { return Ok(known) };
-        let incomplete = "the token does not name the cluster's authority; copy the whole token";
+        let incomplete = "the token does not name the cluster's authority; copy the whole token. \
+            A cluster without TLS, such as 'meseta local', has no authority: connect to it without a token";
         let fingerprint = token.fingerprint().ok_or(ConnectionError::Login(incomplete))?;
         Ok(Some(self.advance(fingerprint, pinned_trust(address, fingerprint)?)))
     }
