@@ -19,14 +19,16 @@ use crate::provisioner::image::digest::Digest;
 pub(super) const INTERFACE_PREFIX: &str = "meseta.";
 /// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
 pub(super) const VXLAN_PORT: u16 = 4799;
-/// The source ports of VXLAN, which ordinary users cannot bind.
-pub(super) const VXLAN_SOURCE_PORTS: Range<u16> = 512..1024;
+/// The lowest port that ordinary users can bind.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
+/// The source ports of VXLAN. Some kernels also send from the end of the range, so that port must be privileged too.
+pub(super) const VXLAN_SOURCE_PORTS: Range<u16> = 512..FIRST_UNPRIVILEGED_PORT - 1;
 /// Matches the datagrams for the port of VXLAN.
 pub(in crate::provisioner::network) const TO_VXLAN: Term<'static> =
     Term::ToPorts(UDP, VXLAN_PORT, VXLAN_PORT);
 /// Matches the source ports that a host accepts for VXLAN.
 pub(in crate::provisioner::network) const FROM_VXLAN: Term<'static> =
-    Term::FromPortBelow(VXLAN_SOURCE_PORTS.end);
+    Term::FromPortBelow(FIRST_UNPRIVILEGED_PORT);
 /// Distance between the port of an agent and its port for WireGuard.
 const WIREGUARD_PORT_OFFSET: u16 = 10_000;
 /// Size of the headers of WireGuard over IPv4, in bytes. Those of VXLAN have 50.

@@ -1,6 +1,6 @@
 //! The paths on which connections reach containers.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -161,4 +161,21 @@ fn probe_names_the_host_and_the_port_of_a_blocked_tunnel() {
         matches!(&problems[..], [one] if one.contains("192.0.2.3") && one.contains("4799")),
         "{problems:?}"
     );
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn every_source_port_of_vxlan_is_accepted() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let client = site.start(0, "shop", "client");
+    let web = site.start(1, "shop", "web");
+    site.apply();
+    // The kernel hashes each flow to one of about 500 ports.
+    client.network.run(|| {
+        for port in 10_000..14_000_u16 {
+            let socket = UdpSocket::bind((client.address, port)).unwrap();
+            socket.send_to(b"flow", (web.address, PORT)).unwrap();
+            assert_eq!(web.receive(), "flow");
+        }
+    });
 }
