@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use linux::netlink::route;
 use nix::libc;
 
+use super::diagnosis::recorded_problems;
 use super::flows::Frontends;
 use super::hub::{RootlessHub, seen_from_hub};
 use super::state::{HostNetwork, PeerHost};
@@ -36,8 +37,8 @@ const MAX_PROBLEMS: usize = 20;
 pub struct ClusterKernel {
     record: PathBuf,
     claimed: Option<ClaimedSubnet>,
-    /// Absent until this process has written [`PROBLEMS`].
-    problems: Option<Vec<String>>,
+    /// The content of [`PROBLEMS`]. Only changes are written, because the next rules wait for the disk meanwhile.
+    problems: Vec<String>,
     hub: Option<RootlessHub>,
     /// The service ports that lead into the hub.
     published: BTreeSet<ForwardedPort>,
@@ -72,7 +73,7 @@ impl ClusterKernel {
         Self {
             record: directory.join(RECORD),
             claimed: None,
-            problems: None,
+            problems: recorded_problems(directory),
             hub,
             published: BTreeSet::new(),
         }
@@ -90,16 +91,16 @@ impl ClusterKernel {
             Some(hub) => self.change_hub(&hub, desired),
             None => self.change(desired),
         };
-        let problems = match &outcome {
+        let problems: Vec<String> = match &outcome {
             Ok(conflicts) => conflicts.iter().take(MAX_PROBLEMS).map(ToString::to_string).collect(),
             Err(error) => vec![error.to_string()],
         };
-        if self.problems.as_ref() != Some(&problems) {
+        if self.problems != problems {
             // A full disk must not stop the traffic.
             if let Err(error) = files::write_json(&self.record.with_file_name(PROBLEMS), &problems) {
                 tracing::warn!(%error, "cannot record the problems of the network for 'meseta doctor'");
             }
-            self.problems = Some(problems);
+            self.problems = problems;
         }
         outcome
     }
@@ -156,7 +157,7 @@ impl ClusterKernel {
                 claimed => claimed.and_then(|_claim| dismantle(&plan)).during("cannot remove the network")?,
             }
         }
-        self.problems = None;
+        self.problems.clear();
         files::remove(&self.record.with_file_name(PROBLEMS))
             .and(files::remove(&self.record))
             .during("cannot remove the record of the tunnels")

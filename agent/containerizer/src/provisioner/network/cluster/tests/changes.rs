@@ -29,6 +29,18 @@ fn next_process_removes_what_a_killed_one_has_left() {
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
+fn next_process_does_not_wait_for_the_disk() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    site.apply();
+    let list = format!("ls --inode --full-time {}", site.agents[0].directory.path().display());
+    let before = site.router.shell(&list);
+    site.agents[0].restart();
+    site.apply();
+    assert_eq!(site.router.shell(&list), before);
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
 fn removed_rules_routes_and_tunnels_are_restored() {
     let mut site = TestSwitch::new(&[0, 1]);
     let client = site.start(0, "shop", "client");
