@@ -1,6 +1,7 @@
 //! The thread that starts, informs and replaces the network process.
 
 use std::io;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 
@@ -45,6 +46,30 @@ async fn exchange<T>(
         kill_process(connection).await?;
     }
     result?
+}
+
+/// A process that has sent its first line.
+struct GreetedProcess {
+    connection: ControlConnection,
+    /// Its [`program_identity`].
+    program: String,
+}
+
+async fn greet(stream: UnixStream) -> io::Result<GreetedProcess> {
+    let mut connection = ControlConnection::new(stream);
+    let program: String = exchange(&mut connection, async |connection| connection.receive().await).await?;
+    Ok(GreetedProcess { connection, program })
+}
+
+/// Connects to the process that listens on the socket, if there is one.
+async fn greet_running(socket: &Path) -> io::Result<Option<GreetedProcess>> {
+    let Ok(stream) = UnixStream::connect(socket).await else { return Ok(None) };
+    match greet(stream).await {
+        // The listener of a killed process outlasts its connections for a moment. An error would count as a failed
+        // start, and delay the successor.
+        Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
+        greeted => greeted.map(Some),
+    }
 }
 
 impl ProcessSupervisor {
@@ -136,13 +161,11 @@ impl ProcessSupervisor {
     /// Returns a connection to a process of this program.
     async fn connect(&self) -> io::Result<ControlConnection> {
         loop {
-            let stream = match UnixStream::connect(self.files.socket()).await {
-                Ok(stream) => stream,
-                Err(_) => self.start_process().await?,
+            let GreetedProcess { mut connection, program } = match greet_running(&self.files.socket()).await?
+            {
+                Some(process) => process,
+                None => greet(self.start_process().await?).await?,
             };
-            let mut connection = ControlConnection::new(stream);
-            let program: String =
-                exchange(&mut connection, async |connection| connection.receive().await).await?;
             if program == program_identity()? {
                 return Ok(connection);
             }
@@ -168,5 +191,27 @@ impl ProcessSupervisor {
                 return Ok(stream);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn listener_of_a_dying_process_does_not_count_as_a_failed_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("socket");
+        let listener = UnixListener::bind(&socket).unwrap();
+        let die = async move {
+            // The connection must be established first.
+            tokio::task::yield_now().await;
+            tokio::task::yield_now().await;
+            drop(listener);
+        };
+        let (greeted, ()) = tokio::join!(greet_running(&socket), die);
+        assert!(greeted.unwrap().is_none());
     }
 }
