@@ -36,8 +36,18 @@ fn application_tutorial_works_as_written() {
 #[test]
 #[ignore = "nightly test: needs root, buildah, HAProxy, PostgreSQL and psycopg2"]
 fn shop_on_three_hosts_loses_no_request_to_drains_new_secrets_or_crashes() {
+    run_drill("python3 /tmp/sandbox/shop_drill.py");
+}
+
+#[test]
+#[ignore = "nightly test: needs root, nft, buildah, PostgreSQL and psycopg2"]
+fn killed_agents_leave_nothing_in_the_network_and_delay_no_withdrawal() {
+    run_drill("python3 /tmp/sandbox/crash_drill.py $RANDOM");
+}
+
+fn run_drill(script: &str) {
     let mut sandbox = Command::new(manual::root().join("manual/sandbox/run.sh"));
-    sandbox.args([PROGRAM, "python3 /tmp/sandbox/shop_drill.py", "root"]);
+    sandbox.args([PROGRAM, script, "root"]);
     assert!(sandbox.status().unwrap().success());
 }
 
