@@ -51,7 +51,7 @@ async fn exchange<T>(
 /// A process that has sent its first line.
 struct GreetedProcess {
     connection: ControlConnection,
-    /// Its [`program_identity`].
+    /// The [`program_identity`] that the process has reported.
     program: String,
 }
 
