@@ -1,11 +1,5 @@
-//! Whole clusters in one process, for tests.
-//!
-//! | module | content |
-//! |---|---|
-//! | [`cluster`] | in-process clusters of real masters and agents, for tests of frameworks: see [`Cluster`] |
-//! | [`sim`] | simulation of the state machines on virtual time, with a seeded network, faults, and checks of invariants |
+//! Whole clusters of real masters and agents in one process, for tests of frameworks: see [`Cluster`].
 
 pub mod cluster;
-pub mod sim;
 
 pub use cluster::{Cluster, ClusterConfig};

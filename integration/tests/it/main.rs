@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
 
-mod agent_drill;
 mod agents;
 mod checks;
 mod clients;
@@ -17,12 +16,6 @@ mod mesos_compatibility;
 mod odd_requests;
 mod openapi;
 mod operations;
-mod scheduler_drill;
 mod sharing;
-mod sim_planted_faults;
-mod sim_restores;
-mod sim_rivals;
-mod sim_scenarios;
-mod simulation;
 mod subscribers;
 mod tidy;

@@ -1,0 +1,11 @@
+//! Tests of simulated clusters.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
+
+mod agent_drill;
+mod planted_faults;
+mod restores;
+mod rivals;
+mod scenarios;
+mod scheduler_drill;
+mod simulation;
