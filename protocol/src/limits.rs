@@ -21,21 +21,6 @@ pub const MAX_ROLES: usize = 1_000;
 pub const MAX_ATTRIBUTES: usize = 10_000;
 /// Maximum duration in nanoseconds, 292 years. Source: `Duration::max()` of stout.
 pub const MAX_DURATION_NANOS: u64 = i64::MAX as u64;
-/// Maximum nesting of arrays and objects in JSON requests. Source: stout's parser.
-pub const MAX_JSON_DEPTH: usize = 200;
-/// Maximum nesting of messages. Source: the default of protobuf, which prost shares.
-pub const MAX_MESSAGE_DEPTH: usize = 100;
-/// Maximum number of bytes of a request that an error message repeats, and maximum length of the list of missing
-/// fields. Not in Mesos, which repeats everything.
-pub const MAX_ERROR_BYTES: usize = 64 << 10;
-/// Maximum memory that the elements of all lists and maps in a message may use after decoding, in bytes, without
-/// their texts. An element of two bytes can use thousands. The limit allows for fifty thousand tasks in one call. Not
-/// in Mesos.
-pub const MAX_DECODED_BYTES: usize = 256 << 20;
-/// Maximum number of times that the bytes of a message may be copied to merge fields that were sent in several
-/// pieces. Protobuf allows such pieces, but no known program sends them at every level of nested messages. Not in
-/// Mesos.
-pub const MAX_MERGE_COPIES: usize = 4;
 /// Maximum size of an agent's description, in bytes, including the memory of its lists. The registry stores it, and
 /// rejects operations above 8 MiB. Not in Mesos.
 pub const MAX_AGENT_BYTES: usize = 2 << 20;

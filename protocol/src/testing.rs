@@ -1,4 +1,4 @@
-//! Shared helpers of this crate's tests.
+//! Shared helpers of the tests of this crate and of `meseta-wire`.
 
 use proptest::test_runner::{Config, RngSeed};
 

@@ -49,8 +49,7 @@ pub fn pack<M: WireMessage>(message: &M) -> Packet {
 /// The bytes are no such message, or lack required fields.
 pub fn unpack<M: WireMessage>(body: &[u8]) -> Result<M, Invalid> {
     let count = |message, number| unknown_fields().get_or_insert((0, message, number)).0 += 1;
-    wire::from_bytes(body, count)
-        .ok_or_else(|| Invalid(wire::DecodeError::protobuf(M::TABLE.name).to_string()))
+    wire::decode_protobuf(body, count).map_err(|error| Invalid(error.to_string()))
 }
 
 /// Returns the number of skipped fields, with the message and the number of the first one.

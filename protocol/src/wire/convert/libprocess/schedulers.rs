@@ -9,9 +9,9 @@ use super::{Packet, pack, status_update_to_wire, unpack};
 use crate::FrameworkId;
 use crate::messages::{Call, Event, SchedulerCall};
 use crate::validate::Invalid;
-use crate::wire::bytes::{Cursor, Malformed, WireType, put_delimited};
 use crate::wire::v1::scheduler::call;
 use crate::wire::v1::{self, internal};
+use crate::wire::{VersionedCall, convert_unversioned_call};
 
 /// The name of the message with which drivers since Mesos 0.24 make most calls.
 pub const CALL: &str = "mesos.scheduler.Call";
@@ -26,7 +26,8 @@ pub const SUBSCRIPTIONS: [&str; 3] = [CALL, "RegisterFrameworkMessage", "Reregis
 pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)>, Invalid> {
     let (framework, fails_over) = match name {
         CALL => {
-            let (body, force) = renumber(body).map_err(|Malformed| "the call is not valid protobuf")?;
+            let VersionedCall { body, force } =
+                convert_unversioned_call(body).ok_or("the call is not valid protobuf")?;
             let (framework_id, call) = scheduler_call(unpack(&body)?).map_err(|error| error.to_string())?;
             return Ok(Some((SchedulerCall { framework_id, call }, force)));
         }
@@ -48,37 +49,6 @@ pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)
         offer_constraints: Default::default(),
     };
     Ok(Some((SchedulerCall { framework_id, call }, fails_over)))
-}
-
-/// Converts an unversioned call to one of v1, and returns its `force`. That second field of `Subscribe` is their only difference.
-fn renumber(body: &[u8]) -> Result<(Vec<u8>, bool), Malformed> {
-    const SUBSCRIBE: u32 = 3;
-    let mut fields = Cursor::new(body);
-    let mut call = Vec::with_capacity(body.len());
-    let mut force = false;
-    while !fields.is_at_end() {
-        let start = fields.at;
-        let field = fields.field()?;
-        if field.number != SUBSCRIBE {
-            call.extend_from_slice(&body[start..fields.at]);
-            continue;
-        }
-        let mut inner = Cursor::new(field.content);
-        let mut subscribe = Vec::new();
-        while !inner.is_at_end() {
-            let field = inner.field()?;
-            match (field.number, field.wire_type) {
-                (1, WireType::Delimited) => put_delimited(&mut subscribe, 1, field.content),
-                (2, WireType::Varint) => force = field.value != 0,
-                (3 | 4, WireType::Delimited) => {
-                    put_delimited(&mut subscribe, field.number - 1, field.content)
-                }
-                _ => {}
-            }
-        }
-        put_delimited(&mut call, SUBSCRIBE, &subscribe);
-    }
-    Ok((call, force))
 }
 
 fn older_call(name: &str, body: &[u8]) -> Result<Option<(v1::FrameworkId, Call)>, Invalid> {

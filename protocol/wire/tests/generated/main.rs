@@ -1,8 +1,8 @@
-//! Generates `src/wire/generated` from the schemas in `proto/`, and checks that the committed files are current.
+//! Generates `src/generated` from the schemas in `protocol/proto/`, and checks that the committed files are current.
 //!
 //! The generated files are committed because the compilers of schemas (protox and prost-build, with their dependencies)
 //! would take a noticeable part of a first build. After a change of a schema:
-//! `UPDATE_GENERATED=1 cargo test -p meseta-protocol --test generated`.
+//! `UPDATE_GENERATED=1 cargo test-part meseta-wire generated`.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
@@ -63,12 +63,12 @@ fn files(directory: &Path) -> BTreeMap<String, String> {
 #[test]
 fn generated_files_are_current() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let committed = package.join("src/wire/generated");
+    let committed = package.join("src/generated");
     if std::env::var_os("UPDATE_GENERATED").is_some() {
-        return generate(&package.join("proto"), &committed).unwrap();
+        return generate(&package.join("../proto"), &committed).unwrap();
     }
     let fresh = tempfile::tempdir().unwrap();
-    generate(&package.join("proto"), fresh.path()).unwrap();
+    generate(&package.join("../proto"), fresh.path()).unwrap();
     let (committed, fresh) = (files(&committed), files(fresh.path()));
     assert!(
         committed.keys().eq(fresh.keys()),
@@ -79,7 +79,7 @@ fn generated_files_are_current() {
     for (name, text) in &fresh {
         assert!(
             committed[name] == *text,
-            "src/wire/generated/{name} is not what the schemas give: run this test with UPDATE_GENERATED=1"
+            "src/generated/{name} is not what the schemas give: run this test with UPDATE_GENERATED=1"
         );
     }
 }

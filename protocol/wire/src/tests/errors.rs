@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::wire::v1::quota::QuotaConfig;
-use crate::wire::v1::value::Scalar;
-use crate::wire::v1::{MachineId, WeightInfo, agent, executor, maintenance, master, scheduler};
-use crate::wire::{DecodeError, Format, WireMessage, decode, decode_list, decode_object, encode};
+use crate::v1::quota::QuotaConfig;
+use crate::v1::value::Scalar;
+use crate::v1::{MachineId, WeightInfo, agent, executor, maintenance, master, scheduler};
+use crate::{DecodeError, Format, WireMessage, decode, decode_list, decode_object, encode};
 
 fn json<M: WireMessage>(body: &str) -> String {
     decode_error::<M>(Format::Json, body.as_bytes()).to_string()

@@ -6,9 +6,9 @@
 
 use super::base64;
 use super::reader::{Number, Reader, SyntaxError, Text};
+use crate::bytes::{Malformed, WireType, begin, end, put_delimited, put_tag, put_varint};
 use crate::limits::{MAX_DECODED_BYTES, MAX_MESSAGE_DEPTH};
-use crate::wire::bytes::{Malformed, WireType, begin, end, put_delimited, put_tag, put_varint};
-use crate::wire::tables::{Field, Kind, Label, Message};
+use crate::tables::{Field, Kind, Label, Message};
 
 /// The error for a text that is not the JSON of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]

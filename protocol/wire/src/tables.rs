@@ -9,7 +9,7 @@ use super::WireMessage;
 #[derive(Debug)]
 pub struct Message {
     /// The name without its scope, such as `Call`.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The size of the type that prost generates, in bytes, without the memory that it refers to. 0 for map entries.
     pub(crate) size: usize,
     /// Whether the message contains, at any depth, a map whose values have required fields.

@@ -3,10 +3,10 @@
 use proptest::prelude::*;
 
 use super::Codec;
-use crate::testing::fixed_cases;
-use crate::wire::Format::{Json, Protobuf};
-use crate::wire::bytes::{WireType, put_delimited, put_tag, put_varint, wire_type};
-use crate::wire::tables::{CODECS, Field, Kind, Label, Message};
+use super::fixed_cases;
+use crate::Format::{Json, Protobuf};
+use crate::bytes::{WireType, put_delimited, put_tag, put_varint, wire_type};
+use crate::tables::{CODECS, Field, Kind, Label, Message};
 
 /// A random number generator with a seed (splitmix64).
 pub(crate) struct Rng {

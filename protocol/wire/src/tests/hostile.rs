@@ -2,15 +2,15 @@
 
 use proptest::prelude::*;
 
+use super::fixed_cases;
 use super::round_trip::{Rng, message};
+use crate::Format::{Json, Protobuf};
+use crate::bytes::{begin, end, put_delimited};
 use crate::limits::{MAX_DECODED_BYTES, MAX_ERROR_BYTES};
-use crate::testing::fixed_cases;
-use crate::wire::Format::{Json, Protobuf};
-use crate::wire::bytes::{begin, end, put_delimited};
-use crate::wire::recordio::{Decoder, Error, record};
-use crate::wire::tables::CODECS;
-use crate::wire::v1::scheduler::Call;
-use crate::wire::{decode, negotiate};
+use crate::recordio::{Decoder, Error, record};
+use crate::tables::CODECS;
+use crate::v1::scheduler::Call;
+use crate::{decode, negotiate};
 
 /// Flips, removes, inserts or repeats a few bytes.
 fn mutated(mut bytes: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
@@ -191,7 +191,7 @@ fn nesting_is_limited_in_both_formats() {
 #[test]
 fn the_memory_of_decoded_messages_is_limited() {
     // Each operation has three bytes, but would use more than a thousand in memory.
-    let count = MAX_DECODED_BYTES / size_of::<crate::wire::v1::offer::Operation>() + 1;
+    let count = MAX_DECODED_BYTES / size_of::<crate::v1::offer::Operation>() + 1;
     let text = format!(r#"{{"accept":{{"operations":[{}{{}}]}}}}"#, "{},".repeat(count));
     let error = decode::<Call>(Json, text.as_bytes()).unwrap_err();
     assert_eq!(error.reason(), "The message would take more than 268435456 bytes");

@@ -7,8 +7,11 @@ mod parsing;
 mod recorded;
 mod round_trip;
 
-use super::{Format, Message, WireMessage, decode, encode};
-use crate::validate::Invalid;
+#[path = "../../../src/testing.rs"]
+mod testing;
+
+use super::{DecodeError, Format, Message, WireMessage, decode, encode};
+use testing::fixed_cases;
 
 /// The codec of a message type. Tests iterate over the codecs of all types.
 #[derive(Debug, Clone, Copy)]
@@ -19,7 +22,7 @@ pub(crate) struct Codec {
 }
 
 /// Decodes a body in the first format, and encodes it in the second.
-pub(crate) type Transcode = fn(Format, &[u8], Format) -> Result<Vec<u8>, Invalid>;
+pub(crate) type Transcode = fn(Format, &[u8], Format) -> Result<Vec<u8>, DecodeError>;
 
 impl Codec {
     pub(crate) const fn of<M: WireMessage>() -> Codec {
@@ -32,6 +35,6 @@ impl Codec {
     }
 }
 
-fn transcode<M: WireMessage>(from: Format, body: &[u8], to: Format) -> Result<Vec<u8>, Invalid> {
-    decode::<M>(from, body).map(|message| encode(to, &message)).map_err(|error| Invalid(error.to_string()))
+fn transcode<M: WireMessage>(from: Format, body: &[u8], to: Format) -> Result<Vec<u8>, DecodeError> {
+    decode::<M>(from, body).map(|message| encode(to, &message))
 }

@@ -1,7 +1,7 @@
 //! Methods and headers. Values marked as recorded are responses of Mesos 1.12.
 
-use crate::wire::Format::{Json, Protobuf};
-use crate::wire::negotiate::{BodyFormat, Rejection, agent_request, agent_response, request, response};
+use crate::Format::{Json, Protobuf};
+use crate::negotiate::{BodyFormat, Rejection, agent_request, agent_response, request, response};
 
 fn rejection<T: std::fmt::Debug>(result: Result<T, Rejection>) -> (u16, String) {
     let rejection = result.unwrap_err();

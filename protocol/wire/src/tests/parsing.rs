@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::Codec;
-use crate::wire::Format::{Json, Protobuf};
-use crate::wire::v1::framework_info::capability::Type as Capability;
-use crate::wire::v1::scheduler::{Call, call};
-use crate::wire::v1::{DurationInfo, FrameworkInfo, IpStatistics, ResourceStatistics, master};
-use crate::wire::{decode, encode, to_json_double};
+use crate::Format::{Json, Protobuf};
+use crate::v1::framework_info::capability::Type as Capability;
+use crate::v1::scheduler::{Call, call};
+use crate::v1::{DurationInfo, FrameworkInfo, IpStatistics, ResourceStatistics, master};
+use crate::{decode, encode, to_json_double};
 
 /// Parses a JSON message, and compares what is printed.
 #[track_caller]

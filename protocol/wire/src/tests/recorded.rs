@@ -1,8 +1,8 @@
 //! Messages recorded from Mesos are parsed, and printed identically.
 
 use super::Codec;
-use crate::wire::Format::{Json, Protobuf};
-use crate::wire::to_json_double;
+use crate::Format::{Json, Protobuf};
+use crate::to_json_double;
 
 fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.is_empty())

@@ -3,9 +3,9 @@
 //! The output contains no whitespace between tokens, so that each record of a stream is one line.
 
 use super::{base64, plain_length};
+use crate::bytes::{Cursor, Raw};
 use crate::limits::MAX_MESSAGE_DEPTH;
-use crate::wire::bytes::{Cursor, Raw};
-use crate::wire::tables::{Field, Kind, Label, Message};
+use crate::tables::{Field, Kind, Label, Message};
 
 /// Appends a message as a JSON object.
 pub(crate) fn object(table: &'static Message, bytes: &[u8], out: &mut Vec<u8>) {
