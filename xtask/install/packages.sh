@@ -41,6 +41,8 @@ system)
     programs mkfs.ext4:e2fsprogs linux.uml:user-mode-linux insmod:kmod qemu-system-x86_64:qemu-system-x86 cpio
     need python3-grpcio /usr/bin/python3 -c 'import grpc'
     need linux-image-cloud-amd64 compgen -G '/boot/vmlinuz-*'
+    # Processors with few instructions.
+    programs qemu-x86_64:qemu-user
     ;;
 chaos)
     programs nft:nftables

@@ -24,6 +24,7 @@ mod masters;
 mod migration;
 mod monitoring;
 mod pods;
+mod processors;
 mod python;
 mod recipes;
 mod scheduler;
