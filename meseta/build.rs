@@ -6,8 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use jiff::Timestamp;
+use std::time::UNIX_EPOCH;
 
 fn main() {
     list_web_files().expect("the directory web must be readable");
@@ -19,10 +18,8 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
     let set = std::env::var("SOURCE_DATE_EPOCH").ok().and_then(|text| text.parse().ok());
-    let built_at =
-        set.and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_else(Timestamp::now);
-    println!("cargo::rustc-env=MESETA_BUILD_TIME={}", built_at.as_second());
-    println!("cargo::rustc-env=MESETA_BUILD_DATE={}", date(built_at));
+    let built_at = set.unwrap_or_else(|| UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    println!("cargo::rustc-env=MESETA_BUILD_TIME={built_at}");
     let folder = git(&["rev-parse", "--absolute-git-dir"]);
     for name in ["HEAD", "logs/HEAD"] {
         let path = Path::new(&folder).join(name);
@@ -58,9 +55,4 @@ fn list_web_files() -> std::io::Result<()> {
     entries.sort();
     let output = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo must set OUT_DIR"));
     std::fs::write(output.join("web_files.rs"), format!("&[\n{}]", entries.concat()))
-}
-
-/// Formats a time as Mesos does: `2026-11-20 17:01:28 UTC`.
-fn date(time: Timestamp) -> String {
-    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io;
 
 use nix::sys::signal::Signal;
-use oci_spec::image::{self as oci, Arch, Os, Platform};
 use protocol::version::HintSince;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,38 +15,41 @@ use crate::host::os::architecture;
 const MAX_INDEXES: usize = 4;
 
 /// A part of an image, with a digest that is safe in paths and URLs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub(super) struct Descriptor {
     pub(super) digest: Digest,
     /// Size of the part as it is stored, in bytes.
     pub(super) size: u64,
 }
 
-impl TryFrom<&oci::Descriptor> for Descriptor {
-    type Error = io::Error;
+/// An entry of an index. Its digest is checked only if the entry is selected.
+#[derive(Deserialize)]
+struct IndexEntry {
+    digest: String,
+    platform: Option<Platform>,
+}
 
-    fn try_from(descriptor: &oci::Descriptor) -> io::Result<Self> {
-        let digest = Digest::try_from(descriptor.digest().to_string());
-        let digest = digest.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        Ok(Self { digest, size: descriptor.size() })
-    }
+#[derive(Deserialize)]
+struct Platform {
+    os: Option<String>,
+    architecture: Option<String>,
+    variant: Option<String>,
 }
 
 /// A manifest, or an index of manifests. Registries do not label them reliably, and tools write `null` for an
-/// image without layers, which [`oci::ImageManifest`] rejects.
+/// image without layers.
 #[derive(Deserialize)]
 struct Manifest {
-    manifests: Option<Vec<oci::Descriptor>>,
-    config: Option<oci::Descriptor>,
-    layers: Option<Vec<oci::Descriptor>>,
+    manifests: Option<Vec<IndexEntry>>,
+    config: Option<Descriptor>,
+    layers: Option<Vec<Descriptor>>,
 }
 
-/// The configuration of an image. Docker runs images that lack fields which [`oci::ImageConfiguration`]
-/// requires.
+/// The configuration of an image. Docker runs images that lack fields which the specification requires.
 #[derive(Deserialize)]
 struct Configuration {
-    os: Option<Os>,
-    architecture: Option<Arch>,
+    os: Option<String>,
+    architecture: Option<String>,
     config: Option<RuntimeDefaults>,
     rootfs: Option<RootFileSystem>,
 }
@@ -58,9 +60,9 @@ struct RootFileSystem {
 }
 
 /// Returns whether an image runs on this host. One that names no system or architecture is assumed to do so.
-fn is_supported(os: Option<&Os>, architecture: Option<&Arch>) -> bool {
-    let is_system = os.is_none_or(|os| [Os::Linux, Os::from("")].contains(os));
-    is_system && architecture.is_none_or(|named| [Arch::default(), Arch::from("")].contains(named))
+fn is_supported(os: Option<&str>, processor: Option<&str>) -> bool {
+    ["linux", ""].contains(&os.unwrap_or_default())
+        && [architecture(), ""].contains(&processor.unwrap_or_default())
 }
 
 /// Follows indexes to the manifest for this host. Returns its configuration and its layers.
@@ -71,8 +73,7 @@ pub(super) fn select(
     for _ in 0..=MAX_INDEXES {
         let manifest: Manifest = serde_json::from_slice(&document)?;
         if let Some(config) = manifest.config {
-            let layers = manifest.layers.iter().flatten().map(Descriptor::try_from);
-            return Ok((Descriptor::try_from(&config)?.digest, layers.collect::<io::Result<_>>()?));
+            return Ok((config.digest, manifest.layers.unwrap_or_default()));
         }
         let all = manifest.manifests.ok_or_else(|| {
             io::Error::other(
@@ -80,15 +81,18 @@ pub(super) fn select(
             )
         })?;
         let supported = all.iter().filter(|one| {
-            let platform = one.platform().as_ref();
-            is_supported(platform.map(Platform::os), platform.map(Platform::architecture))
+            let platform = one.platform.as_ref();
+            platform
+                .is_none_or(|platform| is_supported(platform.os.as_deref(), platform.architecture.as_deref()))
         });
         // The lowest variant runs on all CPUs of an architecture.
-        let chosen = supported
-            .min_by_key(|one| (one.platform().is_none(), one.platform().as_ref().map(Platform::variant)));
-        let chosen = Descriptor::try_from(chosen.ok_or_else(other_platform)?)?;
-        document = fetch(&chosen.digest)?;
-        chosen.digest.verify(&Digest::of(&document))?;
+        let chosen = supported.min_by_key(|one| {
+            (one.platform.is_none(), one.platform.as_ref().map(|platform| &platform.variant))
+        });
+        let digest = Digest::try_from(chosen.ok_or_else(other_platform)?.digest.clone());
+        let digest = digest.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        document = fetch(&digest)?;
+        digest.verify(&Digest::of(&document))?;
     }
     Err(io::Error::other("its indexes are nested too deeply"))
 }
@@ -148,7 +152,7 @@ impl RuntimeDefaults {
 /// Parses a configuration. Also returns the digests of the uncompressed layers.
 pub(super) fn parse_config(bytes: &[u8]) -> io::Result<(RuntimeDefaults, Vec<Digest>)> {
     let image: Configuration = serde_json::from_slice(bytes)?;
-    if !is_supported(image.os.as_ref(), image.architecture.as_ref()) {
+    if !is_supported(image.os.as_deref(), image.architecture.as_deref()) {
         return Err(other_platform());
     }
     let layers = image.rootfs.and_then(|root| root.diff_ids).unwrap_or_default();
