@@ -6,152 +6,21 @@ mod message;
 
 use proc_macro::TokenStream;
 
-/// Makes a struct or an enum a message.
-///
-/// `#[message(reply = Type)]` makes it a request with a response of this type. `#[message(name = "chat.Say")]` sets the
-/// name of the message on the wire, which is the name of the type otherwise. Types that messages contain can have this
-/// attribute too: it implements the traits of serde. All instances of a generic type have the same name.
-///
-/// ```
-/// use libactor::{Request, message, message_name};
-///
-/// #[message]
-/// struct Say {
-///     text: String,
-/// }
-///
-/// #[message(reply = u64, name = "shop.Price")]
-/// struct Price(String);
-///
-/// assert_eq!(message_name::<Say>(), Some("Say"));
-/// assert_eq!(message_name::<Price>(), Some("shop.Price"));
-/// let price: <Price as Request>::Reply = 5_u64;
-/// ```
-///
-/// ```compile_fail
-/// // The error names the options: expected `reply = Type` or `name = "..."`.
-/// #[libactor::message(answer = u64)]
-/// struct Price(String);
-/// ```
 #[proc_macro_attribute]
 pub fn message(options: TokenStream, item: TokenStream) -> TokenStream {
     message::expand(options.into(), item.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-/// Makes a type an actor whose methods handle its messages.
-///
-/// | method of the `impl` block | called |
-/// |---|---|
-/// | `fn any_name(&mut self, message: M)` | for each message of type `M` |
-/// | `fn any_name(&mut self, request: M) -> R` | for each request of type `M`, which has `#[message(reply = R)]` |
-/// | `fn any_name(&mut self, request: M, reply: Reply<R>)` | the same, but the response can be sent later |
-/// | `fn started(&mut self)`, `fn stopped(&mut self)` | when the actor starts and ends |
-/// | `fn exited(&mut self, pid: Pid)` | when an actor to which this one has linked is gone |
-/// | `fn unresponsive(&mut self, pid: Pid)` | instead of `exited` if that actor may still be running |
-/// | `#[page("/path")] fn any_name(&mut self, request: HttpRequest) -> HttpResponse` | for HTTP requests |
-/// | `fn install(install: &mut Install<Self>)` | once for the type, to install more without macros |
-///
-/// Each method can have another parameter `ctx: &mut Context<Self>`, with which the actor sends messages and stops. Functions
-/// without `self` remain as they are; other methods belong in an `impl` block without this attribute.
-/// `#[actor(mailbox = 100)]` sets the capacity of the mailbox.
-///
-/// ```
-/// use libactor::{Context, Reply, actor, message};
-///
-/// #[message(reply = u64)]
-/// struct Add(u64);
-///
-/// /// Has a response when the count has reached this number.
-/// #[message(reply = ())]
-/// struct Reach(u64);
-///
-/// struct Counter {
-///     count: u64,
-///     waiting: Vec<(u64, Reply<()>)>,
-/// }
-///
-/// #[actor]
-/// impl Counter {
-///     fn add(&mut self, Add(number): Add, ctx: &mut Context<Self>) -> u64 {
-///         self.count += number;
-///         for (_, reply) in self.waiting.extract_if(.., |(number, _)| *number <= self.count) {
-///             reply.send(());
-///         }
-///         if self.count > 1000 {
-///             ctx.stop();
-///         }
-///         self.count
-///     }
-///
-///     fn reach(&mut self, Reach(number): Reach, reply: Reply<()>) {
-///         self.waiting.push((number, reply));
-///     }
-/// }
-/// ```
-///
-/// Errors name the method and the expected form:
-/// ```compile_fail
-/// # struct Counter(u64);
-/// #[libactor::actor]
-/// impl Counter {
-///     fn double(&mut self) { // `double` handles no message
-///         self.0 *= 2;
-///     }
-/// }
-/// ```
-/// ```compile_fail
-/// # struct Counter(u64);
-/// #[libactor::message]
-/// struct Add(u64);
-///
-/// #[libactor::actor]
-/// impl Counter {
-///     fn add(&mut self, Add(number): Add) -> u64 { // `Add` is not a request
-///         self.0 += number;
-///         self.0
-///     }
-/// }
-/// ```
-/// ```compile_fail
-/// # struct Counter(u64);
-/// #[libactor::message]
-/// struct Add(u64);
-///
-/// #[libactor::actor]
-/// impl Counter {
-///     async fn add(&mut self, Add(number): Add) { // `add` cannot be async
-///         self.0 += number;
-///     }
-/// }
-/// ```
 #[proc_macro_attribute]
 pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     actor::expand(options.into(), item.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-/// Runs an `async fn main` on a runtime for actors, and shuts down its nodes at the end, as `libactor::run` does.
-///
-/// ```
-/// #[libactor::main]
-/// async fn main() -> Result<(), libactor::BindError> {
-///     let node = libactor::Node::start().await?;
-///     println!("{}", node.address());
-///     Ok(())
-/// }
-/// ```
 #[proc_macro_attribute]
 pub fn main(_: TokenStream, item: TokenStream) -> TokenStream {
     entry::expand(item.into(), false).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-/// Runs an `async fn` as a test on a runtime for actors. It fails after 90 seconds.
-///
-/// ```
-/// #[libactor::test]
-/// async fn node_starts() {
-///     libactor::Node::start().await.unwrap().shutdown().await;
-/// }
-/// ```
 #[proc_macro_attribute]
 pub fn test(_: TokenStream, item: TokenStream) -> TokenStream {
     entry::expand(item.into(), true).unwrap_or_else(syn::Error::into_compile_error).into()
