@@ -59,7 +59,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo run --locked --profile quick -- help
+      - run: cargo run --locked -- help
 
   # These tests need root on Debian with both versions of cgroups, which GitHub does not offer. Set the variable
   # SYSTEM_TEST_RUNNER of the repository to the label of such a machine.

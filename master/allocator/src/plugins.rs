@@ -1,4 +1,4 @@
-//! Interfaces for custom allocators and sorters. `examples/examples/custom_allocator.rs` implements both.
+//! Interfaces for custom allocators and sorters. `examples/custom-allocator/src/main.rs` implements both.
 
 use std::fmt::Debug;
 

@@ -19,7 +19,10 @@ const CONTAINERIZER: &str = "meseta-containerizer";
 const JOBS: &str = "meseta-jobs";
 
 const BOUNDARIES: &[Boundary] = &[
-    Boundary { package: "libactor", forbidden: &["meseta-protocol", "meseta-access", "sled", "raft"] },
+    Boundary {
+        package: "libactor",
+        forbidden: &["meseta-protocol", "meseta-access", "sled", "raft", "hyper", "rustls"],
+    },
     Boundary { package: "meseta-protocol", forbidden: &["libactor", "tokio", "nix"] },
     Boundary { package: "meseta-api", forbidden: &["libactor", "tokio", "nix"] },
     Boundary { package: "meseta-allocator", forbidden: &["meseta-registry", "meseta-journal"] },
@@ -29,21 +32,37 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR] },
     Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
     Boundary { package: "meseta-cli", forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, "meseta-registry"] },
+    Boundary {
+        package: "meseta-integration",
+        forbidden: &[JOBS, "meseta-accounting", "meseta-backup", "reqwest"],
+    },
 ];
 
-/// Returns the names of the packages that are linked into a package, including its own.
-fn linked_packages(package: &str, options: &[&str]) -> BTreeSet<String> {
+/// Returns the lines that `cargo tree` prints, each once.
+fn cargo_tree(options: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let arguments = ["tree", "--offline", "--package", package, "--edges", "normal", "--prefix", "none"];
     let output = Command::new(cargo)
-        .args(arguments)
+        .args(["tree", "--offline", "--prefix", "none", "--color", "never"])
         .args(options)
         .current_dir(root())
         .output()
         .expect("cargo must run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let tree = String::from_utf8_lossy(&output.stdout);
-    tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+    tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+/// Returns the names of the packages that are linked into a package, including its own.
+fn linked_packages(package: &str, options: &[&str]) -> BTreeSet<String> {
+    let tree = cargo_tree(&[&["--package", package, "--edges", "normal"], options].concat());
+    tree.iter().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+/// Returns the dependencies of a package that the tests of the workspace compile with other features.
+fn compiled_again_for_tests(package: &str) -> Vec<String> {
+    let alone = cargo_tree(&["--format={p} {f}", "--package", package, "--edges=no-dev"]);
+    let for_tests = cargo_tree(&["--format={p} {f}", "--workspace"]);
+    alone.difference(&for_tests).cloned().collect()
 }
 
 fn crossings(boundary: &Boundary) -> Vec<String> {
@@ -65,6 +84,13 @@ fn undocumented_libraries<'a>(manifest: &'a str, document: &str) -> Vec<&'a str>
 fn crates_stay_within_their_boundaries() {
     let problems: Vec<String> = BOUNDARIES.iter().flat_map(crossings).collect();
     assert_no_problems(&problems);
+}
+
+#[test]
+fn tests_reuse_the_build_of_the_program() {
+    let advice = "tests enable further features of these libraries; enable them in meseta/Cargo.toml too";
+    assert_eq!(compiled_again_for_tests("meseta"), [""; 0], "{advice}");
+    assert_ne!(compiled_again_for_tests("libactor"), [""; 0]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The whole program `meseta`, with one more sorter and one more allocator.
 //!
 //! ```sh
-//! cargo run -p meseta-examples --example custom_allocator -- master --work_dir=/tmp/master --framework_sorter=round_robin
-//! cargo run -p meseta-examples --example custom_allocator -- master --work_dir=/tmp/master --allocator=batch
+//! cargo run -p meseta-custom-allocator -- master --work_dir=/tmp/master --framework_sorter=round_robin
+//! cargo run -p meseta-custom-allocator -- master --work_dir=/tmp/master --allocator=batch
 //! ```
 
 use std::process::ExitCode;
