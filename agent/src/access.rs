@@ -29,7 +29,7 @@ pub fn policy(
     mut master: watch::Receiver<Option<Leader>>,
 ) -> watch::Receiver<Option<AccessPolicy>> {
     let (sender, policy) = watch::channel(None);
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         let mut reported = None;
         let mut follows_mesos = false;
         loop {

@@ -283,7 +283,7 @@ impl<C: Containerizer> AgentEdge<C> {
         if let Err(error) = me.tell(&to, event) {
             tracing::warn!(executor = %to, %error, "cannot send to an executor");
             if !may_be_lost && let Some(shell) = self.shell.clone() {
-                tokio::spawn(async move {
+                libactor::task::spawn(async move {
                     // An error means that the agent has terminated.
                     let _ = shell.feed(Input::Exited { pid: to }).await;
                 });
@@ -311,9 +311,9 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
             recovery,
         };
         self.tasks.spawn(crate::edge::idleness::watch(self.api.clone()));
-        tokio::spawn(reporter.run(events));
-        tokio::spawn(report_checkpoints(checkpoint, shell.clone(), self.exit.clone()));
-        tokio::spawn(report_masters(master, shell.clone()));
+        libactor::task::spawn(reporter.run(events));
+        libactor::task::spawn(report_checkpoints(checkpoint, shell.clone(), self.exit.clone()));
+        libactor::task::spawn(report_masters(master, shell.clone()));
     }
 
     fn execute(&mut self, output: Output, me: &Me) {

@@ -30,7 +30,7 @@ impl ServingReporter {
     pub(crate) fn follow(&mut self, task: &TaskInfo, clock: &Clock) {
         let Some(label) = task.labels.iter().find(|label| label.key == SERVING_LABEL) else { return };
         let (state, changes) = watch::channel(Serving::NotReady);
-        tokio::spawn(report(changes, clock.clone()));
+        libactor::task::spawn(report(changes, clock.clone()));
         self.0 = Some(ServedTask {
             id: task.task_id.clone(),
             has_health_check: task.details().health_check.is_some(),

@@ -122,6 +122,7 @@ pub mod sim;
 mod supervise;
 pub mod sync;
 mod system;
+pub mod task;
 mod time;
 mod timing;
 mod view;

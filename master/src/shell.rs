@@ -185,7 +185,7 @@ impl MasterEdge {
     /// Sends an input to the machine, after those that are already waiting.
     fn report(&self, input: Input) {
         if let Some(shell) = self.shell.clone() {
-            tokio::spawn(async move {
+            libactor::task::spawn(async move {
                 // An error means that the master has stopped.
                 let _ = shell.feed(input).await;
             });
@@ -216,16 +216,18 @@ impl MasterEdge {
 impl Edge<Master> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.begin(shell);
-        tokio::spawn(sampling::sample(self.api.clone()));
+        libactor::task::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
-        self.watchers.push(tokio::spawn(follow_directory(self.api.clone(), shell.clone())));
-        self.watchers.push(tokio::spawn(follow_hosts(self.hosts.clone(), shell.clone())));
-        self.watchers.push(tokio::spawn(follow_protocol(self.masters_protocol.clone(), shell.clone())));
-        self.watchers.push(tokio::spawn(follow_scheduler(self.scheduler_revision.clone(), shell.clone())));
+        self.watchers.push(libactor::task::spawn(follow_directory(self.api.clone(), shell.clone())));
+        self.watchers.push(libactor::task::spawn(follow_hosts(self.hosts.clone(), shell.clone())));
+        self.watchers
+            .push(libactor::task::spawn(follow_protocol(self.masters_protocol.clone(), shell.clone())));
+        self.watchers
+            .push(libactor::task::spawn(follow_scheduler(self.scheduler_revision.clone(), shell.clone())));
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
-        let watch = |path| tokio::task::spawn_local(whitelist::watch(path, clock, report));
+        let watch = |path| libactor::task::spawn_local(whitelist::watch(path, clock, report));
         self.watchers.extend(self.whitelist.take().map(watch));
     }
 

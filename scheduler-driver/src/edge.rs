@@ -87,7 +87,7 @@ impl Accept<Event, Session> for MasterEdge {
 pub(crate) fn start(driver: SchedulerDriver, mut startup: Startup) {
     let handle: DriverHandle<Input> = driver.handle().clone();
     if let Some(node) = startup.node.take() {
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             let outcome = run_session(&node, driver, startup, None).await;
             handle.terminate(outcome);
         });

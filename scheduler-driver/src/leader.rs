@@ -17,7 +17,7 @@ pub(crate) fn detect_leader(
     }
     let (sender, receiver) = watch::channel(None);
     let node = node.clone();
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         tokio::select! {
             () = sender.closed() => {}
             () = follow(&node, &name, &source, &sender) => {}

@@ -56,7 +56,7 @@ impl Inspector {
             return reply.send(failure(ErrorResponse::unavailable()));
         };
         let api = self.api.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             reply.send(answer(&api, subject, inspection.target).await.unwrap_or_else(failure));
             drop(slot);
         });

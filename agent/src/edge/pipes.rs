@@ -68,7 +68,7 @@ impl Pipes {
         let connection =
             Arc::new(Connection { sender: Mutex::new(sender), flush: Notify::new(), abort: Notify::new() });
         self.lock().insert(pid.clone(), connection.clone());
-        tokio::spawn(self.clone().receive_calls(pid, container_id, connection, receiver));
+        libactor::task::spawn(self.clone().receive_calls(pid, container_id, connection, receiver));
     }
 
     /// Returns whether an executor is connected by such a socket.

@@ -126,7 +126,7 @@ impl RequestPermit {
         abort: Option<T>,
     ) -> mpsc::Receiver<T> {
         let (client, forwarded) = mpsc::channel(1);
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let copy = async {
                 while let Ok(room) = client.reserve().await
                     && let Some(chunk) = chunks.recv().await

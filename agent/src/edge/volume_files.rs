@@ -178,7 +178,7 @@ pub(super) async fn export(api: &Api, request: &HttpRequest) -> Result<HttpRespo
     });
     let (client, body) = mpsc::channel(1);
     let volume_id = volume.address.volume_id.clone();
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         let copy = async {
             while let Some(chunk) = chunks.recv().await {
                 client

@@ -31,7 +31,7 @@ impl Volumes {
     pub(crate) fn change(&self, change: VolumeChange) {
         let work_dir = self.work_dir.clone();
         let feeder = self.feeder.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let VolumeChange { operation, kind, volumes, .. } = change;
             let path = work_dir.clone();
             let changed = volumes.clone();

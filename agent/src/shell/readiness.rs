@@ -76,10 +76,10 @@ impl AgentReadiness {
     /// Adds the checks of an agent to its node.
     pub(super) fn install(node: &Node, checkpoint: watch::Receiver<StoreStatus>, work_dir: PathBuf) -> Self {
         let (is_registered, changes) = watch::channel(false);
-        tokio::spawn(publish_registration(changes, work_dir.join(UNREGISTERED_FILE)));
+        libactor::task::spawn(publish_registration(changes, work_dir.join(UNREGISTERED_FILE)));
         let readiness =
             Self { facts: Arc::default(), checkpoint, is_registered, clock: node.clock().clone() };
-        tokio::spawn(watch_space(Arc::downgrade(&readiness.facts), work_dir, node.clock().clone()));
+        libactor::task::spawn(watch_space(Arc::downgrade(&readiness.facts), work_dir, node.clock().clone()));
         let agent = readiness.clone();
         node.readiness().check("agent", move || agent.registration_problem().map(str::to_owned));
         let agent = readiness.clone();

@@ -111,7 +111,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
     };
     let transport = Transport::SharedNode(node.clone());
     let (executor, run) = prepare(transport, node.clock().clone(), config.session, context, scope);
-    tokio::task::spawn_local(run);
+    libactor::task::spawn_local(run);
     executor
 }
 

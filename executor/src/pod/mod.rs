@@ -74,9 +74,9 @@ async fn run(context: ProcessContext, agent_directory: OwnedFd) -> Result<(), Ex
     let signals = shut_down_on_signals(driver.clone())?;
     // As the first process of a PID namespace, the executor adopts the orphans of tasks that share it.
     if std::process::id() == 1 {
-        tokio::spawn(crate::process::AwaitedChildren::default().reap_orphans());
+        libactor::task::spawn(crate::process::AwaitedChildren::default().reap_orphans());
     }
-    tokio::spawn(runner.run(receiver));
+    libactor::task::spawn(runner.run(receiver));
     tokio::select! {
         outcome = session => driver.handle().terminate(outcome),
         () = signals => {}

@@ -157,7 +157,7 @@ impl PodRunner {
                 self.signals.insert(container_id.clone(), sender);
                 let container =
                     TaskContainer { id: container_id, agent: self.agent.clone(), events: events.clone() };
-                tokio::spawn(container.run(task, self.environment.clone(), signals));
+                libactor::task::spawn(container.run(task, self.environment.clone(), signals));
             }
             Output::Signal { container_id, signal } => {
                 if let Some(sender) = self.signals.get(&container_id) {
@@ -167,7 +167,7 @@ impl PodRunner {
             Output::Warn { container_id, warning } => {
                 let container =
                     TaskContainer { id: container_id, agent: self.agent.clone(), events: events.clone() };
-                tokio::spawn(container.warn(warning));
+                libactor::task::spawn(container.warn(warning));
             }
             Output::Update(status) => self.update(status),
         }

@@ -85,14 +85,14 @@ impl Accounting {
             install.request_with::<RequestOf<CopyRequest, Option<RecordBatch>>>(
                 move |_, request, _, reply, _| {
                     let server = server.clone();
-                    tokio::task::spawn_local(
-                        async move { reply.send(server.serve_peer(request.message).await) },
-                    );
+                    libactor::task::spawn_local(async move {
+                        reply.send(server.serve_peer(request.message).await)
+                    });
                 },
             );
         };
         node.spawn_with(ACTOR, |_| AccountingActor, install)?;
-        tokio::task::spawn_local(accounting.clone().run(store));
+        libactor::task::spawn_local(accounting.clone().run(store));
         Ok(accounting)
     }
 

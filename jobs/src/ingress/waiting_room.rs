@@ -66,7 +66,7 @@ impl WaitingRoom {
             };
             let Ok(permit) = connections.clone().try_acquire_owned() else { continue };
             let room = self.clone();
-            tokio::spawn(async move {
+            libactor::task::spawn(async move {
                 if let Err(error) = room.serve(client).await {
                     tracing::debug!(%error, "connection through the waiting room failed");
                 }
@@ -160,7 +160,7 @@ impl OpenRoom {
         let address = socket.local_addr()?;
         let own_places = Semaphore::new(MAX_WAITING_PER_PORT);
         let room = Arc::new(WaitingRoom { state: Mutex::default(), own_places, shared_places });
-        let listener = tokio::spawn(room.clone().accept(socket.listen(BACKLOG)?));
+        let listener = libactor::task::spawn(room.clone().accept(socket.listen(BACKLOG)?));
         Ok(Self { room, address, listener })
     }
 

@@ -201,7 +201,7 @@ impl RemoteMaster {
     async fn exchange(self, request: ChunkRequest) -> Option<ChunkResponse> {
         let slot = self.slots.clone().acquire_owned().await.ok()?;
         // The request occupies its slot even after a majority has responded, and nobody waits for it.
-        let task = tokio::spawn(async move {
+        let task = libactor::task::spawn(async move {
             let _slot = slot;
             for resolved in tokio::net::lookup_host(self.address.clone()).await.ok()? {
                 let request = RequestOf::<_, ChunkResponse>::from(request.clone());

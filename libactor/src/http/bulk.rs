@@ -113,7 +113,7 @@ mod tests {
 
     #[tokio::test]
     async fn futures_use_timers_on_the_other_thread_even_after_a_panic() {
-        assert!(tokio::spawn(run(async { panic!("planted") })).await.is_err());
+        assert!(crate::task::spawn(run(async { panic!("planted") })).await.is_err());
         let thread = run(async {
             tokio::time::sleep(Duration::from_millis(1)).await;
             thread::current()

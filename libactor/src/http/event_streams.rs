@@ -80,7 +80,7 @@ impl<I: Send + 'static, E: EventEncoder> EventStreams<I, E> {
         }
         let streams = self.clone();
         let watched = pid.clone();
-        tokio::spawn(async move {
+        crate::task::spawn(async move {
             sender.closed().await;
             let cut = sender.ended();
             drop(sender);
@@ -121,7 +121,7 @@ impl<I: Send + 'static, E: EventEncoder> EventStreams<I, E> {
         });
         if !open {
             let streams = self.clone();
-            tokio::spawn(async move { streams.report_exited(pid, None).await });
+            crate::task::spawn(async move { streams.report_exited(pid, None).await });
         }
     }
 

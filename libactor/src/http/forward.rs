@@ -125,7 +125,7 @@ pub async fn forward(
         };
     }
     let (chunks, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
+    crate::task::spawn(async move {
         tokio::select! {
             () = copy_stream(&mut body, &chunks) => {}
             () = chunks.closed() => {}

@@ -77,7 +77,7 @@ pub(crate) fn pieces(mut plain: SharedReader) -> Arc<Chunks> {
     let pieces = Arc::new(Chunks::default());
     let made = Arc::downgrade(&pieces);
     let gone = pieces.gone();
-    tokio::spawn(async move {
+    crate::task::spawn(async move {
         let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
         while let Some(mut gzip) = encoder.take() {
             // Waiting here for the plain body alone would keep its producer running.

@@ -47,7 +47,7 @@ pub struct RelayTarget<'a> {
 pub async fn relay(node: &Node, target: RelayTarget<'_>, request: HttpRequest) -> io::Result<HttpResponse> {
     let OpenResponse { head, body, connection } = send(node, target, request).await?;
     let (chunks, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
+    crate::task::spawn(async move {
         tokio::select! {
             () = copy(body, &chunks) => {}
             () = chunks.closed() => {}
@@ -74,7 +74,7 @@ pub(super) async fn send(
 ) -> io::Result<OpenResponse> {
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect(node, &target)).await??;
     let (mut sender, connection) = http1::handshake(ClientIo(stream)).await.map_err(io::Error::other)?;
-    let connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection = AbortOnDropHandle::new(crate::task::spawn(connection));
     let head = hyper::Request::builder().method(request.method).uri(target.path);
     let head = head.header(HOST, target.address.to_string());
     let (head, chunks) = match request.stream {

@@ -74,7 +74,7 @@ impl SharedBody {
         let plain = Arc::new(Chunks::default());
         let pieces = Arc::downgrade(&plain);
         let gone = plain.gone.clone();
-        tokio::spawn(async move {
+        crate::task::spawn(async move {
             let worker = tokio::select! {
                 biased;
                 () = gone.cancelled() => return,

@@ -81,7 +81,7 @@ pub(crate) fn start(
         install.request_with::<RequestOf<StoreRequest, StoreResult>>(
             move |_, request, (_, identity), reply, _| {
                 let server = server.clone();
-                tokio::task::spawn_local(async move {
+                libactor::task::spawn_local(async move {
                     reply.send(server.serve(&identity, request.message).await)
                 });
             },

@@ -109,7 +109,7 @@ impl Edge<Replica> for GroupEdge {
         self.shell = Some(shell.clone());
         self.feeder.open(shell.clone());
         if let Some(events) = self.events.take() {
-            tokio::task::spawn_local(report(events, shell.clone()));
+            libactor::task::spawn_local(report(events, shell.clone()));
         }
     }
 

@@ -147,8 +147,8 @@ impl GroupHandle {
     /// Uses the keyring of the cluster: keeps it current, and completes its rotations while this master leads.
     pub fn use_keys(&self, keys: Arc<MasterKeys>) {
         self.secrets.set_keys(SecretKeys::Keyring(keys.clone()));
-        tokio::task::spawn_local(super::rotation::follow(self.clone(), keys.clone()));
-        tokio::task::spawn_local(super::rotation::complete(self.clone(), keys));
+        libactor::task::spawn_local(super::rotation::follow(self.clone(), keys.clone()));
+        libactor::task::spawn_local(super::rotation::complete(self.clone(), keys));
     }
 
     /// Sets the key that encrypts the secrets of a master without a keyring. The first call counts.

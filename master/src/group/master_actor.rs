@@ -105,8 +105,8 @@ impl MasterActor {
                 return;
             }
         };
-        tokio::task::spawn_local(replicated::propose(term, proposals.clone(), replica.clone()));
-        tokio::task::spawn_local(replicated::apply(committed.clone(), shell));
+        libactor::task::spawn_local(replicated::propose(term, proposals.clone(), replica.clone()));
+        libactor::task::spawn_local(replicated::apply(committed.clone(), shell));
         let took: Duration = clock.now().since(begun_at);
         self.store.record_load_time(took);
         tracing::info!(term, agents, ?took, "master machine started");

@@ -135,7 +135,7 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
         policy,
         secrets,
     };
-    tokio::task::spawn_local(handle.clone().store_rules());
+    libactor::task::spawn_local(handle.clone().store_rules());
     Ok(handle)
 }
 

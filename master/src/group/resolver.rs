@@ -34,7 +34,7 @@ impl Resolver {
         let threads = self.threads.clone();
         let open = self.open.clone();
         let replica = replica.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let found = find(&threads, &address, replica.me().node().address()).await;
             if found.is_none() {
                 tracing::warn!(master = %id, address, "cannot resolve the host name of a master");

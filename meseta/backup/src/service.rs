@@ -102,7 +102,7 @@ impl Backups {
         node.metrics().pulled("backup/age_secs", move || {
             weak.upgrade().map_or(0.0, |backups| backups.age().as_secs_f64())
         });
-        tokio::task::spawn_local(backups.clone().run(node.clone()));
+        libactor::task::spawn_local(backups.clone().run(node.clone()));
         backups
     }
 

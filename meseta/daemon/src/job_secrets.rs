@@ -27,7 +27,7 @@ impl SecretUsers for EmbeddedJobs {
 pub(crate) fn connect(master: &GroupHandle, service: Arc<JobsService>) {
     let mut stored = master.share_secrets(Box::new(EmbeddedJobs(Arc::downgrade(&service))));
     stored.mark_changed();
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         while stored.changed().await.is_ok() {
             let secrets =
                 stored.borrow_and_update().iter().map(|(id, secret)| describe_secret(&id, secret)).collect();

@@ -225,7 +225,7 @@ impl EmbeddedSchedulerFlags {
         }
         let accepts_tokens = logins.is_some();
         let master = master.clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             let mut leadership = master.leadership();
             loop {
                 let current = leadership.borrow_and_update().clone();

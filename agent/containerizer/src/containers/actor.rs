@@ -27,7 +27,7 @@ impl ContainerActor {
 
     fn launch(&mut self, spec: ContainerSpec, control: Arc<Control>) {
         self.containers.insert(spec.container_id.clone(), control.clone());
-        tokio::spawn(supervise::launch(self.inner.clone(), spec, control));
+        libactor::task::spawn(supervise::launch(self.inner.clone(), spec, control));
     }
 }
 
@@ -38,7 +38,7 @@ impl Service for ContainerActor {
     fn handle(&mut self, message: ContainerMessage) {
         match message {
             ContainerMessage::Recover { containers, rebooted } => {
-                tokio::spawn(recover(self.inner.clone(), containers, rebooted));
+                libactor::task::spawn(recover(self.inner.clone(), containers, rebooted));
             }
             ContainerMessage::Launch(spec) => {
                 self.inner.family.add_executor(&spec, self.inner.config.work_dir.join(&spec.sandbox));

@@ -133,8 +133,8 @@ impl ProcessContainerizer {
             actor: Address::new(),
             events,
         });
-        tokio::spawn(forward_limitations(inner.actor.clone(), exceeded));
-        tokio::spawn(forward_resources(inner.events.downgrade(), totals));
+        libactor::task::spawn(forward_limitations(inner.actor.clone(), exceeded));
+        libactor::task::spawn(forward_resources(inner.events.downgrade(), totals));
         let disk_guard = DiskGuard::start(Arc::downgrade(&inner)).map_err(ContainerizerError::DiskGuard)?;
         let sampler = ledger::start_sampling(Arc::downgrade(&inner)).map_err(ContainerizerError::Sampler)?;
         Ok((Self { inner, unspawned: Some(actors), _disk_guard: disk_guard, _sampler: sampler }, receiver))

@@ -25,7 +25,8 @@ pub(super) async fn tear_down_leftover(
 ) -> ContainerEnd {
     let inner = inner.clone();
     let id = container_id.clone();
-    let teardown = tokio::spawn(async move { kill_and_tear_down(&inner, &id, record, requested).await });
+    let teardown =
+        libactor::task::spawn(async move { kill_and_tear_down(&inner, &id, record, requested).await });
     match timeout_at(deadline, teardown).await {
         Ok(end) => end.expect("tearing down a container must not panic"),
         Err(_) => {

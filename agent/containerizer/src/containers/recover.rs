@@ -55,7 +55,7 @@ struct Leftover {
 pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebooted: bool) {
     tracing::info!(containers = requested.len(), "container recovery started");
     let (step, steps) = watch::channel("finding the containers");
-    tokio::spawn(log_progress(steps));
+    libactor::task::spawn(log_progress(steps));
     let deadline = Instant::now() + TEARDOWN_PATIENCE;
     let mut requested: BTreeSet<ContainerId> = requested.into_iter().collect();
     let records = restore(&inner, &mut requested, rebooted, deadline).await;
@@ -104,7 +104,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
                 resources: Resources::new(),
             });
         }
-        tokio::spawn(supervise(inner.clone(), process, control));
+        libactor::task::spawn(supervise(inner.clone(), process, control));
     }
 }
 

@@ -106,7 +106,7 @@ impl FetcherActor {
             address: self.address.clone(),
             other_cache: self.other_cache.clone(),
         };
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             tokio::select! {
                 biased;
                 () = responder.closed() => {}

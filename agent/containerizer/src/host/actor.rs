@@ -89,7 +89,7 @@ impl<M: Send + 'static> Address<M> {
             let mailbox = LocalAddress::of(&me).expect("the actor accepts its own messages");
             lock(&self.0).stage =
                 ActorStage::Running { mailbox, runtime: Handle::current(), is_draining: true };
-            tokio::spawn(self.clone().drain());
+            libactor::task::spawn(self.clone().drain());
             Running { service, address: self.clone() }
         };
         let spawned = node.spawn_with(name, create, |install| {
@@ -158,7 +158,7 @@ impl<M: Send + 'static> Address<M> {
         report: impl FnOnce(io::Result<T>) -> M + Send + 'static,
     ) {
         let address = self.clone();
-        tokio::spawn(async move { address.tell(report(on_thread(work).await)) });
+        libactor::task::spawn(async move { address.tell(report(on_thread(work).await)) });
     }
 
     /// Returns a guard that sends a message when it is dropped.

@@ -61,7 +61,7 @@ impl Provisioner {
         let has_disk = self.containers().get(&container_id)?.has_disk;
         let (sender, first_attempt) = oneshot::channel();
         let provisioner = Arc::downgrade(&self);
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let mut sender = Some(sender);
             let mut pause = FIRST_RETRY;
             while let Some(this) = provisioner.upgrade() {
@@ -124,13 +124,13 @@ impl Provisioner {
             .join_all()
             .await;
         let collect = |this: &Self| this.store.restore_headroom().during("cannot remove unused images");
-        tokio::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
+        libactor::task::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
         if self.daemon.is_some() {
             let expire = |this: &Self| this.remove_expired().during("cannot remove exited Docker containers");
-            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, expire));
+            libactor::task::spawn(repeat(Arc::downgrade(self), MAX_RETRY, expire));
         }
         if self.settings().docker.as_ref().is_some_and(|docker| docker.kill_orphans) {
-            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
+            libactor::task::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
         }
     }
 

@@ -72,7 +72,7 @@ impl Collector {
         self.address
             .tell(GcMessage::Recovered { running: running.to_vec(), parents: reclaimer.parents.clone() });
         reclaimer.connect(self.address.clone(), self.work_dir.clone());
-        tokio::spawn(collect_periodically(self.address.clone(), self.clock.clone(), self.interval));
+        libactor::task::spawn(collect_periodically(self.address.clone(), self.clock.clone(), self.interval));
     }
 
     /// Marks a run as running. Must be called before its sandbox is created. `sandbox` is relative to the work

@@ -47,7 +47,7 @@ pub(super) struct PeerEdge {
 impl Edge<NetworkMachine> for PeerEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.shell = Some(shell.clone());
-        tokio::spawn(receive(self.socket.clone(), self.keys.clone(), shell.clone()));
+        libactor::task::spawn(receive(self.socket.clone(), self.keys.clone(), shell.clone()));
     }
 
     fn execute(&mut self, output: Output, _: &Me) {
@@ -61,7 +61,7 @@ impl Edge<NetworkMachine> for PeerEdge {
             }
             Output::Probe { host, address, at } => {
                 let shell = self.shell.clone().expect("the actor must have started");
-                tokio::spawn(async move {
+                libactor::task::spawn(async move {
                     if kernel_responds(address).await {
                         feed(&shell, Input::Responded { host, at }).await;
                     }

@@ -37,7 +37,7 @@ fn parse(text: &str) -> Arc<[SocketAddr]> {
 pub(super) fn follow_host() -> watch::Receiver<Arc<[SocketAddr]>> {
     let path = Path::new("/etc/resolv.conf");
     let (sender, receiver) = watch::channel(read(path));
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         while sender.send(read(path)).is_ok() {
             tokio::time::sleep(REPAIR_INTERVAL).await;
         }

@@ -67,7 +67,7 @@ impl RunningNetwork {
         }
         let writer = Arc::new(Mutex::new(KernelWriter::new(&files.path, private_key, &settings)));
         let (reporter, applied) = watch::channel(NumberedOutcome::default());
-        tokio::spawn(kernel::follow(writer.clone(), views.clone(), reporter));
+        libactor::task::spawn(kernel::follow(writer.clone(), views.clone(), reporter));
         tracing::info!(%address, "network process started");
         Ok(Self { settings, shell, keys, views, containers, writer, applied, serial: 0 })
     }

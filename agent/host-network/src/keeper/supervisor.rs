@@ -181,7 +181,7 @@ impl ProcessSupervisor {
         command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = command.spawn()?;
         tracing::info!(pid = child.id(), "network process started");
-        let mut exit = tokio::spawn(async move { child.wait().await });
+        let mut exit = libactor::task::spawn(async move { child.wait().await });
         loop {
             tokio::select! {
                 status = &mut exit => return Err(io::Error::other(format!("it has ended with {}", status??))),

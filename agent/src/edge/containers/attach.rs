@@ -154,7 +154,7 @@ pub(super) async fn output(
     let (client, output) = mpsc::channel(1);
     for (stream, path) in [(data::Type::Stdout, "/sandbox/stdout"), (data::Type::Stderr, "/sandbox/stderr")] {
         let offset = files.read(path, None, None).await?.size;
-        tokio::spawn(
+        libactor::task::spawn(
             OutputFile { files: files.clone(), stream, path, offset }
                 .follow(container.clone(), client.clone()),
         );
@@ -205,7 +205,7 @@ impl OutputFile {
 /// Responds with a stream of output. Drops the receiver when the client disconnects.
 pub(super) fn stream_output(mut output: mpsc::Receiver<OutputChunk>, accept: BodyFormat) -> HttpResponse {
     let (records, body) = mpsc::channel(1);
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         while let Ok(slot) = records.reserve().await {
             let message = tokio::select! {
                 () = records.closed() => return,

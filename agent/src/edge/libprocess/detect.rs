@@ -53,7 +53,7 @@ pub fn start(
     };
     let node = node.clone();
     let detected = DetectedMasters { any: search.any.subscribe(), native: search.native.subscribe() };
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         for round in 1.. {
             // The detector ends meanwhile: a master of Mesos would log each of its connections as an error.
             match search.follow_native(detector).await {

@@ -67,7 +67,7 @@ impl AgentWire {
     /// Feeds an input after those that are waiting.
     fn report(&self, input: Input) {
         let feeder = self.api.feeder.clone();
-        tokio::spawn(async move { feeder.feed(input).await });
+        libactor::task::spawn(async move { feeder.feed(input).await });
     }
 }
 

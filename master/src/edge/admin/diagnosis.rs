@@ -228,8 +228,10 @@ impl Examiner {
 
     async fn survey(&self, addresses: Vec<DaemonAddress>) -> Result<DaemonSurvey, ApiError> {
         let started_at = seconds(self.node());
-        let requests: Vec<_> =
-            addresses.into_iter().map(|address| tokio::spawn(address.examine(self.node().clone()))).collect();
+        let requests: Vec<_> = addresses
+            .into_iter()
+            .map(|address| libactor::task::spawn(address.examine(self.node().clone())))
+            .collect();
         let mut daemons = Vec::new();
         for request in requests {
             daemons.push(request.await.map_err(|error| ApiError::new(ErrorCode::Unavailable, error))?);

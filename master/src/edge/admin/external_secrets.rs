@@ -80,7 +80,7 @@ impl ExternalSecrets {
         let Some(program) = program else { return Self(None) };
         let resolver = Arc::new(SecretResolver { program, clock: clock.clone(), fetched: Mutex::default() });
         let weak = Arc::downgrade(&resolver);
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             while let Some(resolver) = weak.upgrade() {
                 resolver.clock.sleep(FRESH_FOR).await;
                 resolver.expire();

@@ -155,7 +155,7 @@ impl EventHub {
                 oldest.finish();
             }
             state.subscribers.push_back(subscriber.clone());
-            tokio::spawn(subscriber::serve(subscriber, snapshot.clone(), self.clock.clone()));
+            libactor::task::spawn(subscriber::serve(subscriber, snapshot.clone(), self.clock.clone()));
         }
         self.gauge.set(state.subscribers.len() as f64);
     }

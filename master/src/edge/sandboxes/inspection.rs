@@ -342,7 +342,7 @@ impl AgentReader {
             move |offset, length| InspectionTarget::File { location: location.clone(), offset, length };
         let size = self.read(part(None, None)).await?.size;
         let (sender, chunks) = mpsc::channel(1);
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let mut offset = 0;
             while offset < size
                 && let Ok(room) = sender.reserve().await

@@ -155,7 +155,7 @@ impl Hooks {
         let removed = Vec::<AgentId>::from_iter(removed);
         let hooks = self.clone();
         if !removed.is_empty() {
-            tokio::spawn(async move {
+            libactor::task::spawn(async move {
                 for hook in &*hooks.all {
                     for agent_ids in removed.chunks(MAX_HOOK_ITEMS) {
                         if let Err(error) =
@@ -201,7 +201,7 @@ impl DriverQueues {
         self.0.insert(driver.clone(), sender);
         let hooks = hooks.clone();
         let feeder = feeder.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             while let Some(mut input) = inputs.recv().await {
                 hooks.decorate_input(&mut input).await;
                 if feeder.feed(input).await.is_err() {

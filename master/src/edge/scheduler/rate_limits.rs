@@ -160,7 +160,7 @@ fn start_queue(api: &Api, qps: f64, capacity: u32, processed: Counter) -> mpsc::
     let limiter = RateLimiter::new(api.node.clock().clone(), interval);
     let hooks = api.hooks.clone();
     let feeder = api.feeder.clone();
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         while let Some(mut input) = inputs.recv().await {
             limiter.acquire().await;
             processed.add(u64::from(matches!(input, Input::Scheduler { .. })));

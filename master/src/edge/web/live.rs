@@ -70,7 +70,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
         }
     }
     let session = request.header("authorization").filter(|login| GrantKind::of(login).is_some());
-    tokio::spawn(supervise(api, sender, session.map(str::to_owned), permit));
+    libactor::task::spawn(supervise(api, sender, session.map(str::to_owned), permit));
     HttpResponse::of(StatusCode::OK, "application/x-ndjson", body)
         .with_header("cache-control", "no-store")
         // Otherwise nginx collects the lines.
@@ -97,7 +97,7 @@ fn subscribe(
         }
         Entry::Vacant(_) if is_full => return Err(failure(503, "Too many pages are open; try again later")),
         Entry::Vacant(entry) => {
-            tokio::spawn(update(api.clone(), entry.key().clone(), source));
+            libactor::task::spawn(update(api.clone(), entry.key().clone(), source));
             entry.insert(Topic { readers: vec![reader.clone()], current: None });
         }
     }

@@ -151,7 +151,7 @@ impl UseHistory {
 pub(super) fn request(api: &Arc<Api>) {
     let until = api.node.clock().now() + LINGER;
     if lock(&api.live.timeline).measured.wanted_until.replace(until).is_none() {
-        tokio::spawn(run_rounds(api.clone()));
+        libactor::task::spawn(run_rounds(api.clone()));
     }
 }
 

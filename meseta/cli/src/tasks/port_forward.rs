@@ -123,7 +123,7 @@ async fn accept(
         };
         let slot = slots.clone().acquire_owned().await?;
         let container = route.borrow().clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             if let Err(error) = forward(stream, port, &container).await {
                 print_progress("port-forward", &format!("a connection to port {port} has failed: {error:#}"));
             }

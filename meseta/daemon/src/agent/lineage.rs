@@ -15,7 +15,7 @@ pub fn retain(work_dir: &Path) -> watch::Sender<Option<Lineage>> {
         None
     });
     let (sender, mut changes) = watch::channel(stored);
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         while changes.changed().await.is_ok() {
             let lineage = *changes.borrow_and_update();
             if let Err(error) = write(path.clone(), lineage).await {

@@ -234,11 +234,11 @@ async fn serve(
     let handle = start(&node, config, containers, checkpoint, cluster, info, program)?;
     node.readiness().set_starting(false);
     if let Some(keys) = signing_keys {
-        tokio::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
     }
     oversubscription.start(&handle, node.clock());
     if let Some(health) = flags.health.program() {
-        tokio::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
     }
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();

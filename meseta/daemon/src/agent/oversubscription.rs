@@ -102,7 +102,7 @@ impl Oversubscription {
     pub fn start(self, agent: &AgentHandle, clock: &Clock) {
         if let Some(estimator) = self.estimator {
             let interval = self.estimate_interval;
-            tokio::task::spawn_local(oversubscription::estimate(
+            libactor::task::spawn_local(oversubscription::estimate(
                 agent.clone(),
                 clock.clone(),
                 interval,
@@ -111,7 +111,7 @@ impl Oversubscription {
         }
         if let Some(controller) = self.controller {
             let interval = self.correction_interval;
-            tokio::task::spawn_local(oversubscription::control(
+            libactor::task::spawn_local(oversubscription::control(
                 agent.clone(),
                 clock.clone(),
                 interval,

@@ -125,7 +125,7 @@ pub fn keep_certificate(
         });
     }
     let node = node.clone();
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         loop {
             let leader = master.borrow_and_update().clone();
             let now = node.clock().now();

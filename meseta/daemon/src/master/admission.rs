@@ -58,13 +58,13 @@ impl TokenAdmission {
         token: Option<Token>,
     ) {
         let others = membership.other_masters();
-        tokio::task::spawn_local(catch_up(node.clone(), master.clone(), self.keys.clone(), others, token));
+        libactor::task::spawn_local(catch_up(node.clone(), master.clone(), self.keys.clone(), others, token));
         master.use_keys(self.keys.clone());
         // An error means that this was called before.
         let _ = self.master.set(master.clone());
         let master = master.clone();
         let knows_tokens = self.knows_tokens.clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             master.caught_up().await;
             knows_tokens.store(true, Ordering::Release);
         });

@@ -226,7 +226,7 @@ async fn serve(
     }
     let handle = start_group(&node, replica, opened, master)?;
     if let Some(authorizer) = authorizer {
-        tokio::task::spawn_local(authorizer.follow(handle.policy(), node.clock().clone()));
+        libactor::task::spawn_local(authorizer.follow(handle.policy(), node.clock().clone()));
     }
     if let Some(policy) = &policy {
         access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
@@ -236,7 +236,7 @@ async fn serve(
         admission.use_registry(&node, &handle, &membership, join_token);
     }
     if let Some(publisher) = publisher {
-        tokio::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
     }
     flags.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), Some(backups)).await?;
     node.readiness().set_starting(false);

@@ -240,7 +240,7 @@ impl DiagnosisActor {
             return reply.send(Err("too many requests wait for the disk of the work directory".to_owned()));
         };
         let source = self.source.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let answer = tokio::task::spawn_blocking(move || source.json(topic)).await;
             reply.send(answer.unwrap_or_else(|error| Err(error.into())).map_err(|error| error.to_string()));
             drop(slot);

@@ -217,7 +217,7 @@ impl DaemonPolicy {
         let callers = self.callers.clone();
         let client = client.clone();
         let directory = self.accounts.policy().directory;
-        Some(tokio::spawn(async move {
+        Some(libactor::task::spawn(async move {
             let account = callers.account_of(&client).await?;
             if wants_voucher {
                 return Some(Identity::verified(UNIX_ACCOUNT, Some(account)));

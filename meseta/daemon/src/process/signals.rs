@@ -176,14 +176,14 @@ impl SurvivedSignals {
     pub fn handle(self, log: &LogControl) {
         let Self { mut hangup, others } = self;
         let log = log.clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             loop {
                 hangup.next().await;
                 log.reopen();
             }
         });
         for (name, mut signal) in others {
-            tokio::task::spawn_local(async move {
+            libactor::task::spawn_local(async move {
                 while signal.recv().await.is_some() {
                     tracing::warn!("received {name}, which has no effect");
                 }

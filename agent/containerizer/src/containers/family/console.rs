@@ -65,7 +65,7 @@ pub(super) fn serve_session(
 ) -> mpsc::Receiver<OutputChunk> {
     let (owner, receiver) = mpsc::channel(1);
     *lock(&session.console.clients) = Some(vec![owner.clone()]);
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         let console = &session.console;
         let stdout = console.distribute(Some(&ports.stdout), StreamName::Stdout);
         let stderr = console.distribute(ports.stderr.as_ref(), StreamName::Stderr);
@@ -98,7 +98,7 @@ pub(super) fn watch_terminal(
 ) -> Result<mpsc::Receiver<OutputChunk>, ContainerCallError> {
     let port = connect(&status_link, ATTACH_OUTPUT).map_err(unreachable_terminal)?;
     let (client, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
+    libactor::task::spawn(async move {
         let copy = async {
             while let Some(data) = port.read().await {
                 client.send(Ok((StreamName::Stdout, data))).await?;

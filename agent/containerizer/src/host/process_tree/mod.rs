@@ -71,7 +71,7 @@ impl ProcessTree {
 
     fn posix(owner: Owner) -> Result<Self, LauncherError> {
         let sessions = Sessions::new(owner).map_err(LauncherError::Posix)?;
-        tokio::spawn(session::reap_forever());
+        libactor::task::spawn(session::reap_forever());
         Ok(ProcessTree::Posix(sessions))
     }
 

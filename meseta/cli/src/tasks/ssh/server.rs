@@ -82,7 +82,7 @@ impl Handler for JobServer {
         _: &mut Session,
     ) -> Handled {
         reply.accept().await;
-        tokio::spawn(serve_session(self.container.clone(), channel));
+        libactor::task::spawn(serve_session(self.container.clone(), channel));
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Handler for JobServer {
         // Dropping the reply rejects the channel.
         if let Ok(port) = u16::try_from(port) {
             let tool = SessionTool::Connect { host: host.to_owned(), port };
-            tokio::spawn(serve_tunnel(self.container.clone(), tool, channel, reply));
+            libactor::task::spawn(serve_tunnel(self.container.clone(), tool, channel, reply));
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Handler for JobServer {
         _: &mut Session,
     ) -> Handled {
         let tool = SessionTool::ConnectSocket(path.to_owned());
-        tokio::spawn(serve_tunnel(self.container.clone(), tool, channel, reply));
+        libactor::task::spawn(serve_tunnel(self.container.clone(), tool, channel, reply));
         Ok(())
     }
 

@@ -198,7 +198,7 @@ impl StoreActor {
             let work = move || run_pull(&store, &name, first_id, upload.as_ref(), &logins, &progress);
             let address = self.store.address.clone();
             let pull_time = self.pull_time.clone();
-            tokio::spawn(async move {
+            libactor::task::spawn(async move {
                 let clock = Clock::real();
                 let start = clock.now();
                 let outcome = on_thread(work).await;
@@ -246,7 +246,7 @@ impl StoreActor {
         let sandboxes = self.sandboxes.clone();
         let work = move || garbage::make_room(&store, other_cache.as_ref(), &sandboxes);
         let room_turn = self.room_turn.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let _turn = room_turn.lock().await;
             respond(responder, on_thread(work).await);
         });
