@@ -9,7 +9,8 @@ case ${1%/*} in
 esac
 
 if [ -n "${MESETA_TEST_USER:-}" ]; then
-    exec unshare --mount --net "$(dirname "$0")/as-user.sh" "$0" "$@"
+    # A test program names each test that has run for a minute, so its output shows which one hangs.
+    exec timeout --verbose --kill-after=10 900 unshare --mount --net "$(dirname "$0")/as-user.sh" "$0" "$@"
 fi
 
 umask 022

@@ -19,7 +19,6 @@ env:
   RUSTUP_TOOLCHAIN: 1.95.0
   # The disks of the machines are small.
   CARGO_INCREMENTAL: 0
-  CARGO_PROFILE_DEV_DEBUG: false
 
 jobs:
   lints:

@@ -20,7 +20,7 @@ use error::TaskError;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  system-tests [FILTER...]  Install packages and clients, then run all ordinary and system tests as root.
+  system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
   nightly [PART...]         Run the long tests. Parts: seeds, drills, upgrade, chaos, fuzz, programs, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit

@@ -52,6 +52,7 @@ const DRILLS: &[FaultDrill] = &[
     FaultDrill { filter: "::tests::crash::", variable: "DISK_ROUNDS", rounds: 50 },
     FaultDrill { filter: "::tests::crash::", variable: "DISK_TRIALS", rounds: 500 },
     FaultDrill { filter: "mutations::", variable: "LIBACTOR_MUTATED_FRAMES", rounds: 500_000 },
+    FaultDrill { filter: "subscribers_that_do_not_read", variable: "MESETA_SUBSCRIBERS", rounds: 60 },
 ];
 
 /// Runs the parts with these names, or all of them. A part that fails does not stop the others.

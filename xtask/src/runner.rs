@@ -1,9 +1,12 @@
-//! Runs tests by name: with cargo-nextest, which ends and names a test that hangs, or else with `cargo test`.
+//! Runs tests by name with cargo-nextest, which ends and names a test that hangs.
 
 use std::process::Command;
 
 use crate::TaskError;
-use crate::process::{cargo, cargo_has};
+use crate::process::{self, cargo, cargo_has};
+
+/// The version that is installed on a host without nextest. The newest one may need a newer compiler.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
 
 /// Selects how tests are built and run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,31 +36,28 @@ impl RunMode {
 
 /// Returns a command that runs these tests, also if they are ignored.
 pub(crate) fn test_command(mode: RunMode, tests: &[&str]) -> Result<Command, TaskError> {
+    filtered_test_command(mode, tests, "all()")
+}
+
+/// As [`test_command`], but runs only the tests that also match a filterset of nextest.
+pub(crate) fn filtered_test_command(
+    mode: RunMode,
+    tests: &[&str],
+    filterset: &str,
+) -> Result<Command, TaskError> {
     // Without a name, all tests would run.
     if tests.is_empty() {
         return Err(TaskError::NoTests);
     }
-    let profile = mode.cargo_profile();
-    let mut command;
-    if cargo_has("nextest") {
-        command = cargo(&["nextest", "run", "--workspace", "--cargo-profile", profile]);
-        command.args(["--profile", mode.nextest_profile(), "--run-ignored=all"]);
-        if mode == RunMode::Benchmark {
-            command.arg("--no-capture");
-        }
-        command.arg("--");
-    } else {
-        println!("cargo-nextest is not installed, so nothing ends a test that hangs");
-        command = cargo(&["test", "--workspace", "--tests", "--profile", profile, "--no-fail-fast"]);
-        command.args(["--", "--include-ignored"]);
-        // Some system tests measure shares of CPU time, so they must not outnumber the processors.
-        let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
-        set_default(&mut command, "RUST_TEST_THREADS", processors);
-        if mode == RunMode::Benchmark {
-            command.args(["--nocapture", "--test-threads=1"]);
-        }
+    if !cargo_has("nextest") {
+        process::run(&mut cargo(&["install", "--locked", NEXTEST]))?;
     }
-    command.arg("--exact").args(tests).env("MESETA_IS_BUILT", "1");
+    let mut command = cargo(&["nextest", "run", "--workspace", "--cargo-profile", mode.cargo_profile()]);
+    command.args(["--profile", mode.nextest_profile(), "--run-ignored=all", "--filterset", filterset]);
+    if mode == RunMode::Benchmark {
+        command.arg("--no-capture");
+    }
+    command.args(["--", "--exact"]).args(tests).env("MESETA_IS_BUILT", "1");
     Ok(command)
 }
 

@@ -3,20 +3,17 @@
 use std::path::Path;
 
 use crate::catalog::{Catalog, Level};
-use crate::runner::{RunMode, set_default, test_command};
+use crate::runner::{RunMode, filtered_test_command};
 use crate::{TaskError, install, process};
 
 const CLIENTS: &[&str] =
     &["pymesos", "marathon", "mesos-framework", "playwright", "oidc-provider", "mdbook", "python"];
 
-/// Number of seeds of each simulation. `cargo test` runs fewer.
-const SEEDS: u64 = 110;
-
-/// Number of seeds of the simulation with jobs.
-const JOB_SEEDS: u64 = 25;
-
-/// Number of clients in the test of subscribers that do not read.
-const SUBSCRIBERS: u64 = 60;
+/// The ordinary tests that also run as root, as a filterset of nextest. They start real agents, containers or executors,
+/// which isolate tasks in other ways as root, or they test code that depends on the user.
+const AFFECTED_BY_ROOT: &str = "package(=meseta) | package(=meseta-containerizer) | package(=meseta-executor) \
+    | package(=meseta-linux) | package(=meseta-daemon) | package(=meseta-slurm) | binary_id(=meseta-agent::it) \
+    | binary_id(=meseta-examples::frameworks) | (package(=meseta-integration) & test(/^agents::/))";
 
 /// A device file that exists on every host with NVIDIA's driver.
 const GPU_DEVICE: &str = "/dev/nvidiactl";
@@ -27,8 +24,7 @@ pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
     install::clients(CLIENTS)?;
     let catalog = Catalog::load()?;
 
-    // Ordinary tests run too, because an agent of root isolates its tasks in other ways than that of a user.
-    let mut levels = vec![Level::Ordinary, Level::System];
+    let mut levels = vec![Level::System];
     if Path::new(GPU_DEVICE).exists() {
         levels.push(Level::Gpu);
     } else {
@@ -36,9 +32,12 @@ pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
             println!("not run, because this host has no GPU: {test}");
         }
     }
-    let mut command = test_command(RunMode::System, &catalog.select(&levels, filters))?;
-    set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
-    set_default(&mut command, "MESETA_JOB_SEEDS", JOB_SEEDS);
-    set_default(&mut command, "MESETA_SUBSCRIBERS", SUBSCRIBERS);
-    process::run(&mut command)
+    // With filters, the user has chosen the ordinary tests.
+    let ordinary = if filters.is_empty() { AFFECTED_BY_ROOT } else { "all()" };
+    let mut filterset = ordinary.to_owned();
+    for test in catalog.select(&levels, filters) {
+        filterset += &format!(" | test(={test})");
+    }
+    levels.push(Level::Ordinary);
+    process::run(&mut filtered_test_command(RunMode::System, &catalog.select(&levels, filters), &filterset)?)
 }

@@ -13,7 +13,7 @@ use protocol::TaskState;
 /// `1000..2000`.
 const SEEDS: Range<u64> = 0..8;
 
-/// Number of seeds from which on a run must reach all states and events. The system tests run this many.
+/// Number of seeds from which on a run must reach all states and events. The nightly tests run more.
 const COVERING_SEEDS: u64 = 110;
 /// The clusters of one in so many seeds have reservations, volumes and quotas.
 const STATEFUL_EVERY: u64 = 3;
@@ -182,8 +182,7 @@ fn run_with_jobs(build: fn(u64, usize) -> SimulatedCluster) -> BTreeMap<&'static
     let mut failed = Vec::new();
     let mut counters = BTreeMap::<&str, u64>::new();
     let mut excuses = ExcuseCounts::default();
-    // `MESETA_JOB_SEEDS` sets the number of seeds for these tests alone.
-    for seed in number("MESETA_JOB_SEEDS").map_or_else(|| seeds(0..3), |count| 0..count) {
+    for seed in seeds(0..3) {
         let mut cluster = build(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
         if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
             cluster.sim().trace().lines().for_each(|line| println!("{line}"));
