@@ -68,9 +68,10 @@ async fn link_to_a_missing_actor_ends_at_once() {
             here.tell(&watcher, Order::Link(target.clone())).unwrap();
             assert_eq!(events.recv().await, Some(Event::Exited(target)));
         }
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let gone = Pid::new("a", listener.local_addr().unwrap());
-        drop(listener);
+        // No other test can take the port of a socket that is bound, and connections to it are refused.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let gone = Pid::new("a", socket.local_addr().unwrap());
         here.tell(&watcher, Order::Link(gone.clone())).unwrap();
         assert_eq!(events.recv().await, Some(Event::Exited(gone)));
         here.shutdown().await;

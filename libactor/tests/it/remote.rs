@@ -83,9 +83,10 @@ async fn requests_between_nodes_get_a_response_a_rejection_or_a_loss() {
 async fn queue_to_an_unreachable_peer_is_dropped_and_counted() {
     local(async {
         let here = node().await;
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let gone = libactor::Pid::new("a", listener.local_addr().unwrap());
-        drop(listener);
+        // No other test can take the port of a socket that is bound, and connections to it are refused.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let gone = libactor::Pid::new("a", socket.local_addr().unwrap());
         for number in 0..3 {
             here.tell(&gone, note(number)).unwrap();
         }
@@ -107,6 +108,8 @@ async fn returning_peer_is_reconnected() {
         here.tell(&pid, note(1)).unwrap();
         assert_eq!(events.recv().await, Some(Event::Note(None, 1)));
         there.shutdown().await;
+        // A child that another test has just forked holds the listener until it starts its program.
+        while tokio::net::TcpStream::connect(address).await.is_ok() {}
         let config = libactor::NodeConfig { listen: address, ..libactor::NodeConfig::default() };
         let there = libactor::Node::bind(config).await.unwrap();
         let (pid, mut events) = witness(&there, "a");

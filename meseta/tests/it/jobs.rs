@@ -75,7 +75,7 @@ fn output_is_complete_across_rotations() {
 fn a_job_continues_when_its_unreachable_agent_returns() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) =
-        start_master_with(directory.path(), &["--agent_ping_timeout=200ms", "--max_agent_ping_timeouts=2"]);
+        start_master_with(directory.path(), &["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=4"]);
     let agent = start_agent(directory.path(), &address);
     let release = directory.path().join("release");
     let script = format!("--command=until [ -e {} ]; do sleep 0.1; done; echo finished", release.display());

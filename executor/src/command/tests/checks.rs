@@ -68,6 +68,7 @@ struct Server {
     port: u16,
     code: Arc<AtomicU16>,
     requests: Arc<AtomicUsize>,
+    requested: Arc<Notify>,
 }
 
 impl Server {
@@ -76,15 +77,17 @@ impl Server {
         let port = listener.local_addr().unwrap().port();
         let code = Arc::new(AtomicU16::new(code));
         let requests = Arc::new(AtomicUsize::new(0));
-        let shared = (code.clone(), requests.clone());
+        let requested = Arc::new(Notify::new());
+        let shared = (code.clone(), requests.clone(), requested.clone());
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let (code, requests) = shared.clone();
+                let (code, requests, requested) = shared.clone();
                 tokio::spawn(async move {
                     let mut request = [0; 1024];
                     let read = stream.read(&mut request).await.unwrap_or(0);
                     assert!(request[..read].starts_with(b"GET /health HTTP/1.1\r\n"));
                     requests.fetch_add(1, Ordering::SeqCst);
+                    requested.notify_one();
                     match code.load(Ordering::SeqCst) {
                         0 => std::future::pending().await,
                         code => {
@@ -95,7 +98,7 @@ impl Server {
                 });
             }
         });
-        Self { port, code, requests }
+        Self { port, code, requests, requested }
     }
 
     fn set_status(&self, code: u16) {
@@ -177,8 +180,13 @@ async fn a_task_without_a_response_is_unhealthy() {
         consecutive_failures: Some(1),
         ..http_check(server.port)
     };
-    let mut runner = TestRunner::run(checked_task(Some(check), None)).await;
+    let clock = Clock::manual(Default::default());
+    let runner = TestRunner::with_clock(TaskScope::Marked, clock.clone(), Duration::from_millis(100));
+    let mut runner = runner.launched(checked_task(Some(check), None)).await;
     runner.running().await;
+    // The time of the probe starts to pass only when its request has arrived.
+    server.requested.notified().await;
+    clock.resume();
     assert_eq!(runner.health(false).await, "HTTP health check failed (1 of 1): no response within 50ms");
     runner.killed_as_unhealthy().await;
     assert_eq!(server.requests.load(Ordering::SeqCst), 1);
@@ -237,14 +245,17 @@ async fn failures_in_the_grace_period_are_ignored() {
 
 #[tokio::test]
 async fn a_check_command_is_killed_with_its_descendants_at_the_timeout() {
-    let text = format!("{RUNAWAY}; echo $$ > command; exec sleep 1000");
+    let text = format!("echo $$ > command; {RUNAWAY}; exec sleep 1000");
     let check =
         v1::HealthCheck { timeout_seconds: Some(1.0), consecutive_failures: Some(1), ..command_check(&text) };
-    let mut runner =
-        TestRunner::start(TaskScope::Marked).with_pipe().launched(checked_task(Some(check), None)).await;
+    let clock = Clock::manual(Default::default());
+    let runner = TestRunner::with_clock(TaskScope::Marked, clock.clone(), Duration::from_millis(100));
+    let mut runner = runner.with_pipe().launched(checked_task(Some(check), None)).await;
     runner.running().await;
     let runaway = runner.ready().await;
     assert!(is_running(&runaway));
+    // The time of the probe starts to pass only when its descendants exist.
+    clock.resume();
     assert_eq!(runner.health(false).await, "COMMAND health check failed (1 of 1): no response within 1secs");
     assert!(!is_running(&runaway));
     assert!(!is_running(std::fs::read_to_string(runner.file("command")).unwrap().trim()));

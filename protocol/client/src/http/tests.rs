@@ -117,8 +117,7 @@ fn errors_distinguish_closed_ports_timeouts_and_unknown_hosts() {
         (late.to_string().as_str(), &late),
         ("no response within 0.05 s", &ConnectionError::Timeout(timeout))
     );
-    drop(listener);
-    let rejected = get(address, LONG).unwrap_err().to_string();
+    let rejected = send("127.0.0.1:1", &Request::get("/")).unwrap_err().to_string();
     assert!(rejected.contains("refused"), "{rejected}");
     for address in ["no host:5050", "host.invalid:5050"] {
         let error = send(address, &Request::get("/")).unwrap_err();

@@ -1,5 +1,3 @@
-use std::net::TcpListener;
-
 use api::ErrorCode;
 use api::masters::MemberId;
 
@@ -12,8 +10,9 @@ fn page(client: &Client) -> Result<String, ClientError> {
     Ok(String::from_utf8(client.send(&Request::get("/state-summary"))?.into_bytes()).unwrap())
 }
 
+/// Returns an address that refuses connections. The kernel could give a released port to another test, but never this one.
 fn closed_port() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    "127.0.0.1:1".to_owned()
 }
 
 #[test]
