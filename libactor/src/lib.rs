@@ -107,6 +107,7 @@ mod message;
 mod metrics;
 mod net;
 mod node;
+pub mod panics;
 mod pending;
 mod pid;
 pub mod pipe;

@@ -34,6 +34,8 @@ macro_rules! natives {
 #[allow(unsafe_code, reason = "JNI dictates the name")]
 #[unsafe(export_name = "JNI_OnLoad")]
 extern "system" fn on_load(machine: JavaVM, _reserved: *mut std::ffi::c_void) -> i32 {
+    // A driver without one of its threads would leave the framework waiting forever.
+    libactor::panics::abort_unless_contained();
     let class = "org/apache/mesos/MesosNativeLibrary";
     let marked = machine
         .get_env()

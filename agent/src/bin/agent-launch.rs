@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    libactor::panics::abort_unless_contained();
     agent::launch::launch_main(|_| no_command_executor())
 }
 

@@ -3,7 +3,6 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +53,7 @@ struct GuardedAllocator {
 
 /// Returns the result of custom code, unless that panics now or has done so before.
 fn guard<T>(failed: &Cell<bool>, call: impl FnOnce() -> T) -> Option<T> {
-    let result = (!failed.get()).then(|| catch_unwind(AssertUnwindSafe(call)))?;
+    let result = (!failed.get()).then(|| libactor::panics::contain(call))?;
     if result.is_err() {
         failed.set(true);
         tracing::error!(

@@ -37,7 +37,7 @@ use open::{guarded, retry_while_locked};
 use space::Space;
 
 pub use error::{Fault, JournalError};
-pub use open::{DescribeFault, catch_panic, lock};
+pub use open::{DescribeFault, abort_on_panic, catch_panic, lock};
 pub use records::{Records, StoredRecord, read_records, salvage_records};
 pub use space::GiveUp;
 pub use verify::{verify, verify_with, was_closed};

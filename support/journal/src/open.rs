@@ -2,13 +2,12 @@
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::env;
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::process;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Once};
 use std::thread;
@@ -135,7 +134,7 @@ thread_local! {
 
 /// Runs `work` and returns the message of its panic, if it panics.
 ///
-/// In builds in which a panic aborts the process (release builds), the text from `describe` is logged first, so that the operator
+/// After [`abort_on_panic`], the process aborts instead. The text from `describe` is logged first, so that the operator
 /// learns how to repair the journal.
 ///
 /// # Errors
@@ -152,12 +151,10 @@ pub fn catch_panic<T>(
             match guarded {
                 Some(describe) if aborts() => {
                     tracing::error!("{}", describe(&Fault::Damaged(format!("sled panicked: {info}"))));
+                    process::abort();
                 }
                 Some(_) => {}
                 None => previous(info),
-            }
-            if aborts() {
-                process::abort();
             }
         }));
     });
@@ -167,9 +164,15 @@ pub fn catch_panic<T>(
     result.map_err(|panic| panic_message(&*panic))
 }
 
-/// Whether a panic aborts the process. Tests set `MESETA_PANIC` to make debug builds behave as release builds do.
+static ABORTS: AtomicBool = AtomicBool::new(cfg!(panic = "abort"));
+
+/// Makes a panic within [`catch_panic`] abort the process. After unwinding, the threads of sled can wait for each other.
+pub fn abort_on_panic() {
+    ABORTS.store(true, Ordering::SeqCst);
+}
+
 fn aborts() -> bool {
-    cfg!(panic = "abort") || (cfg!(debug_assertions) && env::var_os("MESETA_PANIC").is_some())
+    ABORTS.load(Ordering::SeqCst)
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> String {

@@ -17,9 +17,6 @@ use crate::http::TIMEOUT;
 /// Number of corruptions in an ordinary run; `MESETA_CORRUPTIONS` overrides it.
 const CORRUPTIONS: u64 = 24;
 
-/// Makes panics abort the process, as in release builds.
-const ABORT_ON_PANIC: &[(&str, &str)] = &[("MESETA_PANIC", "abort")];
-
 /// Writes a checkpoint with some history, in the state that a killed agent leaves.
 fn write_checkpoint(path: &Path) {
     let open = path.with_extension("open");
@@ -140,7 +137,7 @@ fn failure_message(exit: &DaemonExit, context: &str) -> String {
 
 /// Starts the agent. Returns its error message if it exits before it listens.
 fn try_start(cluster: &mut TestCluster, strict: bool, context: &str) -> Option<String> {
-    cluster.spawn_agent(&[&format!("--strict={strict}")], ABORT_ON_PANIC);
+    cluster.spawn_agent(&[&format!("--strict={strict}")], &[]);
     if wait_until_listening(cluster.agent(), context) {
         None
     } else {
@@ -191,7 +188,7 @@ fn masters_explain_corrupted_replicas() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("master/replica");
     let work_dir = format!("--work_dir={}", root.path().join("master").display());
-    let start = || Daemon::start_with(&["master", &work_dir, "--ip=127.0.0.1", "--port=0"], ABORT_ON_PANIC);
+    let start = || Daemon::start_with(&["master", &work_dir, "--ip=127.0.0.1", "--port=0"], &[]);
     let mut master = start();
     assert!(wait_until_listening(&mut master, "intact"));
     master.signal(Signal::SIGKILL);

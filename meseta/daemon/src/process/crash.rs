@@ -58,9 +58,12 @@ pub fn set_destinations(destinations: CrashDestinations) {
     DESTINATIONS.get_or_init(|| destinations);
 }
 
-/// Lets every panic of this process leave a backtrace, whatever `RUST_BACKTRACE` is.
+/// Lets every panic of this process leave a backtrace, whatever `RUST_BACKTRACE` is. The process then aborts, unless
+/// the panic is [contained](libactor::panics::contain). Forked children inherit this behavior.
 pub fn report_panics() {
     std::panic::set_hook(Box::new(on_panic));
+    libactor::panics::abort_unless_contained();
+    journal::abort_on_panic();
 }
 
 /// Lets the faults of this process leave a backtrace. They still end it, with a core dump if that is enabled.
@@ -77,6 +80,13 @@ pub fn report_signal(signal: Signal) {
 }
 
 fn on_panic(info: &PanicHookInfo<'_>) {
+    if libactor::panics::is_contained() {
+        // The process continues, so it must neither leave a crash file nor wait for the disk.
+        let backtrace = shorten(&Backtrace::force_capture().to_string());
+        let event = info.to_string().replace('\n', " ");
+        tracing::error!("contained panic: thread '{ThreadName}' {event:.MAX_LINE_BYTES$}\n{backtrace}");
+        return;
+    }
     report(format_args!("thread '{}' {}", ThreadName, info.to_string().replace('\n', " ")));
     HAS_PANICKED.store(true, Ordering::SeqCst);
 }
@@ -242,6 +252,10 @@ mod tests {
     fn faulty_function(fault: &str) {
         match black_box(fault) {
             "panic" => panic!("planted\nfault"),
+            "second panic" => {
+                libactor::panics::contain(|| panic!("harmless")).unwrap_err();
+                faulty_function("panic");
+            }
             "abort" => std::process::abort(),
             // SAFETY: none; the process must crash.
             "pointer" => unsafe { (black_box(16_usize) as *mut u8).write_volatile(1) },
@@ -268,7 +282,8 @@ mod tests {
     #[test]
     fn crashes_leave_one_line_and_name_the_faulty_function() {
         for (fault, signal, cause) in [
-            ("panic", None, "planted fault"),
+            ("panic", Some(libc::SIGABRT), "planted fault"),
+            ("second panic", Some(libc::SIGABRT), "planted fault"),
             ("abort", Some(libc::SIGABRT), "raised by this process"),
             ("double free", Some(libc::SIGABRT), "raised by this process"),
             ("pointer", Some(libc::SIGSEGV), "fault at address 0x10"),
