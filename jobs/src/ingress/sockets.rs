@@ -57,7 +57,8 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.bind(address)?;
     let listener = socket.listen(BACKLOG)?.into_std()?;
     make_inheritable(&listener)?;
-    tracing::info!("listening on {}", listener.local_addr()?);
+    let bound = listener.local_addr()?;
+    tracing::info!("listening on {bound}");
     Ok(listener)
 }
 

@@ -61,3 +61,16 @@ fn a_cluster_without_a_task_runs_until_sigterm() {
     let (status, _, stderr) = local.wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
 }
+
+#[test]
+fn a_cluster_runs_tasks_at_every_log_level() {
+    for flag in ["--quiet", "--logging_level=ERROR", "--logging_level=OFF"] {
+        let mut local = Meseta::start(&["local", "--port=0", "--agents=1", flag]);
+        let master = format!("--master={}", local.wait_for("Web interface: http://").replace('/', ""));
+        let (status, _, stderr) = Meseta::start(&["run", &master, "--", "true"]).wait();
+        assert_eq!(status.code(), Some(0), "{flag}: {stderr:?}");
+        local.signal(Signal::SIGTERM);
+        let (status, _, stderr) = local.wait();
+        assert_eq!(status.code(), Some(0), "{flag}: {stderr:?}");
+    }
+}

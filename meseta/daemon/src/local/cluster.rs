@@ -207,9 +207,10 @@ impl LocalCluster {
         let mut exits = JoinSet::new();
         for agent in &self.agents {
             let handle = agent.handle.clone();
-            exits.spawn_local(
-                async move { tracing::warn!("agent stopped: {}", handle.exited().await.message) },
-            );
+            exits.spawn_local(async move {
+                let ended = handle.exited().await;
+                tracing::warn!("agent stopped: {}", ended.message);
+            });
         }
         tokio::select! {
             ended = self.group.ended() => anyhow!("the master has stopped: {}", ended.message),
