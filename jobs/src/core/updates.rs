@@ -205,9 +205,17 @@ impl Jobs {
         }
     }
 
+    /// Removes an active task together with its key and its booking, through which other code finds its record.
+    pub(super) fn remove_task(&mut self, key: &TaskKey) -> Option<Instance> {
+        let task = self.tables.tasks.remove(key)?;
+        self.task_keys.remove(&task.id);
+        self.unbook_task(key);
+        Some(task)
+    }
+
     /// Moves a task into the history, and counts its end.
     pub(super) fn end_task(&mut self, key: &TaskKey) {
-        let Some(mut task) = self.tables.tasks.remove(key) else { return };
+        let Some(mut task) = self.remove_task(key) else { return };
         let name = &key.job;
         let version = self.version(name, task.version).clone();
         let is_service = version.spec.kind() == JobKind::Service;
@@ -238,8 +246,6 @@ impl Jobs {
         *task.token_hash = None;
         task.revision = self.revisions.advance();
         task.end_sidecars();
-        self.task_keys.remove(&task.id);
-        self.unbook_task(key);
         if self.version(name, task.version).spec.has_named_volumes() {
             // Other jobs may have waited for the end of this task.
             self.reconsider_agents();

@@ -396,7 +396,9 @@ impl Jobs {
         let demand = self.new_demand(wanted, &version.spec);
         let mut placer = Placer::new(self, version, []);
         placer.barred = barred;
-        placer.choose_members(HostSearch::new(self, &demand, &placer).suitable_hosts()).is_some()
+        // The placer admits a barred agent if that has the job's volumes.
+        let hosts = HostSearch::new(self, &demand, &placer).suitable_hosts();
+        placer.choose_members(hosts.filter(|host| !placer.barred.contains(&host.id))).is_some()
     }
 
     /// Returns the number of agents that can get tasks.

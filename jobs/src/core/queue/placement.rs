@@ -203,17 +203,17 @@ impl Placer {
             return Err(Obstacle::OlderRelease);
         }
         self.volume_group.admits(jobs, &host.id, host.info())?;
+        jobs.borrow_on(&self.version.spec, &host.id)?;
+        if self.version.spec.joins_cluster_network() {
+            jobs.check_network_on(&host.id, &host.capacity)?;
+        }
+        jobs.check_disk_on(&self.version.spec, position, &host.id)?;
         if let Some(claim) = self.volume_group.anchor(jobs) {
             if jobs.explain_named_volumes(&self.version.spec).is_some() {
                 return Err(Obstacle::Volume(claim.host.clone()));
             }
             return self.check_constraints(host);
         }
-        jobs.borrow_on(&self.version.spec, &host.id)?;
-        if self.version.spec.joins_cluster_network() {
-            jobs.check_network_on(&host.id, &host.capacity)?;
-        }
-        jobs.check_disk_on(&self.version.spec, position, &host.id)?;
         match self.own_claim(jobs, position) {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
             Some(_) => Ok(()),

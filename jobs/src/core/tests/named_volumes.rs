@@ -118,3 +118,14 @@ fn volume_remains_while_an_update_can_return_to_it() {
     let old = volumes(cluster).into_iter().find(|volume| volume.name == Some(id("shop/old"))).unwrap();
     assert!(cluster.jobs.change_volume(&old, VolumeAction::Remove { together_with: Vec::new() }).is_err());
 }
+
+#[test]
+fn batch_job_with_a_named_volume_fails_if_its_image_is_mistyped() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.broken = cluster.agents.keys().cloned().collect();
+    let reason = Some(protocol::Reason::ContainerLaunchFailed);
+    cluster.launch_failure =
+        Some(LaunchFailure { starts: false, state: protocol::TaskState::Failed, reason });
+    cluster.submit("shop/migrate", "batch", &(mounting(&["data"]) + ";image='mistyped'"), 60);
+    assert_eq!(cluster.result("shop/migrate"), Some(JobResult::Failed));
+}
