@@ -313,3 +313,10 @@ pub(crate) const MAX_VIP_BACKENDS: usize = 256;
 pub(crate) const INPUTS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of a service's tasks that get new files at the same time.
 pub(crate) const MAX_FILE_ORDERS: usize = 16;
+
+/// Time for which a panic of the scheduler counts against the submitter of its job.
+pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
+/// Number of panics within [`PANIC_MEMORY`] that suspend a submitter.
+pub(crate) const MAX_SUBMITTER_PANICS: usize = 3;
+/// Maximum number of panics that count against all submitters together.
+pub(crate) const MAX_RECENT_PANICS: usize = 256;

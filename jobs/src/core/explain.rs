@@ -36,8 +36,10 @@ impl Jobs {
 
     /// Returns the reason why a job does not have all its tasks.
     pub fn why_waiting(&self, name: &JobId) -> Option<Wait> {
+        let _focus = self.focus_on(name);
         if let Some(wait) = self
             .explain_unreadable(name)
+            .or_else(|| self.explain_suspension(name))
             .or_else(|| self.explain_recovery(name))
             .or_else(|| self.explain_unreachable(name))
         {

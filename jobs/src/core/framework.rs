@@ -140,6 +140,7 @@ impl Jobs {
             Callback::Offers(offers) => self.receive_offers(offers),
             Callback::Update(status) => self.status_update(status, out),
             Callback::Message { executor_id, agent_id, data } => {
+                let _focus = self.task(&executor_id.as_str().into()).map(|(name, _)| self.focus_on(name));
                 if executor_id.as_str() == protocol::directory::DIRECTORY_EXECUTOR {
                     self.network.publication.record_receipt(&agent_id, &data);
                 } else if let Ok(receipt) = serde_json::from_slice(&data) {

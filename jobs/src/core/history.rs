@@ -89,6 +89,7 @@ impl Jobs {
 
     /// Adds a job to the index, after it has got a version or has ended.
     pub(super) fn index_job(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         let version = self.current(name).clone();
         let index = &mut self.history_index;
         if self.tables.jobs[name].ended_at.is_some() {
@@ -163,6 +164,7 @@ impl Jobs {
 
     /// Removes an ended job with its runs.
     pub(super) fn forget(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         for run in self.runs(name) {
             self.forget(&run);
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobKind, JobSpec};
+use libactor::panics::contain;
 use protocol::FrameworkId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -68,7 +69,8 @@ impl FaultyRecord {
     /// Returns the readable fields of the record, completed by those of `blank`.
     fn substitute<T: Serialize + DeserializeOwned>(&self, blank: T) -> T {
         let fallback = serde_json::to_value(&blank).expect("records must have only textual and numeric keys");
-        let part = readable_part(&self.fields, &fallback, &|whole| T::deserialize(whole).is_ok());
+        let accepts = |whole: &Value| contain(|| T::deserialize(whole).is_ok()) == Ok(true);
+        let part = readable_part(&self.fields, &fallback, &accepts);
         part.and_then(|part| T::deserialize(&part).ok()).unwrap_or(blank)
     }
 }
@@ -121,10 +123,12 @@ pub(crate) struct TableLoader {
 impl TableLoader {
     /// Adds a record. Its key starts with the name of its table.
     pub(crate) fn add(&mut self, key: &str, json: &[u8]) {
-        let fault = match serde_json::from_slice(json).map(|record| self.tables.restore(key, record)) {
-            Ok(true) => return,
-            Ok(false) => "does not fit its key".to_owned(),
-            Err(error) => format!("cannot be read: {}", brief(&error)),
+        let restore = || serde_json::from_slice(json).map(|record| self.tables.restore(key, record));
+        let fault = match contain(restore) {
+            Ok(Ok(true)) => return,
+            Ok(Ok(false)) => "does not fit its key".to_owned(),
+            Ok(Err(error)) => format!("cannot be read: {}", brief(&error)),
+            Err(panic) => format!("causes an internal error: {:.MAX_MESSAGE_CHARS$}", panic.message),
         };
         if let Some(parsed) = JobRecordKey::parse(key) {
             let by_kind: BTreeMap<String, Value> = serde_json::from_slice(json).unwrap_or_default();

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `records`, `keys`, `table` | the durable state |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
+//! | `panics` | jobs that have made the scheduler panic |
 //! | `submissions`, `changes`, `deployments` | requests of users |
 //! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
 //! | `applications` | groups of jobs that change together |
@@ -82,6 +83,7 @@ mod loader;
 mod named_volumes;
 mod network;
 mod numbers;
+mod panics;
 mod pods;
 mod queue;
 mod records;
@@ -143,6 +145,8 @@ pub(crate) use loader::TableLoader;
 pub(crate) use network::group_of;
 pub use network::{ClusterRange, InvalidClusterRange, SubnetLease};
 pub use numbers::{JobPart, NumberCounter};
+pub use panics::PanicMark;
+pub(crate) use panics::{JobFocus, PanicSite, RecentPanics, SchedulerPanic};
 pub(crate) use queue::ShareBalance;
 pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
 pub use records::{
@@ -248,6 +252,8 @@ enum Alarm {
 pub struct Jobs {
     tables: Tables,
     policy: AccessPolicy,
+    focus: JobFocus,
+    pub(crate) recent_panics: RecentPanics,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
@@ -317,6 +323,18 @@ impl Jobs {
     /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are
     /// retained. It separates no teams before [`Self::set_policy`].
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
+        Self::recover_with(tables, history, seed, reading, JobFocus::default())
+    }
+
+    /// As [`Self::recover`]. After a panic, also one in this function, `focus` names the job that has caused it.
+    pub(crate) fn recover_with(
+        mut tables: Tables,
+        history: Duration,
+        seed: u64,
+        reading: Time,
+        focus: JobFocus,
+    ) -> Self {
+        tables.apply_marks();
         let now = reading.time_of_day();
         let mut jobs = Self {
             subscription: Subscription::default(),
@@ -332,6 +350,8 @@ impl Jobs {
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
+            focus,
+            recent_panics: RecentPanics::default(),
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
@@ -363,29 +383,38 @@ impl Jobs {
             writing: None,
             must_write: false,
         };
-        for name in jobs.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            jobs.update_claims(&name);
-        }
-        jobs.finish_disk_releases();
-        jobs.index_events();
-        jobs.index_network();
-        jobs.index_deployments();
-        jobs.index_history();
-        jobs.check_stored_times(MAX_CLOCK_SKEW);
-        jobs.rebuild_queue();
-        jobs.extend_deadlines();
-        for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
-            jobs.grant_lease(&name);
-            jobs.start_autoscaler(&name);
-        }
-        for name in jobs.stale.clone() {
-            jobs.update_catalog(&name);
-        }
-        for id in jobs.tables.quarantines.keys_where(|_| true) {
-            jobs.apply_quarantine(&id);
-        }
-        jobs.schedule_sweep();
+        jobs.derive_from_records();
         jobs
+    }
+
+    /// Builds the indexes, the queue and the alarms.
+    fn derive_from_records(&mut self) {
+        for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
+            let _focus = self.focus_on(&name);
+            self.update_claims(&name);
+        }
+        self.finish_disk_releases();
+        self.index_events();
+        self.index_network();
+        self.index_deployments();
+        self.index_history();
+        self.check_stored_times(MAX_CLOCK_SKEW);
+        self.rebuild_queue();
+        self.extend_deadlines();
+        for name in self.tables.jobs.keys_where(JobRecord::is_active) {
+            let _focus = self.focus_on(&name);
+            self.grant_lease(&name);
+            self.start_autoscaler(&name);
+        }
+        for name in self.stale.clone() {
+            let _focus = self.focus_on(&name);
+            self.panic_if_planted(&name, PanicSite::Load);
+            self.update_catalog(&name);
+        }
+        for id in self.tables.quarantines.keys_where(|_| true) {
+            self.apply_quarantine(&id);
+        }
+        self.schedule_sweep();
     }
 
     /// Sets the time for the following changes and questions.
@@ -393,6 +422,8 @@ impl Jobs {
         self.read_clock(now);
         self.expire_forecast();
         self.is_due = true;
+        self.grants_exception = false;
+        self.leaving.clear();
         self.serves_admin = false;
         self
     }

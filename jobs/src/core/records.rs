@@ -106,6 +106,11 @@ macro_rules! tables {
                 [$(self.$table.bytes_in(team)),*].into_iter().sum()
             }
 
+            /// Returns a number that grows whenever a record may have changed.
+            pub(crate) fn edits(&self) -> u64 {
+                [$(self.$table.edits()),*].into_iter().sum()
+            }
+
             pub(super) fn have_changed(&self) -> bool {
                 !self.outbox.is_empty() || !self.ended_rows.is_empty() $(|| self.$table.has_changed())*
             }
@@ -172,6 +177,8 @@ tables! {
     subnets: Subnet(AgentId => super::SubnetLease),
     /// The virtual addresses of services and of named VIPs.
     addresses: VirtualAddress(JobId => std::net::Ipv4Addr),
+    /// The jobs that have made the scheduler panic.
+    panics: Panic(JobId => super::PanicMark),
 }
 
 /// A framework of the scheduler.

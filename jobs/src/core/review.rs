@@ -12,7 +12,7 @@ use protocol::{KillPolicy, Ranges};
 
 use super::dependencies::begin_of;
 use super::records::Outcome;
-use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
+use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, PanicSite, TaskKey};
 use crate::ingress::limits::STREAM_CHECK_INTERVAL;
 use crate::limits::{KILL_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
@@ -63,8 +63,13 @@ impl Jobs {
             if !self.tables.jobs.contains_key(&name) {
                 continue;
             }
+            let _focus = self.focus_on(&name);
             self.wake_disks(&name);
-            if self.is_frozen(&name) || self.waits_for_recovery(&name) {
+            let suspended_until = self.suspended_until(&name);
+            if let Some(time) = suspended_until {
+                self.timers.set(Alarm::Review(name.clone()), time);
+            }
+            if self.is_frozen(&name) || self.waits_for_recovery(&name) || suspended_until.is_some() {
                 self.rosters.remove(&name);
                 self.set_demand(&name, None);
                 self.update_listing(&name);
@@ -92,6 +97,7 @@ impl Jobs {
     }
 
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
+        self.panic_if_planted(name, PanicSite::Review);
         self.number_older_job(name);
         self.expire_lease(name);
         self.abandon_lost(name);
@@ -157,6 +163,8 @@ impl Jobs {
 
     /// Sets the result of a job, unless it has one.
     pub(super) fn decide(&mut self, name: &JobId, result: JobResult, reason: String) {
+        let _focus = self.focus_on(name);
+        self.panic_if_planted(name, PanicSite::Stop);
         if result == JobResult::Stopped {
             self.thaw_for_stop(name);
         }
@@ -217,6 +225,7 @@ impl Jobs {
     }
 
     pub(super) fn stop_task_after(&mut self, key: &TaskKey, delay: Duration) {
+        let _focus = self.focus_on(&key.job);
         let task = &self.tables.tasks[key];
         if task.kill_at.is_some() || self.is_frozen(&key.job) {
             return;

@@ -113,10 +113,13 @@ impl Jobs {
         }
         self.check_cycles(&specs)?;
         self.check_template_services(&specs)?;
-        Ok(submissions
-            .into_iter()
-            .map(|submission| self.with_fair_size(self.next_version(submission)))
-            .collect())
+        let mut versions = Vec::new();
+        for submission in submissions {
+            let version = self.with_fair_size(self.next_version(submission));
+            self.check_recent_panics(&version)?;
+            versions.push(version);
+        }
+        Ok(versions)
     }
 
     /// Lets an unfinished batch job retain its environment and the size that the scheduler has chosen.
@@ -370,6 +373,7 @@ impl Jobs {
 
     /// Records an admitted version, and starts its job again if that has ended.
     fn activate(&mut self, mut version: JobVersion) {
+        let _focus = self.focus_on(&version.spec.name);
         self.assign_number(&mut version);
         let version = Arc::new(version);
         let name = &version.spec.name;

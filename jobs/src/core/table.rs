@@ -31,12 +31,14 @@ struct TeamRecords<K> {
 pub struct Table<K, V> {
     entries: BTreeMap<K, V>,
     changed: BTreeSet<K>,
+    /// Number of changes, including those that are not stored.
+    edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), changed: BTreeSet::new(), teams: BTreeMap::new() }
+        Self { entries: BTreeMap::new(), changed: BTreeSet::new(), edits: 0, teams: BTreeMap::new() }
     }
 }
 
@@ -111,6 +113,7 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
 
     /// Charges the present size of a record to its team, in place of the previous size.
     fn charge(&mut self, key: &K) {
+        self.edits += 1;
         let team = key.team();
         let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
         own.bytes -= own.sizes.remove(key).unwrap_or(0);
@@ -155,16 +158,19 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
 
     /// Adds a record to the next write.
     pub(super) fn persist(&mut self, key: &K) {
+        self.edits += 1;
         self.changed.insert(key.clone());
     }
 
     /// Returns an existing record for a change that need not survive a failover.
     pub(super) fn edit_in_memory(&mut self, key: &K) -> &mut V {
+        self.edits += 1;
         self.entries.get_mut(key).expect("an edited record must exist")
     }
 
     /// Returns all records for changes that need not survive a failover.
     pub(super) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
+        self.edits += 1;
         self.entries.values_mut()
     }
 
@@ -179,6 +185,10 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
     pub(super) fn insert_in_memory(&mut self, key: K, value: V) {
         self.entries.insert(key.clone(), value);
         self.charge(&key);
+    }
+
+    pub(super) fn edits(&self) -> u64 {
+        self.edits
     }
 
     pub(super) fn has_changed(&self) -> bool {

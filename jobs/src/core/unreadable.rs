@@ -3,6 +3,7 @@
 //! The scheduler does not know what such a job asks for, so it *freezes* the job: it launches nothing, kills nothing,
 //! and writes none of the job's records. A release that can read them continues where it has stopped. The tables hold
 //! substitutes with the readable fields, so that lists, permissions and load balancers work as before.
+//! A job that has made the scheduler panic is frozen in the same way.
 //!
 //! ```text
 //!   Frozen ── stop ──► Stopped ── submit, rm ──► readable
@@ -123,6 +124,9 @@ impl Jobs {
     }
 
     pub(super) fn explain_unreadable(&self, name: &JobId) -> Option<Wait> {
+        if let Some(wait) = self.explain_mark(name) {
+            return Some(wait);
+        }
         let job = self.tables.unreadable.jobs.get(name)?;
         let effect = match job.impairment {
             Impairment::History => return None,
@@ -170,6 +174,7 @@ impl Jobs {
 
     /// Lets a job that gets a new description continue, with its active runs.
     pub(super) fn replace_unreadable(&mut self, name: &JobId) {
+        self.tables.panics.remove(name);
         if !self.is_unreadable(name) {
             return;
         }
@@ -181,6 +186,7 @@ impl Jobs {
 
     /// Replaces the unreadable records of a job by their substitutes, and removes those that have none.
     pub(super) fn discard_unreadable(&mut self, name: &JobId) {
+        self.tables.panics.remove(name);
         if let Some(job) = self.tables.unreadable.jobs.remove(name) {
             self.store_substitutes(name, job);
         }

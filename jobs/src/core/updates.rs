@@ -9,7 +9,7 @@ use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
 use super::named_volumes::named_keys;
 use super::records::FaultSign;
-use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
+use super::{Instance, JobEvent, Jobs, Output, PanicSite, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
 
@@ -77,6 +77,7 @@ impl Jobs {
         };
         let mut has_new_digests = false;
         let key = self.task_keys.get(&main).cloned();
+        let _focus = key.as_ref().map(|key| self.focus_on(&key.job));
         let is_frozen = key.as_ref().is_some_and(|key| self.is_frozen(&key.job));
         if key.is_none() && self.is_task_of_frozen_job(&main) {
             return;
@@ -87,6 +88,10 @@ impl Jobs {
             && *agent_id != self.tables.tasks[key].agent_id
         {
             tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
+        } else if let Some(key) = key.as_ref().filter(|key| self.avoids_updates(&key.job)) {
+            if sidecar.is_none() || self.tables.tasks[key].awaits_sidecars() {
+                self.update_task_minimally(key, &status);
+            }
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
@@ -215,6 +220,8 @@ impl Jobs {
 
     /// Moves a task into the history, and counts its end.
     pub(super) fn end_task(&mut self, key: &TaskKey) {
+        let _focus = self.focus_on(&key.job);
+        self.panic_if_planted(&key.job, PanicSite::End);
         let Some(mut task) = self.remove_task(key) else { return };
         let name = &key.job;
         let version = self.version(name, task.version).clone();

@@ -62,6 +62,8 @@ pub(crate) struct Errand {
     own_task: Option<TaskId>,
     operation: Box<dyn FnOnce(&mut Caller<'_>) -> ErrandReply + Send>,
     pub(crate) timing: Timing,
+    /// Receives the error for the client if the operation panics.
+    pub(crate) on_panic: Option<oneshot::Sender<String>>,
     /// Lives as long as the handler waits.
     handler: Weak<()>,
 }
@@ -166,12 +168,14 @@ impl ClientSession {
             // An error means that the client has left.
             Box::new(move || drop(sender.send(result)))
         });
+        let (on_panic, panicked) = oneshot::channel();
         let presence = Arc::new(());
         let errand = Errand {
             subject: self.subject,
             own_task: self.own_task,
             operation,
             timing,
+            on_panic: Some(on_panic),
             handler: Arc::downgrade(&presence),
         };
         self.scheduler.send(errand).await?;
@@ -179,6 +183,9 @@ impl ClientSession {
             Ok(Ok(body)) => Ok(Json(body)),
             Ok(Err(refusal)) => Err(ApiError::from(refusal).into()),
             Err(_) => {
+                if let Ok(message) = panicked.await {
+                    return Err(ApiError::new(ErrorCode::Internal, message).into());
+                }
                 let message = "The scheduler of jobs is not available: it is failing over, \
                                and may have stored the change";
                 Err(ApiError::new(ErrorCode::Unavailable, message).into())

@@ -10,7 +10,7 @@ use api::jobs::{
 use api::scaling::IngressScaling;
 use protocol::TaskState;
 
-use crate::core::{Instance, Jobs, Wait};
+use crate::core::{Instance, Jobs, PanicSite, Wait};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 
@@ -24,6 +24,8 @@ pub(crate) enum Depth {
 }
 
 pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+    let _focus = jobs.focus_on(name);
+    jobs.panic_if_planted(name, PanicSite::View);
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
@@ -170,6 +172,7 @@ fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> O
 }
 
 pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
+    let _focus = jobs.focus_on(name);
     let version = jobs.current(name);
     let spec = &version.spec;
     let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());

@@ -32,7 +32,7 @@ use crate::storage::RecordStorage;
 use crate::time::parse_time;
 
 /// Time for which the scheduler retains ended jobs.
-const HISTORY: Duration = Duration::from_secs(3600);
+pub(crate) const HISTORY: Duration = Duration::from_secs(3600);
 
 /// A scheduler with its store, a master that lists its agents every second, and agents.
 #[derive(Debug)]
@@ -351,7 +351,7 @@ impl ModelCluster {
         }
     }
 
-    fn persist(&mut self, changes: Vec<RecordChange>) {
+    pub(crate) fn persist(&mut self, changes: Vec<RecordChange>) {
         let mut next = Some(self.storage.write(changes));
         while let Some(transaction) = next {
             transaction.validate().unwrap();

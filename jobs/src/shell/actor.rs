@@ -14,7 +14,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::JobsConfig;
-use super::server::{JobsServer, ServerInput};
+use super::server::ServerInput;
+use super::supervisor::SupervisedServer;
 use crate::core::{DiskCall, Input, Jobs, Notification, Output, RecordChange};
 use crate::delivery::Courier;
 
@@ -46,7 +47,7 @@ impl ClusterInterest {
 pub(super) fn spawn(
     node: &Node,
     config: JobsConfig,
-    server: JobsServer,
+    server: SupervisedServer,
     chores: mpsc::Sender<Chore>,
     interest: watch::Sender<ClusterInterest>,
 ) -> Result<ShellHandle<ServerInput>, SpawnError> {
@@ -114,7 +115,7 @@ impl MasterEdge {
     }
 }
 
-impl Edge<JobsServer> for MasterEdge {
+impl Edge<SupervisedServer> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<ServerInput>) {
         self.shell = Some(shell.clone());
     }
@@ -151,14 +152,15 @@ impl Edge<JobsServer> for MasterEdge {
         None
     }
 
-    fn after(&mut self, server: &JobsServer, _: Time) {
+    fn after(&mut self, server: &SupervisedServer, _: Time) {
+        let Some(server) = server.server() else { return };
         let current = ClusterInterest::of(&server.jobs);
         if *self.interest.borrow() != current {
             self.interest.send_replace(current);
         }
     }
 
-    fn stopped(&mut self, _: &JobsServer) {
+    fn stopped(&mut self, _: &SupervisedServer) {
         self.disk_calls.abort_all();
         if let Some(driver) = &self.driver {
             driver.stop(true);

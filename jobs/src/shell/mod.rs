@@ -1,8 +1,8 @@
 //! Runs the scheduler on a node.
 //!
 //! A *term* loads the records, starts the machine, and writes its changes. It ends when a write fails,
-//! because the store may then differ from the machine; the next term starts from the store. A scheduler
-//! without jobs writes nothing and has no framework.
+//! because the store may then differ from the machine; the next term starts from the store. A panic ends
+//! a term too: see `supervisor`. A scheduler without jobs writes nothing and has no framework.
 
 mod actor;
 mod certificates;
@@ -10,6 +10,7 @@ mod controller;
 mod logins;
 mod requests;
 mod server;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 
@@ -25,15 +26,16 @@ use libactor::login::Token;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
 use scheduler_driver::StateStore;
-use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::task::JoinError;
 
 pub use logins::{JobLoginError, JobLogins};
 pub use requests::RouteActor;
 
 use self::actor::{Chore, ClusterInterest};
 use self::server::{JobsServer, ServerInput};
-use crate::core::{Input, Jobs, MasterContact, SecretIndex};
+use self::supervisor::{SupervisedServer, TermSupervisor};
+use crate::core::{Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
 use crate::http::AdapterFactory;
 use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{PREFIX, RecordStorage};
@@ -83,6 +85,9 @@ enum TermError {
     ActorEnded,
     #[error("the operating system provides no random numbers")]
     NoRandomness,
+    // Every client sees this text, so it must not describe the job.
+    #[error("it is restarting after an internal error")]
+    Panic(SchedulerPanic),
 }
 
 impl From<StoreError> for TermError {
@@ -227,57 +232,87 @@ impl JobsService {
         &self,
         mut changes: impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
     ) -> Infallible {
+        let mut supervisor = TermSupervisor::from_environment();
+        let restarts = self.node.metrics().counter("jobs/restarts_after_panic");
         let mut previous = String::new();
         loop {
-            let Err(error) = self.term(&mut changes).await;
+            let Err(error) = self.term(&mut changes, &mut supervisor).await;
             let reason = error.to_string();
-            if reason != previous {
+            let mut delay = RETRY_INTERVAL;
+            if let TermError::Panic(panic) = error {
+                let job = panic.job.as_ref().map(|name| name.as_str());
+                tracing::error!(job, error = panic.message, "scheduler of jobs panicked; starting it again");
+                restarts.increment();
+                delay = supervisor.record(panic);
+            } else if reason != previous {
                 tracing::warn!(reason, "scheduler of jobs stopped; starting it again");
             }
             previous.clone_from(&reason);
             self.destination.send_replace(Destination::Nowhere(reason));
-            self.node.clock().sleep(RETRY_INTERVAL).await;
+            self.node.clock().sleep(delay).await;
         }
+    }
+
+    /// Loads the records, stores the mark of the last panic, and creates a machine.
+    async fn recover(
+        &self,
+        store: &StateStore,
+        supervisor: &mut TermSupervisor,
+    ) -> Result<(RecordStorage, Jobs), TermError> {
+        let entries = store.list(PREFIX).await?.entries;
+        let now = self.node.clock().now();
+        let (mut storage, mut tables) = supervisor.prepare(now, || RecordStorage::load(entries)).await?;
+        // The new machine may panic for another job before its first write.
+        let marks = supervisor.mark_job(&mut tables);
+        if !marks.is_empty() {
+            write(store, &mut storage, marks).await?;
+        }
+        supervisor.confirm_marks();
+        let config = self.config.clone();
+        let secrets = self.secrets.borrow().clone();
+        let focus = supervisor.focus.clone();
+        let recover = move || {
+            let mut jobs = Jobs::recover_with(tables, config.history, driver::seed(), now, focus);
+            jobs.set_share_settings(config.shares);
+            jobs.set_cluster_range(config.cluster_range);
+            jobs.set_secrets(secrets);
+            jobs.set_default_partition(config.default_partition);
+            jobs.set_disk_profiles(config.disk_profiles);
+            jobs
+        };
+        let mut jobs = supervisor.prepare(now, recover).await?;
+        jobs.recent_panics = supervisor.recent.clone();
+        Ok((storage, jobs))
     }
 
     async fn term(
         &self,
         changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
+        supervisor: &mut TermSupervisor,
     ) -> Result<Infallible, TermError> {
         let store = StateStore::on_node(&self.node, &self.config.masters)
             .map_err(|error| TermError::Masters(error.into()))?;
-        let entries = store.list(PREFIX).await?.entries;
-        let history = self.config.history;
-        let now = self.node.clock().now();
-        // This takes seconds with many jobs. On the node's thread, it would block the messages of Raft, so that
-        // each new leader would lose its term at once.
-        let load = move || {
-            let (storage, tables) = RecordStorage::load(entries);
-            (storage, Jobs::recover(tables, history, driver::seed(), now))
-        };
-        let (storage, mut jobs) = spawn_blocking(load).await?;
+        let (storage, mut jobs) = self.recover(&store, supervisor).await?;
         let mut contacts = self.contact.subscribe();
         jobs.issuer.contact = contacts.borrow().clone();
         jobs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
-        jobs.set_share_settings(self.config.shares);
-        jobs.set_cluster_range(self.config.cluster_range);
-        jobs.set_secrets(self.secrets.borrow().clone());
-        jobs.set_default_partition(self.config.default_partition.clone());
-        jobs.set_disk_profiles(self.config.disk_profiles.clone());
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
         let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };
         let ClusterChanges { cursor, update } = changes(query).await.ok_or(TermError::UnknownCluster)?;
         let now = self.node.clock().now();
+        let mut policies = self.config.policy.subscribe();
+        let config = self.config.clone();
+        let address = self.node.address();
         let learn_cluster = move || {
             jobs.handle(now, Input::Cluster(update), &mut Vec::new());
-            jobs
+            JobsServer::new(jobs, &config, address)
         };
-        let jobs = spawn_blocking(learn_cluster).await?;
+        let server = supervisor.prepare(now, learn_cluster).await?;
         let (chores, queue) = mpsc::channel(MAX_CHORES);
-        let (interest, interests) = watch::channel(ClusterInterest::of(&jobs));
-        let mut policies = self.config.policy.subscribe();
-        let server = JobsServer::new(jobs, &self.config, self.node.address());
+        let (interest, interests) = watch::channel(ClusterInterest::of(&server.jobs));
         let holders = server.holders.clone();
+        let (on_panic, mut panicked) = oneshot::channel();
+        let server = SupervisedServer::new(server, on_panic);
         let shell = actor::spawn(&self.node, self.config.clone(), server, chores, interest)?;
         let guard = TermGuard { shell, logins: self.logins() };
         self.logins.set_index(Some(holders));
@@ -295,14 +330,17 @@ impl JobsService {
                 guard.shell.feed(input).await.map_err(|_| TermError::ActorEnded)?;
             }
         };
-        tokio::select! {
+        let ended = tokio::select! {
+            panic = &mut panicked => return Err(panic.map_or(TermError::ActorEnded, TermError::Panic)),
             ended = self.follow_cluster(changes, cursor, interests, &guard.shell) => ended,
             ended = follow_policy => ended,
             ended = follow_contact => ended,
             ended = self.follow_secrets(&guard.shell) => ended,
             ended = self.manage_certificates(&guard.shell) => ended,
             ended = do_chores(queue, &store, storage, &guard.shell) => ended,
-        }
+        };
+        // Another branch may have noticed the effects of a panic first.
+        panicked.try_recv().map_or(ended, |panic| Err(TermError::Panic(panic)))
     }
 
     /// Passes the changes of the cluster to the machine, as often as it needs them and whenever a request does.
@@ -334,6 +372,18 @@ async fn feed(shell: &ShellHandle<ServerInput>, input: Input) -> Result<(), Term
     shell.feed(ServerInput::Core(input)).await.map_err(|_| TermError::ActorEnded)
 }
 
+async fn write(
+    store: &StateStore,
+    storage: &mut RecordStorage,
+    changes: Vec<RecordChange>,
+) -> Result<(), StoreError> {
+    let mut next = Some(storage.write(changes));
+    while let Some(transaction) = next {
+        next = storage.committed(store.commit(transaction).await?);
+    }
+    Ok(())
+}
+
 async fn do_chores(
     mut queue: mpsc::Receiver<Chore>,
     store: &StateStore,
@@ -346,10 +396,7 @@ async fn do_chores(
                 driver.start();
             }
             Chore::Write(changes) => {
-                let mut next = Some(storage.write(changes));
-                while let Some(transaction) = next {
-                    next = storage.committed(store.commit(transaction).await?);
-                }
+                write(store, &mut storage, changes).await?;
                 feed(shell, Input::Persisted { bytes: storage.bytes() }).await?;
             }
         }

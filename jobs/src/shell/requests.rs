@@ -12,6 +12,7 @@ use libactor::{Context, Install, Node, SpawnError};
 use tokio::sync::oneshot;
 
 use super::server::ServerInput;
+use super::supervisor::{client_error, contain_future};
 use super::{Destination, JobsService};
 use crate::delivery::SecretReader;
 use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
@@ -153,7 +154,12 @@ impl JobsService {
         let permits = if may_wait { &self.watches } else { &self.requests };
         let response = match permits.try_acquire(http::subject_of(&request)) {
             Some(_permit) => match self.pass_on(request).await {
-                Passed::Here(request) => return router::serve(routes, request).await,
+                Passed::Here(request) => match contain_future(router::serve(routes, request)).await {
+                    Ok(response) => return response,
+                    Err(panic) => {
+                        HttpResponse::text(StatusCode::INTERNAL_SERVER_ERROR, client_error(&panic.message))
+                    }
+                },
                 Passed::Answered(response) => response,
             },
             None => Unavailable::Overloaded.response(),

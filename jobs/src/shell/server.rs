@@ -5,14 +5,18 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use access::SharedPolicy;
-use libactor::http::{HttpRequest, HttpResponse};
+use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use libactor::panics::contain;
 use libactor::sync::lock;
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use crate::core::{CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output};
+use super::supervisor::client_error;
+use crate::core::{
+    CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
+};
 use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
 
 pub(super) enum ServerInput {
@@ -59,6 +63,8 @@ pub(super) struct JobsServer {
     /// Responses that wait until the state that they show is durable.
     responses: BTreeMap<RequestId, ErrandReply>,
     last_request: u64,
+    /// The panic after which this machine must be discarded.
+    pub(super) panic: Option<SchedulerPanic>,
 }
 
 impl JobsServer {
@@ -76,23 +82,59 @@ impl JobsServer {
             watchers: Vec::new(),
             responses: BTreeMap::new(),
             last_request: 0,
+            panic: None,
         }
     }
 
     /// Runs an errand, or lets it wait for a change of its job.
-    fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
+    fn attend(&mut self, mut errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
         if let Some(remaining) = errand.remaining_wait(&self.jobs, waited) {
             self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
-        let delivery = errand.run(self.jobs.at(now), &self.policy.current(), Some(self.courier.clone()));
+        let on_panic = errand.on_panic.take();
+        let run = |server: &mut Self| {
+            errand.run(&mut server.jobs, &server.policy.current(), Some(server.courier.clone()))
+        };
+        let delivery = match self.contain_request(now, run) {
+            Ok(delivery) => delivery,
+            Err(panic) => {
+                if let Some(client) = on_panic {
+                    // An error means that the client has left.
+                    drop(client.send(client_error(&panic.message)));
+                }
+                return;
+            }
+        };
         if responds_at_once {
             delivery();
         } else {
             self.deliver_when_durable(delivery, now, out);
         }
+    }
+
+    /// Runs a request. The machine survives its panic if no record has changed and no job must be set aside, so that
+    /// a client cannot restart the scheduler again and again with a query or with an invalid job.
+    fn contain_request<T>(
+        &mut self,
+        now: Time,
+        request: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, SchedulerPanic> {
+        let edits = self.jobs.at(now).tables().edits();
+        contain(|| request(self)).map_err(|panic| {
+            let panic = self.jobs.describe_panic(&panic, now);
+            let tables = self.jobs.tables();
+            let has_culprit = panic
+                .job
+                .as_ref()
+                .is_some_and(|name| tables.jobs.contains_key(name) && tables.can_set_aside(name));
+            if has_culprit || tables.edits() != edits {
+                self.panic = Some(panic.clone());
+            }
+            panic
+        })
     }
 
     fn deliver_when_durable(&mut self, delivery: ErrandReply, now: Time, out: &mut Vec<Output>) {
@@ -144,12 +186,22 @@ impl Machine for JobsServer {
                 self.attend(errand, now, now, out);
             }
             ServerInput::Adapted { adapter, request, client } => {
-                let policy = self.policy.current();
-                let mut caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));
-                caller.courier = Some(self.courier.clone());
-                let response = self.adapters[adapter].respond(caller, &request, self.address);
-                // An error means that the client has left.
-                self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out);
+                let respond = |server: &mut Self| {
+                    let policy = server.policy.current();
+                    let mut caller = Caller::new(&mut server.jobs, &policy, subject_of(&request));
+                    caller.courier = Some(server.courier.clone());
+                    server.adapters[adapter].respond(caller, &request, server.address)
+                };
+                // A failure to send means that the client has left.
+                match self.contain_request(now, respond) {
+                    Ok(response) => {
+                        self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out)
+                    }
+                    Err(panic) => {
+                        let text = client_error(&panic.message);
+                        drop(client.send(HttpResponse::text(StatusCode::INTERNAL_SERVER_ERROR, text)));
+                    }
+                }
             }
         }
         self.serve_clients(&out[earlier..]);
@@ -168,7 +220,7 @@ impl Machine for JobsServer {
         }
         self.jobs.tick(now, out);
         for WaitingWatch { errand, since, .. } in std::mem::take(&mut self.watchers) {
-            if !errand.is_abandoned() {
+            if self.panic.is_none() && !errand.is_abandoned() {
                 self.attend(errand, since, now, out);
             }
         }

@@ -11,9 +11,10 @@ use libactor::http::{HttpRequest, HttpResponse, Method};
 use libactor::{Identity, Machine, Node, NodeConfig, Time};
 
 use super::server::{JobsServer, ServerInput};
+use super::supervisor::{SupervisedServer, TermSupervisor};
 use super::{JobsConfig, JobsService};
-use crate::core::{Input, Jobs, Output, Submission, Tables};
-use crate::http::{self, Errand, Scheduler, SchedulerFuture};
+use crate::core::{Input, Jobs, Output, SchedulerPanic, Submission, Tables};
+use crate::http::{self, Caller, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
 use crate::limits::WATCH_COALESCING;
 use crate::model::request;
 
@@ -132,6 +133,52 @@ fn revision_of_another_term_counts_as_a_change() {
     let mut watch = fixture.watch("after=1-99999");
     fixture.advance(WATCH_COALESCING);
     assert!(watch.response().is_some());
+}
+
+/// Runs a request that panics after an action, and returns the status of its response.
+fn panic_in_request(server: &mut SupervisedServer, now: Time, action: fn(&mut Caller<'_>)) -> u16 {
+    let inbox = Arc::new(Inbox::default());
+    let session = ClientSession { scheduler: inbox.clone(), subject: access::Subject::ADMIN, own_task: None };
+    let mut response = Box::pin(session.ask::<()>(Timing::default(), move |caller| {
+        action(caller);
+        panic!("planted")
+    }));
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(response.as_mut().poll(&mut context).is_pending());
+    server.handle(now, ServerInput::Native(inbox.0.lock().unwrap().pop().unwrap()), &mut Vec::new());
+    let Poll::Ready(Err(failure)) = response.as_mut().poll(&mut context) else { panic!("no error") };
+    axum::response::IntoResponse::into_response(failure).status().as_u16()
+}
+
+#[test]
+fn panic_in_a_request_ends_the_term_only_after_a_change_and_leaves_no_client_waiting() {
+    let mut fixture = Fixture::new();
+    let mut watch = fixture.watch_for_next_change();
+    let (on_panic, mut panicked) = tokio::sync::oneshot::channel();
+    let mut server = SupervisedServer::new(fixture.server, on_panic);
+    assert_eq!(panic_in_request(&mut server, fixture.now, |_| {}), 500);
+    assert!(panicked.try_recv().is_err());
+    assert_eq!(watch.response(), None);
+
+    assert_eq!(panic_in_request(&mut server, fixture.now, |caller| caller.jobs.stop(&"sim".into())), 500);
+    assert_eq!(panicked.try_recv().unwrap().message, "planted");
+    let response = watch.0.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert_eq!(response.map(|response| response.status_and_text().0 == 503), Poll::Ready(true));
+    let mut out = Vec::new();
+    server.tick(fixture.now, &mut out);
+    assert!(out.is_empty(), "the interrupted change must not be stored");
+}
+
+#[test]
+fn panics_without_a_job_delay_the_next_term_more_and_more() {
+    let mut supervisor = TermSupervisor::default();
+    let mut delay_at = |seconds| {
+        let at = Time::default() + Duration::from_secs(seconds);
+        supervisor.record(SchedulerPanic { message: String::new(), at, job: None, version: None }).as_millis()
+    };
+    assert_eq!([1, 2, 3].map(&mut delay_at), [100, 200, 400]);
+    assert_eq!((1..20).map(|round| delay_at(31 * round)).max(), Some(30_000));
+    assert_eq!(delay_at(1000), 100);
 }
 
 async fn standby() -> (Node, Arc<JobsService>) {

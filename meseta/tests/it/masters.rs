@@ -1,6 +1,7 @@
 //! `meseta masters`, with several masters as processes.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
@@ -30,6 +31,7 @@ pub(crate) struct Masters {
     directory: tempfile::TempDir,
     ports: Vec<ReservedPort>,
     processes: Vec<Option<Meseta>>,
+    program: fn() -> Command,
 }
 
 impl Masters {
@@ -40,9 +42,14 @@ impl Masters {
 
     /// Starts three masters, each with the further flags for its ID.
     pub(crate) fn start_with(flags: impl Fn(usize) -> Vec<String>) -> Self {
+        Self::start_as(|| Command::new(env!("CARGO_BIN_EXE_meseta")), flags)
+    }
+
+    /// As [`Self::start_with`], with another program or environment.
+    pub(crate) fn start_as(program: fn() -> Command, flags: impl Fn(usize) -> Vec<String>) -> Self {
         let ports = (0..4).map(|_| ReservedPort::new()).collect();
         let directory = tempfile::tempdir().unwrap();
-        let mut masters = Self { directory, ports, processes: (0..4).map(|_| None).collect() };
+        let mut masters = Self { directory, ports, program, processes: (0..4).map(|_| None).collect() };
         let peers = masters.peers();
         for id in 1..=3 {
             let more = flags(id);
@@ -81,7 +88,7 @@ impl Masters {
         let port = format!("--port={}", self.ports[id - 1].number());
         let work_dir = self.work_dir(id);
         let common = ["master", &own_id, &port, &work_dir, "--ip=127.0.0.1", "--election_timeout=1secs"];
-        self.processes[id - 1] = Some(Meseta::start(&[&common, flags].concat()));
+        self.processes[id - 1] = Some(Meseta::start_as((self.program)(), &[&common, flags].concat(), &[]));
     }
 
     pub(crate) fn process(&mut self, id: usize) -> &mut Meseta {

@@ -143,6 +143,7 @@ impl Jobs {
 
     /// Compares the load of a service with its targets, and schedules the next comparison.
     pub(super) fn autoscale(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         let Some(mut scaler) = self.autoscalers.remove(name) else { return };
         let Some(size) = self.scaled_size(name) else { return };
         let version = self.current(name).clone();

@@ -67,6 +67,7 @@ impl Jobs {
 
     /// Reviews a service again, and repeats the orders without an answer.
     pub(in crate::core) fn retry_inputs(&mut self, name: JobId) {
+        let _focus = self.focus_on(&name);
         if let Some(watch) = self.configuration.watches.get_mut(&name) {
             watch.rewrite.ordered.clear();
         }

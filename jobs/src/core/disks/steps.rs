@@ -92,6 +92,7 @@ impl Jobs {
     /// Starts the next step of each disk that may need one.
     pub(in crate::core) fn advance_disks(&mut self) {
         while let Some(key) = self.disks.due.pop_first() {
+            let _focus = self.users_of(&key).first().map(|job| self.focus_on(job));
             self.cancel_useless_launch(&key);
             let exists = self.tables.disks.contains_key(&key) || self.disks.launches.contains_key(&key);
             if !exists || self.disks.paused.contains(&key) {

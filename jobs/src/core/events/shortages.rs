@@ -26,6 +26,7 @@ impl Jobs {
     }
 
     pub(in crate::core) fn track_shortage(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         if self.find_current(name).is_none_or(|version| version.spec.kind() != JobKind::Service) {
             return;
         }

@@ -162,6 +162,7 @@ impl Jobs {
 
     /// Books an active task, in place of its previous booking.
     pub(in crate::core) fn book_task(&mut self, key: &TaskKey) {
+        let _focus = self.focus_on(&key.job);
         let task = &self.tables.tasks[key];
         let version = self.version(&key.job, task.version);
         let holder = BookingKey::Task(key.clone());

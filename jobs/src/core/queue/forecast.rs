@@ -190,6 +190,7 @@ impl<'a> Forecaster<'a> {
             return known.clone();
         }
         let jobs = self.jobs;
+        let _focus = jobs.focus_on(demand.name());
         let shape = demand.shape();
         let placer = Placer::new(jobs, demand.version(), jobs.tasks(demand.name()));
         let search = HostSearch::new(jobs, demand, &placer);

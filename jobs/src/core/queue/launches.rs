@@ -17,7 +17,7 @@ use crate::core::batch::retry_key;
 use crate::core::named_volumes::named_keys;
 use crate::core::records::{Reserver, VolumeClaim};
 use crate::core::review::{Wanted, free_positions};
-use crate::core::{Instance, JobVersion, Jobs, Output, TaskKey, VersionKey, VolumeKey};
+use crate::core::{Instance, JobVersion, Jobs, Output, PanicSite, TaskKey, VersionKey, VolumeKey};
 use crate::launch::{TaskContext, whole_units};
 use crate::limits::{MAX_CONFLICT_PAUSE, MAX_LISTED_PEERS, MIN_CONFLICT_PAUSE};
 
@@ -76,6 +76,7 @@ impl Jobs {
 
     /// Records one task or all members of a gang, and sends them to the master in one call.
     pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) {
+        self.panic_if_planted(&version.spec.name, PanicSite::Launch);
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
             .nodes

@@ -225,6 +225,7 @@ impl Jobs {
 
     /// Reports whether a job may start or get a reservation in this pass.
     fn takes_turn(&self, demand: &Demand) -> bool {
+        let _focus = self.focus_on(demand.name());
         self.subscription.roles.contains_key(&demand.standing().role)
             && !self.pause_of(demand).is_some_and(ConflictPause::is_lasting)
             && self.queue.plan.of(demand.name()).is_none()
@@ -247,6 +248,7 @@ impl Jobs {
 
     /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
     fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
+        let _focus = self.focus_on(demand.name());
         let name = demand.name();
         if self.known_outlook(demand) == Some(false) || self.pause_of(demand).is_some() {
             return false;
@@ -290,6 +292,7 @@ impl Jobs {
     /// Keeps agents and parts of limits for a job that cannot start, if it is one of the first such jobs, and preempts
     /// tasks for it. Returns whether the job's own limits would let it start now.
     fn plan_start(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) -> bool {
+        let _focus = self.focus_on(demand.name());
         let name = demand.name();
         let allowances = self.allowances(&demand.group);
         let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();

@@ -138,7 +138,7 @@ impl Jobs {
         let ends: BTreeMap<_, _> =
             self.recovery.ends(name).iter().map(|end| (end.suffix(), *end.entry)).collect();
         for key in keys {
-            let Some(mut task) = self.tables.tasks.remove(&key) else { continue };
+            let Some(mut task) = self.remove_task(&key) else { continue };
             let end = ends.get(suffix_of(&task));
             (task.state, task.exit_status) = match end.map(|end| end.result) {
                 Some(WorkResult::Succeeded) => (TaskState::Finished, Some(0)),
@@ -153,8 +153,6 @@ impl Jobs {
             task.ready_since = None;
             task.ended_at = Some(self.now);
             task.revision = self.revisions.advance();
-            self.task_keys.remove(&task.id);
-            self.unbook_task(&key);
             self.held
                 .push(Output::Notify(JobEvent::Task(self.version(name, task.version).clone(), task.clone())));
             self.retire_member(&key, &task);

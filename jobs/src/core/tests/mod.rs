@@ -24,6 +24,7 @@ mod ingress;
 mod lifecycle;
 mod named_volumes;
 mod network;
+mod panics;
 mod placement;
 mod pods;
 mod queue;

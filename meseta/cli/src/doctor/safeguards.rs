@@ -131,8 +131,8 @@ fn check_records(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), Clien
     let jobs = unless_absent(client.list_jobs())?.unwrap_or_default();
     for job in jobs.iter().filter(|job| job.waiting == Some(WaitReason::Unreadable)) {
         diagnosis.about(Topic::Versions, &format!("job {}", job.name)).fail(
-            "the leader cannot read its records",
-            "A newer version may have written them. 'meseta status JOB' has the reason: see docs/upgrades.md.",
+            "the leader cannot read its records, or has set it aside after an internal error",
+            "'meseta status JOB' has the reason: see docs/upgrades.md and docs/faults.md.",
         );
     }
     Ok(())

@@ -11,6 +11,7 @@ mod ingress;
 mod job_files;
 mod lost_masters;
 mod numbers;
+mod panics;
 mod prometheus;
 mod restored;
 mod services;

@@ -477,7 +477,7 @@ pub enum WaitReason {
     FrameworkRejected,
     /// The job uses the account of a submitter who has left its team.
     SubmitterLeft,
-    /// A stored record of the job cannot be read, so the scheduler leaves the job as it is.
+    /// A stored record of the job cannot be read, or the job has caused a panic, so the scheduler leaves the job as it is.
     Unreadable,
     /// The job needs resources. A long list does not inspect the agents for the exact reason.
     Resources,

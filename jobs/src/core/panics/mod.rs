@@ -1,0 +1,14 @@
+//! Jobs that have made the scheduler panic. `docs/internals/panics.md` has the design.
+//!
+//! ```text
+//!   panic ──► JobFocus names the job ──► the machine is discarded ──► PanicMark is stored ──► the job is frozen
+//! ```
+
+mod focus;
+mod marks;
+mod submitters;
+
+pub(crate) use focus::{JobFocus, PanicSite};
+pub use marks::PanicMark;
+pub(crate) use marks::SchedulerPanic;
+pub(crate) use submitters::RecentPanics;

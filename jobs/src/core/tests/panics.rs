@@ -1,0 +1,159 @@
+//! Jobs that make the scheduler panic.
+
+use std::time::Duration;
+
+use libactor::panics::contain;
+use protocol::TaskState;
+
+use super::*;
+use crate::core::{JobFocus, Jobs, RecentPanics, SchedulerPanic};
+use crate::limits::{MAX_SUBMITTER_PANICS, PANIC_MEMORY};
+use crate::model::HISTORY;
+use crate::storage::RecordStorage;
+
+/// A cluster whose scheduler has planted panics, and is restarted as the shell does it.
+struct SupervisedCluster {
+    cluster: ModelCluster,
+    recent: RecentPanics,
+    panics: usize,
+}
+
+fn faulty(site: &str) -> String {
+    format!("command='serve';env.FAULT='{site}'")
+}
+
+impl SupervisedCluster {
+    fn new(cluster: ModelCluster) -> Self {
+        let mut supervised = Self { cluster, recent: RecentPanics::default(), panics: 0 };
+        supervised.restart(None);
+        supervised
+    }
+
+    fn restart(&mut self, panic: Option<SchedulerPanic>) {
+        let cluster = &mut self.cluster;
+        cluster.now = cluster.now + Duration::from_secs(1);
+        let (storage, mut tables) = RecordStorage::load(cluster.store.values().cloned().collect());
+        cluster.storage = storage;
+        if let Some(panic) = panic {
+            self.panics += 1;
+            assert!(panic.message.starts_with("planted") && self.panics < 10, "{panic:?}");
+            self.recent.record(&panic, &tables);
+            cluster.persist(tables.mark_job(&panic));
+        }
+        cluster.inputs.clear();
+        let now = cluster.now;
+        let focus = JobFocus::new(Some("FAULT".to_owned()));
+        match contain(|| Jobs::recover_with(tables, HISTORY, now.as_nanos(), now, focus.clone())) {
+            Ok(jobs) => cluster.jobs = jobs,
+            Err(panic) => return self.restart(Some(SchedulerPanic::new(&panic, &focus, now))),
+        }
+        cluster.jobs.recent_panics = self.recent.clone();
+        self.attempt(|_| {});
+    }
+
+    /// Runs an action, and lets time pass. Returns whether the scheduler has survived that.
+    fn attempt(&mut self, action: impl FnOnce(&mut ModelCluster)) -> bool {
+        let result = contain(|| {
+            action(&mut self.cluster);
+            self.cluster.run(10);
+        });
+        let Err(panic) = result else { return true };
+        self.restart(Some(self.cluster.jobs.describe_panic(&panic, self.cluster.now)));
+        false
+    }
+}
+
+#[test]
+fn faulty_job_keeps_its_task_and_can_be_removed_while_others_continue() {
+    for site in ["load", "review", "stop"] {
+        let mut cluster = ModelCluster::new(1);
+        cluster.submit("web", "service", "command='web'", 5);
+        cluster.submit("bad", "service", &faulty(site), 5);
+        let running = cluster.running_ids();
+        let mut supervised = SupervisedCluster::new(cluster);
+        if site == "stop" {
+            assert!(!supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
+        }
+        let panics = supervised.panics;
+        supervised.restart(None);
+        assert_eq!(supervised.panics, panics, "the mark must survive a failover");
+        let cluster = &mut supervised.cluster;
+        cluster.assert_explains("bad", &format!("internal error of the scheduler: planted panic: {site}"));
+        cluster.submit("other", "batch", "command='exit 0'", 5);
+        assert_eq!(cluster.result("other"), Some(JobResult::Succeeded), "{site}");
+        assert_eq!(cluster.running_ids(), running, "{site}");
+
+        while !supervised.attempt(|cluster| cluster.jobs.remove(&id("bad"))) {}
+        let cluster = &mut supervised.cluster;
+        assert_eq!(cluster.census(command), "web", "{site}");
+        assert_eq!(cluster.store.keys().find(|key| key.contains("/bad")), None, "{site}");
+        cluster.fail_over();
+    }
+}
+
+#[test]
+fn corrected_job_replaces_one_that_is_set_aside() {
+    for site in ["load", "review"] {
+        let mut cluster = ModelCluster::new(1);
+        cluster.submit("bad", "service", &faulty(site), 5);
+        let cluster = &mut SupervisedCluster::new(cluster).cluster;
+        cluster.submit("bad", "service", "command='fixed'", 30);
+        cluster.fail_over();
+        assert_eq!(cluster.census(command), "fixed", "{site}");
+    }
+}
+
+#[test]
+fn repeated_status_update_stops_causing_panics() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("bad", "service", &(faulty("end") + ";instances=2"), 5);
+    let (task_id, _) = cluster.running.pop_first().unwrap();
+    let end = protocol::TaskStatus::new(task_id, TaskState::Failed, protocol::Source::Executor);
+    let mut supervised = SupervisedCluster::new(cluster);
+    while !supervised.attempt(|cluster| cluster.notify(Callback::Update(end.clone()))) {}
+    assert_eq!(supervised.panics, 2);
+    assert_eq!(supervised.cluster.jobs.tasks(&id("bad")).filter(|task| task.is_serving()).count(), 1);
+    assert!(supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
+    assert_eq!(supervised.cluster.result("bad"), Some(JobResult::Stopped));
+}
+
+#[test]
+fn submission_that_panics_before_it_is_stored_is_rejected_when_it_is_repeated() {
+    let mut supervised = SupervisedCluster::new(ModelCluster::new(1));
+    assert!(!supervised.attempt(|cluster| cluster.submit("bad", "batch", &faulty("review"), 1)));
+    let refusal = supervised.cluster.try_submit("bad", "batch", &faulty("review")).unwrap_err();
+    assert!(refusal.to_string().contains("planted panic"), "{refusal}");
+    supervised.cluster.submit("bad", "batch", "command='exit 0'", 5);
+    assert_eq!(supervised.cluster.result("bad"), Some(JobResult::Succeeded));
+}
+
+#[test]
+fn schedule_is_set_aside_with_its_faulty_run() {
+    let mut supervised = SupervisedCluster::new(ModelCluster::new(1));
+    let file = faulty("launch") + ";schedule.cron='* * * * *'";
+    assert!(!supervised.attempt(|cluster| cluster.submit("bad", "scheduled", &file, 100)));
+    supervised.cluster.run(200);
+    supervised.cluster.assert_explains("bad", "set aside");
+}
+
+#[test]
+fn submitter_of_many_faulty_jobs_is_suspended_for_a_while() {
+    let of_bob = |name: &str, lines: &str| {
+        vec![Submission { principal: Some("bob".to_owned()), ..submission(name, "batch", lines) }]
+    };
+    let mut cluster = ModelCluster::new(1);
+    let agents = std::mem::take(&mut cluster.agents);
+    for number in 0..5 {
+        cluster.jobs.submit(of_bob(&format!("bad{number}"), &faulty("launch"))).unwrap();
+    }
+    cluster.run(1);
+    cluster.agents = agents;
+    let mut supervised = SupervisedCluster::new(cluster);
+    assert_eq!(supervised.panics, MAX_SUBMITTER_PANICS);
+    let cluster = &mut supervised.cluster;
+    cluster.assert_explains("bad4", "must wait until");
+    assert!(cluster.jobs.submit(of_bob("next", "command='x'")).is_err());
+    cluster.submit("other", "batch", "command='exit 0'", 5);
+    assert_eq!(cluster.result("other"), Some(JobResult::Succeeded));
+    assert!(!supervised.attempt(|cluster| cluster.run(PANIC_MEMORY.as_secs())));
+}
