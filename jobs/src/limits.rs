@@ -13,8 +13,6 @@ pub(crate) const MAX_JOBS: u64 = 100_000;
 pub(crate) const MAX_ROLES: usize = 900;
 /// Maximum number of these roles for one submitter in a team, other than the administrators.
 pub(crate) const MAX_OWN_ROLES: usize = 32;
-/// Number of kills after which a task of the previous release's frameworks is given up: two minutes.
-pub(crate) const MAX_RETIREMENT_KILLS: u32 = 24;
 /// Maximum number of writes and starts of a driver that wait for the node's thread.
 pub(crate) const MAX_CHORES: usize = 16;
 /// Size of the history of the team `default` above which the oldest part is removed early, in bytes.

@@ -3,7 +3,6 @@
 use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
-use crate::version::HintSince;
 use crate::wire::v1::{self, container_info::Type};
 use crate::{Carried, Command, Label};
 
@@ -158,8 +157,8 @@ pub struct ImageCommand {
     #[serde(default)]
     pub stop_signal: Option<i32>,
     /// The program and the arguments of the image's `HEALTHCHECK`. Empty if the image has none.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub health_check: HintSince<73, Vec<String>>,
+    #[serde(default)]
+    pub health_check: Vec<String>,
 }
 
 impl ImageCommand {

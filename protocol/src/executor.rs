@@ -33,10 +33,8 @@ pub struct ExecutorInfo {
     pub labels: Vec<Label>,
     /// The type, container, discovery and source of the executor. [`ExecutorInfo::set_details`] sets fields with secrets.
     // Checkpoints of agents store the name of the field.
-    #[serde(rename = "unread")]
     pub details: Option<Carried<wire::v1::ExecutorInfo>>,
     /// The values of the secrets in `details`.
-    #[serde(default, rename = "unread_secrets")]
     pub details_secrets: CarriedSecrets,
 }
 

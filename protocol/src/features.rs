@@ -27,7 +27,7 @@ pub enum HostFeature {
 /// Lowest port on which Linux lets every process listen by default.
 pub const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-/// The features that an agent is known to lack. Empty for agents of Mesos and of release 0.2.0.
+/// The features that an agent is known to lack. Empty for agents of Mesos.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MissingFeatures(u32);

@@ -36,7 +36,7 @@ pub enum SessionTool {
 }
 
 impl SessionTool {
-    /// Returns the command that requests the tool. Older agents report that its program does not exist.
+    /// Returns the command that requests the tool. Agents of Mesos report that its program does not exist.
     pub fn to_command(&self) -> CommandInfo {
         let (name, mut words) = match self {
             Self::Shell(arguments) => ("meseta:shell", arguments.clone()),

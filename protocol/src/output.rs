@@ -186,7 +186,7 @@ pub enum OutputState {
     Complete,
     /// The process that stores the output has ended too early, so that the last output may be missing.
     Interrupted,
-    /// The task writes directly to files: its agent belongs to Apache Mesos, or to an older version of Meseta.
+    /// The task writes directly to files: its agent belongs to Apache Mesos.
     Unrecorded,
 }
 

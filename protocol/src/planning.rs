@@ -105,9 +105,11 @@ pub struct Capacity {
     pub address: String,
     /// The newest protocol version that the agent understands.
     pub protocol: u32,
+    /// The program that the agent runs.
+    pub program: crate::version::AgentProgram,
     /// The features that the agent's host or flags rule out.
     pub missing_features: MissingFeatures,
-    /// The agent's GPUs by model. An older agent reports none.
+    /// The agent's GPUs by model. An agent of Mesos reports none.
     pub gpus: Vec<GpuStock>,
     /// Present if the agent can join the network `cluster`.
     pub network: Option<crate::directory::NetworkAbility>,
@@ -130,6 +132,7 @@ impl Capacity {
             info,
             address,
             protocol: crate::version::PROTOCOL,
+            program: crate::version::AgentProgram::Meseta,
             missing_features: MissingFeatures::default(),
             gpus: Vec::new(),
             network: None,

@@ -43,7 +43,6 @@ pub struct TaskStatus {
     pub exit_status: Option<i32>,
     /// The result of the task's check, the status of its container, and the resource limit that it exceeded.
     // Checkpoints of agents store the name of the field.
-    #[serde(rename = "unread")]
     pub details: Option<Carried<wire::v1::TaskStatus>>,
 }
 

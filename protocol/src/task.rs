@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Label;
 use crate::task_files::TaskFiles;
-use crate::version::Since;
 use crate::{
     AgentId, Carried, CarriedSecrets, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, MissingSecret,
     ResourceLimits, Resources, Role, TaskId, TaskStatus, Uuid, wire,
@@ -43,17 +42,14 @@ pub struct TaskInfo {
     pub allocated_to: Option<Role>,
     /// The container, checks, discovery and limits of the task. [`TaskInfo::set_details`] sets fields with secrets.
     // Checkpoints of agents store the name of the field.
-    #[serde(rename = "unread")]
     pub details: Option<Carried<wire::v1::TaskInfo>>,
     /// The values of the secrets in `details`.
-    #[serde(default, rename = "unread_secrets")]
     pub details_secrets: CarriedSecrets,
     /// An error that was found when the task was converted from Mesos's message. Such a task is rejected with this
     /// message.
     pub problem: Option<String>,
     /// The configuration files that a built-in executor writes before the command starts. Not in Mesos.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub files: Since<66, Option<Box<TaskFiles>>>,
+    pub files: Option<Box<TaskFiles>>,
 }
 
 impl TaskInfo {
@@ -80,7 +76,7 @@ impl TaskInfo {
             details: None,
             details_secrets: CarriedSecrets::default(),
             problem: None,
-            files: Since::default(),
+            files: None,
         }
     }
 
@@ -211,7 +207,6 @@ pub struct Task {
     pub kill_policy: Option<KillPolicy>,
     /// The container, health check, discovery and limits of the task.
     // Checkpoints of agents store the name of the field.
-    #[serde(rename = "unread")]
     pub details: Option<Carried<wire::v1::Task>>,
 }
 

@@ -12,7 +12,13 @@ const RELEASES: &str = "formats/releases";
 /// Upgrades a cluster from an earlier program to the present one, and back.
 pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {
     let program = match earlier {
-        [] => build(&baseline()?)?,
+        [] if has_release() => build(&baseline()?)?,
+        [] => {
+            println!(
+                "no release is recorded yet: this run tests the steps of an upgrade from HEAD, but no compatibility"
+            );
+            build("HEAD")?
+        }
         ["--program", path] => {
             Path::new(path).canonicalize().map_err(|error| TaskError::File { path: path.into(), error })?
         }
@@ -53,6 +59,11 @@ fn helper_test(package: &str, name: &str) -> Result<Command, TaskError> {
 
 fn git(arguments: &[&str]) -> Result<String, TaskError> {
     Ok(process::read(Command::new("git").args(arguments).current_dir(workspace()))?.trim().to_owned())
+}
+
+/// Reports whether any release is recorded.
+pub(crate) fn has_release() -> bool {
+    workspace().join(RELEASES).exists()
 }
 
 /// Returns the last commit that has written a release's file. Unlike a tag or a hash, this survives a rebase.

@@ -132,8 +132,8 @@ pub struct Executor {
     pub subscribed: bool,
     /// Whether it replaces a run that a previous agent process requested and that never subscribed.
     pub relaunched: bool,
-    /// Address at which it expects the agent. `None`: unknown, because an older version launched it.
-    pub agent_address: Option<SocketAddr>,
+    /// Address at which it expects the agent.
+    pub agent_address: SocketAddr,
     /// Tasks delivered to the executor for which it has sent no status update yet, in order. They are delivered again
     /// if the executor reconnects and does not know them.
     pub delivered: VecDeque<TaskOrGroup>,

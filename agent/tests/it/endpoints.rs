@@ -167,7 +167,7 @@ fn previous_run(boot_id: &str) -> OpenCheckpoint {
         sandbox: SANDBOX.into(),
         subscribed: true,
         relaunched: false,
-        agent_address: None,
+        agent_address: ([127, 0, 0, 1], 5051).into(),
         volumes: Default::default(),
     };
     let resources = "cpus:1".parse().unwrap();

@@ -12,9 +12,9 @@ mod sources;
 mod tracer;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use protocol::version::{OLDEST_PROTOCOL, PROTOCOL, RELEASE};
+use protocol::version::{BASELINE_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL, RELEASE};
 use schema::Release;
 
 fn directory() -> &'static Path {
@@ -48,6 +48,24 @@ fn explains(line: &str, addition: &str, release: &Release) -> bool {
     is_new && name == addition && !protection.is_empty()
 }
 
+/// Returns the files of the recorded releases. Their folder does not exist before the first release.
+fn release_files() -> Vec<PathBuf> {
+    match fs::read_dir(directory().join("releases")) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.unwrap().map(|entry| entry.unwrap().path()).collect(),
+    }
+}
+
+#[test]
+fn program_reads_and_rewrites_a_recording_of_its_own_formats() {
+    let present = program::record();
+    assert_no_problems(&present.problems);
+    let recording: Release = serde_json::from_str(&present.release.to_text()).unwrap();
+    let found = compare::compare(&recording, &present);
+    assert_no_problems(&Vec::from_iter(found.breaks));
+    assert_no_problems(&Vec::from_iter(found.additions));
+}
+
 #[test]
 fn formats_are_compatible_with_the_recorded_releases() {
     let present = program::record();
@@ -55,8 +73,7 @@ fn formats_are_compatible_with_the_recorded_releases() {
     let explanations = entries("additions.txt");
     let mut problems = Vec::new();
     let mut protocols = Vec::new();
-    for entry in fs::read_dir(directory().join("releases")).unwrap() {
-        let path = entry.unwrap().path();
+    for path in release_files() {
         let name = path.file_stem().unwrap().display();
         let release: Release = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         let found = compare::compare(&release, &present);
@@ -69,7 +86,17 @@ fn formats_are_compatible_with_the_recorded_releases() {
         protocols.push(release.protocol);
     }
     assert_no_problems(&problems);
-    assert!(protocols.contains(&OLDEST_PROTOCOL), "the oldest release that nodes accept must be recorded");
+    if protocols.is_empty() {
+        assert_eq!(
+            PROTOCOL, BASELINE_PROTOCOL,
+            "the protocol version rises only after a release is recorded"
+        );
+    } else {
+        assert!(
+            protocols.contains(&OLDEST_PROTOCOL),
+            "the oldest release that nodes accept must be recorded"
+        );
+    }
 }
 
 #[test]
@@ -87,5 +114,6 @@ fn record_the_formats_of_this_release() {
     assert_no_problems(&present.problems);
     assert_no_problems(&sources::unlisted(&present));
     assert_no_problems(&Vec::from_iter(compare::compare(&present.release, &present).breaks));
+    fs::create_dir_all(directory().join("releases")).unwrap();
     fs::write(directory().join(format!("releases/{RELEASE}.json")), present.release.to_text()).unwrap();
 }

@@ -17,7 +17,7 @@ use crate::model_master::ModelMaster;
 use crate::{Verdict, records};
 
 /// The first bytes of a node that listens at 127.0.0.1:1.
-const PREFACE: &[u8] = b"\x93lactor\n\x02\x00\x0b\x00127.0.0.1:1\0\0\0\0\0\0\0\0";
+const PREFACE: &[u8] = b"\x93lactor\n\x03\x00\x0b\x00127.0.0.1:1\0\0\0\0\0\0\0\0";
 /// Number of turns that the node gets before the client closes its side, which cancels unanswered requests.
 const TURNS: usize = 8;
 

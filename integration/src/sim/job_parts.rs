@@ -32,7 +32,7 @@ impl JobParts {
             return;
         }
         let selector = JobSelector {
-            number: *jobs.current(&name).job_number,
+            number: jobs.current(&name).job_number,
             indices: Some([(CANCELLED, CANCELLED)].into_iter().collect()),
         };
         let part = jobs.find_number(&selector).expect("the array must have the index");

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use api::job_file::{JobId, JobKind};
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
-use protocol::version::HintSince;
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, Statement, params};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
@@ -75,8 +74,7 @@ pub(crate) struct NumberedTask {
 pub(crate) struct RecordBatch {
     pub(crate) records: Vec<NumberedTask>,
     pub(crate) coverage: Coverage,
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) rows: HintSince<29, Vec<ArchivedRow>>,
+    pub(crate) rows: Vec<ArchivedRow>,
 }
 
 /// A place in the order of the records' ends.
@@ -185,7 +183,7 @@ impl Database {
             last = record.revision;
             batch.records.push(record);
         }
-        *batch.rows = self.rows_between(revision, batch.coverage.complete)?;
+        batch.rows = self.rows_between(revision, batch.coverage.complete)?;
         Ok(batch)
     }
 

@@ -25,7 +25,7 @@ pub(crate) fn adapt(spec: &mut JobSpec, origin: &JobOrigin) -> Result<(), SpecEr
         spec.docker.take_if(|_| has_plain_docker);
         for (port, number) in spec.ports.iter_mut().zip(FIRST_DYNAMIC_PORT..u16::MAX) {
             // Marathon's clients expect a host port for each port.
-            *port.on_host = true;
+            port.on_host = true;
             port.container_port = port.inner_number().or(Some(number));
         }
     }

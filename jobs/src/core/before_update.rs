@@ -63,7 +63,7 @@ impl Jobs {
     }
 
     fn preparing_run(&self, name: &JobId) -> Option<JobId> {
-        (*self.tables.jobs[name].preparing_run).map(|number| name.run(number.get()))
+        self.tables.jobs[name].preparing_run.map(|number| name.run(number.get()))
     }
 
     /// Stops the run for a replaced version if it has not started. A migration is not interrupted halfway.
@@ -88,7 +88,7 @@ impl Jobs {
         let next = self.next_version(Submission { spec, ..Submission::from(version) });
         self.install(vec![JobVersion { digests: version.digests.clone(), ..next }])?;
         let job = self.tables.jobs.edit(name);
-        *job.preparing_run = NonZeroU64::new(version.number);
+        job.preparing_run = NonZeroU64::new(version.number);
         if let Some(rollout) = &mut job.rollout {
             rollout.progress_at = self.now;
         }

@@ -307,7 +307,7 @@ impl Jobs {
             is_waiting: is_active_batch && job.tally.done.is_empty() && !self.tables.tasks.has_any(name),
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
-            number: *version.job_number,
+            number: version.job_number,
             namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
         };
         if self.catalog.entries.get(name) != Some(&entry) {

@@ -119,7 +119,7 @@ impl Jobs {
         let mut submission = Submission::from(&**target);
         if number.is_none()
             && !target.spec.single
-            && !*target.spec.every_agent
+            && !target.spec.every_agent
             && target.spec.autoscale.is_none()
         {
             // Nothing would wake a service that returns from its sleep to a fixed number.
@@ -172,7 +172,7 @@ impl Jobs {
         }
         let job = self.tables.jobs.edit(name);
         if job.is_overdue() {
-            *job.preparing_run = None;
+            job.preparing_run = None;
         }
         job.rollout = Some(Rollout { ready: 0, progress_at: self.now, promoted: true, failure: None });
         job.update_failure = None;

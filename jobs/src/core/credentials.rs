@@ -81,7 +81,7 @@ impl Jobs {
             }
             command.secrets.push(secret_variable(TOKEN_VARIABLE, &token.to_string()));
             let record = self.tables.tasks.edit(&self.task_keys[&task.task_id]);
-            *record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
+            record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
         }
     }
 

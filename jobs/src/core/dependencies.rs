@@ -229,7 +229,7 @@ impl Jobs {
             ));
         }
         self.explain_unmet_dependency(&self.current(name).spec).or_else(|| {
-            let number = *self.current(self.earlier_namesake(name)?).job_number;
+            let number = self.current(self.earlier_namesake(name)?).job_number;
             Some(Wait::new(
                 WaitReason::Dependency,
                 format!("waits for job {number}, which has the same title"),

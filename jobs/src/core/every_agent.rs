@@ -62,7 +62,7 @@ impl Jobs {
     /// Derives the posts of a job again. An agent retains its position, which carries its record of failures.
     pub(super) fn update_roster(&mut self, name: &JobId) {
         let previous = self.rosters.remove(name).unwrap_or_default();
-        if !*self.current(name).spec.every_agent || !self.is_active(name) {
+        if !self.current(name).spec.every_agent || !self.is_active(name) {
             return;
         }
         let version = self.version_for_posts(name).clone();

@@ -190,12 +190,6 @@ impl Jobs {
             let message = format!("the master rejects the job's framework: {error}");
             return Some(Wait::new(WaitReason::FrameworkRejected, message));
         }
-        if self.is_retiring() {
-            return Some(Wait::new(
-                WaitReason::Offer,
-                "waits until the tasks from before the upgrade have ended",
-            ));
-        }
         (self.subscription.lacks_roles && !self.subscription.roles.contains_key(role)).then(|| {
             let message = format!(
                 "waits for jobs in other roles: at most {MAX_OWN_ROLES} roles of one submitter, and {MAX_ROLES} in \

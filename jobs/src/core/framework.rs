@@ -42,8 +42,6 @@ pub(super) struct Subscription {
     pub(super) must_describe: bool,
     /// The time of the last attempt to destroy released volumes.
     pub(super) destroyed_at: Time,
-    /// Number of times that the tasks of a retired framework were killed.
-    pub(super) retirement_kills: u32,
     to_reconcile: Vec<ReconcileTask>,
 }
 
@@ -69,11 +67,10 @@ impl Jobs {
     /// Returns the description of the framework. It has no user and no principal, because each task names its own.
     pub(super) fn description(&self, id: &FrameworkId) -> FrameworkInfo {
         use Capability::{GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState};
-        let record = &self.tables.frameworks[id];
         FrameworkInfo {
             id: Some(id.clone()),
-            user: record.user.clone(),
-            principal: record.principal.clone(),
+            user: String::new(),
+            principal: None,
             roles: self.subscription.roles.keys().cloned().collect(),
             failover_timeout: FAILOVER_TIMEOUT,
             checkpoint: true,
@@ -98,9 +95,7 @@ impl Jobs {
         }
         if self.tables.frameworks.is_empty() && self.needs_framework() {
             let id = FrameworkId::from(format!("{NAME}-{:016x}", self.random.next_u64()));
-            self.tables
-                .frameworks
-                .insert(id, FrameworkRecord { is_shared: true, ..FrameworkRecord::default() });
+            self.tables.frameworks.insert(id, FrameworkRecord::default());
         }
         self.subscription.id = self.tables.frameworks.keys().next().cloned();
         self.subscribe();
@@ -126,7 +121,6 @@ impl Jobs {
                 subscription.error = None;
                 self.reset_rivalry();
                 self.reconcile_all();
-                self.kill_retired_tasks();
             }
             Callback::AgentLost(agent_id) => {
                 self.publish_about_agent(&agent_id, EventKind::AgentLost, "is unreachable, or was removed");
@@ -180,24 +174,22 @@ impl Jobs {
 
     /// Stops the running and the waiting jobs after an administrator has removed their framework.
     fn handle_teardown(&mut self) {
-        if !self.is_retiring() {
-            for name in self.waiting_jobs() {
-                self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
-            }
+        for name in self.waiting_jobs() {
+            self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
         }
-        self.remove_framework(REMOVED);
+        self.remove_framework();
     }
 
-    /// Removes the framework. Jobs with tasks in it are stopped for this reason: the tasks may still be running, and
+    /// Removes the framework. Jobs with tasks in it are stopped: the tasks may still be running, and
     /// nothing reports their end.
-    pub(super) fn remove_framework(&mut self, reason: &str) {
+    fn remove_framework(&mut self) {
         let Some(id) = std::mem::take(&mut self.subscription).id else { return };
         for key in self.tables.tasks.keys_where(|task| task.framework_id == id) {
-            self.decide(&key.job, JobResult::Stopped, reason.to_owned());
+            self.decide(&key.job, JobResult::Stopped, REMOVED.to_owned());
             let task = self.tables.tasks.edit(&key);
             task.state = TaskState::Gone;
             task.reason = None;
-            task.message = reason.to_owned();
+            task.message = REMOVED.to_owned();
             self.end_task(&key);
         }
         self.tables.frameworks.remove(&id);
@@ -209,7 +201,7 @@ impl Jobs {
     pub(super) fn sweep_framework(&mut self) {
         // After a recovery, the framework may have tasks without records.
         if self.subscription.connected && !self.needs_framework() && self.recovery.last.is_none() {
-            self.remove_framework(REMOVED);
+            self.remove_framework();
         }
         self.sweep_queue();
         self.sweep_address_followers();

@@ -173,9 +173,7 @@ impl TableLoader {
     fn substitute_framework(&mut self, id: FrameworkId) {
         tracing::warn!(framework_id = %id, "the record of the jobs' framework is unreadable or missing; using defaults");
         self.tables.unreadable.others += 1;
-        self.tables
-            .frameworks
-            .insert_in_memory(id, FrameworkRecord { is_shared: true, ..FrameworkRecord::default() });
+        self.tables.frameworks.insert_in_memory(id, FrameworkRecord::default());
     }
 
     fn substitute_tasks_and_volumes(&mut self) {

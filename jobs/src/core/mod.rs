@@ -30,7 +30,6 @@
 //! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
 //! | `queue` | the order of waiting jobs, the choice of agents, reservations and launches |
 //! | `recovery` | the hold after a restore, and the adoption of tasks and volumes |
-//! | `retirement` | the removal of the previous release's frameworks |
 //! | `volumes` | the creation and destruction of persistent volumes |
 //! | `inventory`, `volume_orders`, `borrowing` | the list of all volumes, their growth and removal, and their use by other jobs |
 //! | `disks` | network disks, which follow their instances |
@@ -87,7 +86,6 @@ mod queue;
 mod records;
 mod recovery;
 mod restarts;
-mod retirement;
 mod review;
 mod revisions;
 mod roles;
@@ -239,7 +237,6 @@ enum Alarm {
     Quarantine(protocol::AgentId),
     Reconcile,
     Subscribe,
-    Retire,
     Sweep,
 }
 
@@ -535,11 +532,9 @@ impl Machine for Jobs {
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => self.reconcile(),
                 Alarm::Subscribe => self.subscribe(),
-                Alarm::Retire => self.kill_retired_tasks(),
                 Alarm::Sweep => self.sweep(),
             }
         }
-        self.finish_retirement();
         self.review_stale();
         self.ensure_framework();
         self.update_roles();

@@ -1,8 +1,6 @@
 //! The numbers of jobs. A job gets the next one whenever it starts anew, and an array also those for all its tasks.
 //!
-//! The counter is a record of its own, so it survives the removal of all jobs, and the term of an older release.
-
-use std::sync::Arc;
+//! The counter is a record of its own, so it survives the removal of all jobs.
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use api::jobs::JobSelector;
@@ -11,7 +9,7 @@ use protocol::recovery::Epoch;
 use serde::{Deserialize, Serialize};
 
 use super::batch::only;
-use super::{JobVersion, Jobs, VersionKey};
+use super::{JobVersion, Jobs};
 use crate::limits::SKIPPED_NUMBERS;
 
 /// The key of the only counter.
@@ -71,24 +69,14 @@ impl Jobs {
 
     /// Gives a version the next numbers, unless it has one.
     pub(super) fn assign_number(&mut self, version: &mut JobVersion) {
-        if version.job_number.is_set() {
+        if version.job_number != 0 {
             return;
         }
         let previous = self.tables.numbers.get(&COUNTER).copied().unwrap_or_default();
         let skipped = if self.recovery.epoch > previous.epoch { SKIPPED_NUMBERS } else { 0 };
-        *version.job_number = self.last_number().saturating_add(skipped + 1);
+        version.job_number = self.last_number().saturating_add(skipped + 1);
         let epoch = previous.epoch.max(self.recovery.epoch);
         self.tables.numbers.insert(COUNTER, NumberCounter { last: version.last_number(), epoch });
-    }
-
-    /// Numbers an active job that a leader with an older release has created or changed.
-    pub(super) fn number_older_job(&mut self, name: &JobId) {
-        if self.current(name).job_number.is_set() || !self.is_active(name) {
-            return;
-        }
-        let mut version = JobVersion::clone(self.current(name));
-        self.assign_number(&mut version);
-        self.tables.versions.insert(VersionKey::new(name, version.number), Arc::new(version));
     }
 
     /// Returns the job or the array tasks with a number, if the scheduler still has that job.
@@ -113,7 +101,7 @@ impl Jobs {
             assert!(*number > last, "{name} has the number of another job's task");
             last = self.current(name).last_number();
         }
-        let numbered = self.tables.jobs.keys().filter(|name| self.current(name).job_number.is_set());
+        let numbered = self.tables.jobs.keys().filter(|name| self.current(name).job_number != 0);
         assert_eq!(numbered.count(), self.catalog.numbers().len(), "two jobs have the same number");
     }
 }

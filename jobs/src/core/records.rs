@@ -9,7 +9,6 @@ use api::job_file::{JobId, JobKind, JobSpec, Sparse};
 use api::jobs::JobRow;
 use api::usage::{EndedTask, JOB_OUTBOX, MeasuredUse, OUTBOX};
 use libactor::Time;
-use protocol::version::{HintSince, Since};
 use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Resources, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
@@ -136,7 +135,7 @@ tables! {
     receivers: Receiver(ReceiverKey => ReceiverRecord),
     /// The events that wait for their delivery.
     notices: Notice(NoticeKey => LoggedEvent),
-    /// The framework that launches the tasks, or those of the previous release.
+    /// The framework that launches the tasks.
     frameworks: Framework(FrameworkId => FrameworkRecord),
     /// The parts of the submitters' environments. Only launches may read them.
     environments: Environment(super::EnvironmentKey => api::jobs::SubmitterEnvironment),
@@ -178,12 +177,6 @@ tables! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FrameworkRecord {
-    /// Whether this is the framework of all jobs. The others are of the previous release, and are being retired.
-    pub is_shared: bool,
-    /// The principal of a retired framework.
-    pub principal: Option<String>,
-    /// The user of a retired framework.
-    pub user: String,
     /// The jobs whose tasks without a record are killed, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) thawed: Vec<super::unreadable::ThawedJob>,
@@ -223,16 +216,6 @@ impl JobOrigin {
             Self::Metronome(_) => "metronome",
         }
     }
-
-    /// Returns the oldest protocol version whose masters can read a job with this origin.
-    pub(super) fn required_protocol(&self) -> u32 {
-        match self {
-            Self::Native | Self::App(_) | Self::Pod(_) | Self::Chronos(_) => {
-                protocol::version::BASELINE_PROTOCOL
-            }
-            Self::Metronome(_) => 8,
-        }
-    }
 }
 
 /// A description of a job. Only its digests and an open size are added later.
@@ -262,20 +245,20 @@ pub struct JobVersion {
     #[serde(default, skip_serializing_if = "is_default")]
     pub sets_image_user: bool,
     /// The environment that the tasks inherit from the submitter.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub environment: HintSince<14, Option<Box<super::EnvironmentReference>>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub environment: Option<Box<super::EnvironmentReference>>,
     /// Whether the scheduler has yet to choose the CPUs and the memory that the job file leaves out.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub is_size_open: HintSince<15, bool>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_size_open: bool,
     /// The builds of the images, as far as tasks have reported them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,
     /// The length of the lease, if the job is attached to a client.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
-    /// The number of the job in the cluster, which all versions share until the job ends. Older releases assign none.
-    #[serde(default, rename = "job", skip_serializing_if = "HintSince::is_omitted")]
-    pub job_number: HintSince<26, u64>,
+    /// The number of the job in the cluster, which all versions share until the job ends. The short name saves memory.
+    #[serde(default, rename = "job", skip_serializing_if = "is_default")]
+    pub job_number: u64,
 }
 
 impl JobVersion {
@@ -325,7 +308,7 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) limit_delivery: Option<Box<LimitDelivery>>,
     /// Set as soon as it is decided. The remaining tasks are killed.
-    #[serde(rename = "result", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// The time at which the job had a result and no task.
     #[serde(skip_serializing_if = "is_default")]
@@ -339,8 +322,8 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub stable: Option<u64>,
     /// Services: the number of instances that the autoscaler has chosen.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub scaled_to: HintSince<71, Option<u32>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scaled_to: Option<u32>,
     /// Services: present until all instances of the current version are ready.
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
@@ -348,8 +331,8 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub update_failure: Option<String>,
     /// Services: the number of the run that precedes the tasks of the current version, once it exists.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) preparing_run: HintSince<46, Option<NonZeroU64>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) preparing_run: Option<NonZeroU64>,
     /// Delays after failures: by template and position for a service, and by element for a batch job.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub retries: BTreeMap<u64, Retry>,
@@ -363,11 +346,11 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub timetable: Sparse<Timetable>,
     /// The number of network disks that each position has released. It is part of the name of the next disk.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub disk_generations: Since<10, BTreeMap<u32, u64>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_generations: BTreeMap<u32, u64>,
     /// Services: the secrets and addresses that the tasks should have.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) inputs: HintSince<67, Option<Box<super::configuration::SeenInputs>>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) inputs: Option<Box<super::configuration::SeenInputs>>,
     /// Present if a recovery of the cluster concerns the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<Box<super::recovery::JobRecovery>>,
@@ -482,8 +465,8 @@ pub struct Retry {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentId>,
     /// Services: the use of the limit for restarts.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) limit: HintSince<47, super::restarts::RestartCount>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) limit: super::restarts::RestartCount,
 }
 
 /// A sign in a status update that the task is not at fault.
@@ -517,8 +500,8 @@ pub struct Tally {
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_started: bool,
     /// Batch jobs: the tasks that were ended for a reason outside of them.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) cut_short: HintSince<27, CutShort>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) cut_short: CutShort,
 }
 
 /// The tasks of a batch job that its final message mentions besides the failed ones.
@@ -624,8 +607,8 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub special_resources: Option<Resources>,
     /// The choice among the agent's GPUs, unless any unused ones will do.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub gpus: HintSince<36, Option<Box<protocol::gpus::GpuPlan>>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gpus: Option<Box<protocol::gpus::GpuPlan>>,
     /// The time at which the task was stopped for a more important job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preempted_at: Option<Time>,
@@ -642,8 +625,8 @@ pub struct Instance {
     #[serde(skip)]
     pub(super) idleness: Option<Box<super::idleness::TaskIdleness>>,
     /// The hash of the task's token, until the task ends.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) token_hash: HintSince<21, Option<Box<[u8; 32]>>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) token_hash: Option<Box<[u8; 32]>>,
     /// Since when the agent of an unreachable task is registered again.
     #[serde(skip)]
     pub(super) agent_returned_at: Option<Time>,
@@ -651,8 +634,8 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) final_report: Option<Box<FinalReport>>,
     /// The facts about the task's element, while the task is active.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) element: HintSince<28, Sparse<ElementNotes>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) element: Sparse<ElementNotes>,
     /// The number of the last change.
     #[serde(skip)]
     pub(super) revision: u64,
@@ -735,16 +718,16 @@ impl Instance {
             reason: None,
             agent_address: None,
             final_report: None,
-            element: HintSince::default(),
+            element: Sparse::default(),
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
             special_resources: None,
-            gpus: HintSince::default(),
+            gpus: None,
             preempted_at: None,
             fault_sign: None,
             fingerprint: None,
             record_key: None,
             idleness: None,
-            token_hash: HintSince::default(),
+            token_hash: None,
             agent_returned_at: None,
             revision: 0,
         }
@@ -766,7 +749,6 @@ pub struct VolumeClaim {
     /// The host name of that agent.
     pub host: String,
     /// The identity under which the volumes are reserved.
-    #[serde(alias = "tenant")]
     pub reserver: Reserver,
     /// Whether a task has used the volumes. They are never created again then.
     pub created: bool,

@@ -42,7 +42,7 @@ impl JobRecord {
     /// Lets the instances start again that have used up their restarts, or that a new policy would have restarted.
     pub(super) fn renew_restarts(&mut self, policy: &RestartPolicy) {
         self.retries.retain(|_, retry| match retry.limit.end {
-            Some(InstanceEnd::Finished) => *policy.on == RestartCondition::Failure,
+            Some(InstanceEnd::Finished) => policy.on == RestartCondition::Failure,
             Some(InstanceEnd::Exhausted) => false,
             None => true,
         });
@@ -53,7 +53,7 @@ impl Jobs {
     /// Counts the end of a service's task against its limit. Faults of the cluster do not count.
     pub(super) fn apply_restart_limit(&mut self, name: &JobId, task: &Instance) {
         let policy = self.current(name).spec.restart.clone();
-        let has_finished = *policy.on == RestartCondition::Failure
+        let has_finished = policy.on == RestartCondition::Failure
             && task.state == TaskState::Finished
             && task.kill_at.is_none()
             && !task.failed;
@@ -76,10 +76,10 @@ impl Jobs {
         }
         let has_expired = policy.window.iter().any(|window| retry.limit.since + window.0 <= self.now);
         if has_expired {
-            *retry.limit = RestartCount { since: self.now, ..RestartCount::default() };
+            retry.limit = RestartCount { since: self.now, ..RestartCount::default() };
         }
         retry.limit.failures = retry.limit.failures.saturating_add(1);
-        if Some(retry.limit.failures) > *policy.attempts {
+        if Some(retry.limit.failures) > policy.attempts {
             retry.limit.end = Some(InstanceEnd::Exhausted);
             retry.is_failing = true;
             retry.at = self.now;
@@ -107,7 +107,7 @@ impl Jobs {
     /// Describes the failure of a service with an instance that has used up its restarts.
     pub(super) fn describe_exhaustion(&self, name: &JobId) -> Option<String> {
         let version = self.current(name);
-        let attempts = (*version.spec.restart.attempts)?;
+        let attempts = version.spec.restart.attempts?;
         let position = self.ended_positions(name, version.template, InstanceEnd::Exhausted).pop_first()?;
         let mut ended = self.tables.ended.of(name).rev().map(|(_, task)| task);
         let last = ended.find(|task| task.failed && task.position == position);
@@ -124,7 +124,7 @@ impl Jobs {
 
     /// Ends a service of which no instance will start again. One on every agent continues, because agents can join.
     pub(super) fn conclude_service(&mut self, name: &JobId) {
-        if self.tables.tasks.has_any(name) || *self.current(name).spec.every_agent {
+        if self.tables.tasks.has_any(name) || self.current(name).spec.every_agent {
             return;
         }
         let ended =

@@ -92,7 +92,6 @@ impl Jobs {
     }
 
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
-        self.number_older_job(name);
         self.expire_lease(name);
         self.abandon_lost(name);
         self.bar_agents(name);

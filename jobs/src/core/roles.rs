@@ -67,7 +67,7 @@ impl Jobs {
 
     /// Chooses the roles of the framework. Returns whether they have changed.
     pub(super) fn choose_roles(&mut self) -> bool {
-        let mut uses = if self.is_retiring() { Vec::new() } else { self.role_uses() };
+        let mut uses = self.role_uses();
         let mut turns: BTreeMap<TeamName, usize> = BTreeMap::new();
         for one in &mut uses {
             let turn = turns.entry(one.owner.team.clone()).or_default();
@@ -102,7 +102,7 @@ impl Jobs {
 
     /// Sends the description of the framework, if the master lacks the present one.
     pub(super) fn update_roles(&mut self) {
-        if !self.subscription.connected || self.is_retiring() {
+        if !self.subscription.connected {
             return;
         }
         let Some(id) = self.subscription.id.clone() else { return };
@@ -122,7 +122,7 @@ impl Jobs {
 
     /// Revives the roles that compete with other frameworks, and suppresses the others.
     pub(super) fn request_offers(&mut self) {
-        if !self.subscription.connected || self.is_retiring() {
+        if !self.subscription.connected {
             return;
         }
         let contested = self.contested_roles();

@@ -60,8 +60,8 @@ impl Jobs {
         let partitions = self.partitions_of(spec);
         let directory = spec.cwd.as_ref().or(spec.queue.submit_dir.as_ref());
         JobRow {
-            number: *version.job_number,
-            job_number: *version.job_number,
+            number: version.job_number,
+            job_number: version.job_number,
             array_limit: spec.array.as_ref().and_then(|array| array.limit),
             name: Some(name.clone()),
             title: Some(spec.title_or_name().to_owned()),
@@ -85,7 +85,7 @@ impl Jobs {
 
     fn archive_rows(&mut self, name: &JobId, rows: Vec<JobRow>) {
         // The leader that can read a frozen job sees the ends of its tasks again.
-        if self.current(name).job_number.is_set() && !self.is_frozen(name) {
+        if self.current(name).job_number != 0 && !self.is_frozen(name) {
             self.tables.ended_rows.extend(rows);
         }
     }
@@ -128,7 +128,7 @@ impl Jobs {
 
     fn by_number(&self, dependency: &Dependency) -> String {
         let mut other =
-            JobSelector::from(self.find_current(&dependency.job).map_or(0, |other| *other.job_number));
+            JobSelector::from(self.find_current(&dependency.job).map_or(0, |other| other.job_number));
         if let DependencyScope::Indices(indices) = &dependency.scope {
             other.indices = Some(indices.clone());
         }

@@ -89,7 +89,7 @@ impl Jobs {
         if let Some(roster) = self.rosters.get(name) {
             return roster.len() as u32;
         }
-        (*self.tables.jobs[name].scaled_to).unwrap_or_else(|| self.current(name).spec.size())
+        self.tables.jobs[name].scaled_to.unwrap_or_else(|| self.current(name).spec.size())
     }
 
     /// Returns the last working version, if its tasks differ from those of the current one.
@@ -144,7 +144,7 @@ impl Jobs {
         self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.current(name).spec.is_exclusive()
             && !self.current(name).spec.is_bound()
-            && !*self.current(name).spec.every_agent
+            && !self.current(name).spec.every_agent
     }
 
     /// Returns the services that have instances on draining agents.

@@ -41,8 +41,8 @@ impl From<&JobVersion> for Submission {
             origin: version.origin.clone(),
             principal: version.principal.clone(),
             sets_image_user: version.sets_image_user,
-            environment: (*version.environment).clone(),
-            is_size_open: *version.is_size_open,
+            environment: version.environment.clone(),
+            is_size_open: version.is_size_open,
             lease: None,
         }
     }
@@ -136,7 +136,7 @@ impl Jobs {
         if submission.is_size_open && size.mem.is_default() {
             size.mem = old.spec.resources.mem.clone();
         }
-        submission.is_size_open &= *old.is_size_open;
+        submission.is_size_open &= old.is_size_open;
     }
 
     /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
@@ -159,11 +159,8 @@ impl Jobs {
 
     /// Rejects a job that a master of an older release could not read when it becomes the leader.
     fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
-        let Submission { spec, origin, .. } = submission;
-        if self.masters_protocol >= origin.required_protocol()
-            && (self.masters_protocol >= protocol::version::PROTOCOL
-                || self.masters_protocol >= spec.masters_protocol())
-        {
+        let spec = &submission.spec;
+        if protocol::version::understands(self.masters_protocol, spec) {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -312,8 +309,8 @@ impl Jobs {
             origin: submission.origin,
             principal: submission.principal,
             sets_image_user: submission.sets_image_user,
-            environment: submission.environment.into(),
-            is_size_open: submission.is_size_open.into(),
+            environment: submission.environment,
+            is_size_open: submission.is_size_open,
             digests,
         }
     }
@@ -387,7 +384,7 @@ impl Jobs {
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
-        *self.tables.jobs.edit(name).scaled_to = scaled_to;
+        self.tables.jobs.edit(name).scaled_to = scaled_to;
         self.start_autoscaler(name);
         self.update_claims(name);
         self.update_listing(name);
@@ -439,7 +436,7 @@ impl JobRecord {
         let is_scaled = running.is_some_and(|running| running.spec.size() != version.spec.size());
         let failure = unfinished.and_then(|rollout| rollout.failure).filter(|_| is_scaled);
         if has_new_tasks || (had_failed && failure.is_none()) {
-            *self.preparing_run = None;
+            self.preparing_run = None;
         }
         if failure.is_none() {
             self.renew_restarts(&version.spec.restart);

@@ -225,17 +225,16 @@ impl Jobs {
                     | Reason::AgentRemoved
             )
         );
-        let must_continue = is_service && *self.current(name).spec.restart.on == RestartCondition::Exit;
+        let must_continue = is_service && self.current(name).spec.restart.on == RestartCondition::Exit;
         let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
             || (must_continue && verdict.state == TaskState::Finished);
-        let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
-        task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
+        task.failed = is_failure && !was_moved && task.kill_at.is_none();
         let is_excused = task.failed && self.excuse_failure(name, &task, &verdict);
         task.failed &= !is_excused;
         task.launch_failed = task.is_failed_launch(self.now);
         task.ended_at = Some(self.now);
         task.ready_since = None;
-        *task.token_hash = None;
+        task.token_hash = None;
         task.revision = self.revisions.advance();
         task.end_sidecars();
         self.task_keys.remove(&task.id);

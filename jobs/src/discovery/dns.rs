@@ -195,9 +195,8 @@ impl DnsZone {
         let mut claimants: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
         for task in &framework.tasks {
             let announced = task.announced_name();
-            for name in task.name_of_job().as_deref().into_iter().chain([announced]) {
-                claimants.entry(claim(task, name)).or_default().insert(announced);
-            }
+            let job = task.name_of_job();
+            claimants.entry(claim(task, job.as_deref().unwrap_or(announced))).or_default().insert(announced);
         }
         for task in framework.tasks.iter().filter(|task| task.state == TaskState::Running) {
             let api = task.labels.iter().find(|label| label.key == API_LABEL);
@@ -209,12 +208,11 @@ impl DnsZone {
                 if api.is_some() {
                     self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
                 }
-                self.add_task(&name, task.announced_name(), task, *agent);
+                let job = task.name_of_job();
+                let served = job.as_deref().unwrap_or(task.announced_name());
                 // The job `a/b-c` must not get the traffic of a job that is called `a-b-c` or `a-b/c`.
-                if let Some(job) = task.name_of_job().filter(|job| job != task.announced_name())
-                    && claimants[&claim(task, &job)].len() == 1
-                {
-                    self.add_task(&name, &job, task, *agent);
+                if served == task.announced_name() || claimants[&claim(task, served)].len() == 1 {
+                    self.add_task(&name, served, task, *agent);
                 }
             }
         }

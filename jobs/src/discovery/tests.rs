@@ -98,7 +98,7 @@ fn similar_names_of_teams_get_different_labels() {
 }
 
 #[test]
-fn job_in_a_group_has_both_dns_names_but_takes_none_from_another_job() {
+fn job_in_a_group_has_one_dns_name_and_takes_none_from_another_job() {
     let task = |agent: &str, name: &str, job: &str| {
         let labels = json!([{ "key": "meseta.job", "value": job }]);
         json!({ "id": agent, "name": name, "state": "TASK_RUNNING", "slave_id": agent, "labels": labels })
@@ -111,9 +111,8 @@ fn job_in_a_group_has_both_dns_names_but_takes_none_from_another_job() {
     };
     let mut tasks = vec![task("S1", "api.shop", "shop/api"), task("S2", "shop/api", "shop/api")];
     tasks[1]["discovery"] = json!({ "name": "api.shop" });
-    for name in ["shop-api.jobs.mesos", "api-shop.jobs.mesos"] {
-        assert_eq!(addresses(&tasks, name), ["10.0.0.1", "10.0.0.2"]);
-    }
+    assert_eq!(addresses(&tasks, "shop-api.jobs.mesos"), ["10.0.0.1", "10.0.0.2"]);
+    assert!(addresses(&tasks, "api-shop.jobs.mesos").is_empty());
     tasks.push(task("S3", "shop-api", "shop-api"));
     assert_eq!(addresses(&tasks, "shop-api.jobs.mesos"), ["10.0.0.3"]);
     let similar = [task("S1", "b-c.a", "a/b-c"), task("S2", "c.a-b", "a-b/c")];

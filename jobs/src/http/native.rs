@@ -226,7 +226,7 @@ impl Caller<'_> {
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
         if action == JobAction::Trigger {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
-            receipt.number = self.jobs.find_current(&receipt.name).map_or(0, |run| *run.job_number);
+            receipt.number = self.jobs.find_current(&receipt.name).map_or(0, |run| run.job_number);
         }
         Ok(receipt)
     }
@@ -242,7 +242,7 @@ impl Caller<'_> {
         let version = self.jobs.current(name);
         JobReceipt {
             name: name.clone(),
-            number: *version.job_number,
+            number: version.job_number,
             version: version.number,
             changed,
             warning: None,
@@ -278,7 +278,7 @@ impl Caller<'_> {
             JobAction::Stop | JobAction::Requeue | JobAction::Signal(_) | JobAction::SignalTo { .. }
         );
         if part.elements.is_some() && !suits_tasks {
-            let number = *self.jobs.current(name).job_number;
+            let number = self.jobs.current(name).job_number;
             return Err(Refusal::Invalid(format!(
                 "'{}' applies only to a whole array; name the job {number}",
                 action.name()

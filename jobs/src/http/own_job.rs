@@ -36,7 +36,7 @@ impl Caller<'_> {
         let Some(own) = self.own_job.as_ref().filter(|own| own.spec.ingress.is_none()) else { return true };
         let parent = version.spec.labels.get(PARENT_LABEL).and_then(|number| number.parse::<u64>().ok());
         version.spec.name == own.spec.name
-            || (parent == Some(*own.job_number) && version.principal == own.principal)
+            || (parent == Some(own.job_number) && version.principal == own.principal)
     }
 
     /// Rejects the actions that a token does not permit.

@@ -109,7 +109,7 @@ impl Caller<'_> {
             user: Some(version.principal.as_ref().unwrap_or(&spec.user).clone()),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             waiting: self.jobs.why_waiting(name).map_or(WaitReason::Dependency, |wait| wait.reason),
-            number: *version.job_number,
+            number: version.job_number,
             team: name.team(),
             name: Some(name.clone()),
             tasks: (self.jobs.size(name) as usize).saturating_sub(started),

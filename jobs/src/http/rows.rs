@@ -42,7 +42,7 @@ impl Caller<'_> {
         let all = between(0, u32::MAX.into());
         let mut selected: BTreeMap<u64, Ranges> = BTreeMap::new();
         for part in filter.jobs.iter().filter_map(|selector| self.jobs.find_number(selector)) {
-            let number = *self.jobs.current(&part.name).job_number;
+            let number = self.jobs.current(&part.name).job_number;
             selected.entry(number).or_default().add(part.elements.as_ref().unwrap_or(&all));
         }
         let after = filter.after.unwrap_or(0);

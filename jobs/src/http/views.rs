@@ -38,7 +38,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     };
     JobSummary {
         name: name.clone(),
-        number: *version.job_number,
+        number: version.job_number,
         title: Option::clone(&spec.title),
         team: name.team(),
         submitter: version.principal.clone(),

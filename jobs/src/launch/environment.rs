@@ -55,7 +55,7 @@ impl TaskContext<'_> {
             all.set(MODE_VARIABLE, ATTACHED);
         }
         if spec.array.is_some() {
-            all.set("MESETA_ARRAY_NUMBER", *self.version.job_number);
+            all.set("MESETA_ARRAY_NUMBER", self.version.job_number);
             all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
             all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.elements());
         }

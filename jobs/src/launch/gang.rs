@@ -69,7 +69,7 @@ impl TaskContext<'_> {
             own_node: rank,
             steps: steps.clone(),
             job: self.version.number_at(self.task.position),
-            array_job: *self.version.job_number,
+            array_job: self.version.job_number,
             index: spec.array.as_ref().map(|_| spec.index(self.task.position)),
             title: spec.title_or_name().to_owned(),
             appends: self.restarts > 0 || spec.streams.as_ref().is_some_and(|streams| streams.append),

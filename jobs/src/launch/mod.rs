@@ -148,7 +148,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
     let mut task = Instance::new("task".into(), "framework".into(), "agent".into(), &version);
     task.ports = (1..).take(spec.ports.len()).collect();
     if spec.resources.gpus.is_part() {
-        *task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
+        task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
     }
     let mut parts = sizes(spec);
     parts[0] += port_resources(&task.ports);
@@ -314,7 +314,7 @@ impl TaskContext<'_> {
         self.add_workplace(&mut task);
         TaskInfo {
             resources,
-            files: self.files.as_ref().filter(|_| member.is_own).cloned().into(),
+            files: self.files.as_ref().filter(|_| member.is_own).cloned(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
             ..task
@@ -333,7 +333,7 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
-        if *self.version.spec.every_agent {
+        if self.version.spec.every_agent {
             labels.insert(protocol::planning::RESIDENT_LABEL.to_owned(), "true".to_owned());
         } else if self.version.spec.kind() == api::job_file::JobKind::Service
             && !self.version.spec.is_exclusive()

@@ -18,14 +18,14 @@ pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec) -> Option<Str
         let below = volume.subpath.as_deref().map(|path| format!("/{path}")).unwrap_or_default();
         return Some(named_path(spec, &name) + &below);
     }
-    (volume.local.is_some() || *volume.scratch).then(|| volume.upload_path())
+    (volume.local.is_some() || volume.scratch).then(|| volume.upload_path())
 }
 
 fn seed(spec: &JobSpec, volume: &VolumeSpec) -> Option<VolumeSeed> {
     let directory = prepared_source(spec, volume)?;
     let source = if volume.local.is_some() {
         volume.name.is_some().then(|| SeedSource::Sandbox(volume.upload_path()))?
-    } else if *volume.no_copy || !volume.path.starts_with('/') {
+    } else if volume.no_copy || !volume.path.starts_with('/') {
         SeedSource::Nothing
     } else {
         SeedSource::Image(volume.path.clone())

@@ -10,7 +10,7 @@ use protocol::{Command, CommandInfo, SecretText, SecretVariable, TaskInfo};
 
 use super::TaskContext;
 
-/// Reports whether the executor prepares a job's command, instead of a shell. Older agents cannot run such jobs anyway.
+/// Reports whether the executor prepares a job's command, instead of a shell. Agents of Mesos get no such jobs.
 pub(super) fn has_setup(spec: &JobSpec) -> bool {
     spec.is_shared() || spec.has_piped_input() || spec.streams.is_some() || spec.steps.is_some()
 }
@@ -91,7 +91,7 @@ impl TaskContext<'_> {
         let position = self.task.position;
         PatternValues {
             job: self.version.number_at(position),
-            array_job: *self.version.job_number,
+            array_job: self.version.job_number,
             index: spec.array.as_ref().map(|_| spec.index(position)),
             step: None,
             node: spec.rank(position),

@@ -18,9 +18,6 @@ use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timin
 use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
 use crate::uploads::{ChunkResponse, TeamUploads, Uploads};
 
-/// The actor of the paths that the API had before it got versions.
-const OLD_ACTOR: &str = "jobs";
-
 /// An actor that only has HTTP routes.
 #[derive(Debug)]
 pub struct RouteActor;
@@ -78,12 +75,6 @@ impl JobsService {
             install.route("/v1/jobs", "services and jobs; see docs/openapi.json", serve);
         };
         RouteActor::spawn(&self.node, native)?;
-        let moved = |install: &mut Install<RouteActor>| {
-            install.route("/", "moved to /meseta/v1/jobs", |_| {
-                std::future::ready(router::moved(api::jobs::LIST))
-            });
-        };
-        self.node.spawn_with(OLD_ACTOR, |_| RouteActor, moved)?;
         for (adapter, factory) in self.config.adapters.iter().enumerate() {
             for route in factory.routes {
                 let service = self.clone();

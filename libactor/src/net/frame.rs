@@ -28,7 +28,7 @@ pub(crate) const LOGIN_MAGIC: [u8; 8] = *b"\x93llogin\n";
 /// Magic of an accepting side that requires TLS, and closes this connection.
 pub(crate) const TLS_MAGIC: [u8; 8] = *b"\x94ltls13\n";
 /// Version of the frames and of the encoding. Nodes with different ones cannot connect.
-pub(crate) const VERSION: u16 = 2;
+pub(crate) const VERSION: u16 = 3;
 /// Maximum length of an address as text, in bytes: an IPv6 address with scope and port.
 const MAX_ADDRESS_BYTES: usize = 128;
 /// First byte of an encoded [`Head::Tell`].
@@ -62,7 +62,7 @@ pub(crate) enum Head {
     /// Rejection of a request.
     Rejected { id: u64, why: Rejection },
     /// Precedes the end of a connection that the accepting side closes because the dialing side does not
-    /// respond. Nodes without this frame treat it as invalid, and close the connection.
+    /// respond.
     Unresponsive,
 }
 
@@ -303,7 +303,7 @@ mod tests {
         let mut out = Vec::new();
         let address = "[fe80::1%1]:5050".parse().unwrap();
         put_preface(DIAL_MAGIC, address, &(5..=7), &mut out);
-        assert_eq!(out, b"\x93lactor\n\x02\0\x10\0[fe80::1%1]:5050\x05\0\0\0\x07\0\0\0");
+        assert_eq!(out, b"\x93lactor\n\x03\0\x10\0[fe80::1%1]:5050\x05\0\0\0\x07\0\0\0");
         assert_eq!(
             read_preface(&[DIAL_MAGIC], &(7..=9), &mut &out[..]).await.unwrap(),
             (DIAL_MAGIC, address)

@@ -16,7 +16,7 @@ const PROTOCOLS: &[u8] = &[0; 8];
 fn preface() -> BytesMut {
     let mut out = BytesMut::new();
     out.put_slice(b"\x93lactor\n");
-    out.put_u16_le(2);
+    out.put_u16_le(3);
     out.put_u16_le(11);
     out.put_slice(b"127.0.0.1:9");
     out.put_slice(PROTOCOLS);
@@ -155,7 +155,7 @@ async fn connections_cannot_claim_the_address_of_the_node() {
         let (_, mut events) = witness(&node, "a");
         for address in [node.address().to_string(), format!("[::ffff:127.0.0.1]:{}", node.address().port())] {
             let mut preface = BytesMut::new();
-            preface.put_slice(b"\x93lactor\n\x02\0");
+            preface.put_slice(b"\x93lactor\n\x03\0");
             preface.put_u16_le(address.len() as u16);
             preface.put_slice(address.as_bytes());
             preface.put_slice(PROTOCOLS);
@@ -182,7 +182,7 @@ let node = node().await;
             let port = node.address().port();
             let address = master.address().to_string();
             let script = format!(
-                "exec 3<>/dev/tcp/127.0.0.1/{port}; printf '\\x93lactor\\n\\x02\\x00\\x{:02x}\\x00{address}' >&3; \
+                "exec 3<>/dev/tcp/127.0.0.1/{port}; printf '\\x93lactor\\n\\x03\\x00\\x{:02x}\\x00{address}' >&3; \
                  head -c 8 /dev/zero >&3; \
                  head -c 8 <&3 | tail -c 7; printf '\\x02\\0\\0\\0\\0a' >&3",
                 address.len()

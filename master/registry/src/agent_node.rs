@@ -12,7 +12,7 @@ pub struct AgentNode {
     /// Address of the agent's host. Absent if the agent is behind NAT: its address may belong to several hosts.
     pub ip: Option<IpAddr>,
     /// Name in the certificate, by which the node is revoked. With the key, it identifies an agent whose certificate is
-    /// from a retired authority. Absent for agents of Mesos, and if an older master has stored the node.
+    /// from a retired authority. Absent for agents of Mesos.
     pub name: Option<u64>,
 }
 

@@ -115,7 +115,7 @@ pub struct Unreachable {
     pub since: UnixTime,
     /// Takes effect again when the agent returns.
     pub settings: OperatorSettings,
-    /// Absent if the agent became unreachable under a version that did not store it.
+    /// The host of the agent, if the record names it.
     pub host: Option<Host>,
     /// As in [`Admitted`].
     pub node: Option<AgentNode>,

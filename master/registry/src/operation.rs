@@ -133,25 +133,20 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// The ID of a token whose creation stands for an operation of a later version, as long as no real one exists.
+    #[cfg(test)]
+    pub(crate) const NEWER_TOKEN: &str = "of-a-later-version";
+
     /// Returns the version that introduced this operation. A leader proposes it only when every member
     /// understands that version.
     pub fn version(&self) -> u32 {
-        let of_fields = match self {
-            Self::ChangeAccess(change) => libactor::codec::required_version(change),
-            _ => 0,
-        };
-        self.version_of_kind().max(of_fields)
-    }
-
-    fn version_of_kind(&self) -> u32 {
         match self {
-            Self::ChangeAccess(AccessChange::Keys(_)) => 5,
-            Self::ChangeAccess(AccessChange::Policy(_) | AccessChange::Hosts(_)) => 4,
-            // Older masters would apply other limits to the secret of a team.
-            Self::ChangeAccess(AccessChange::SetSecret { name, .. }) if name.contains(':') => 4,
-            Self::ChangeAccess(_) => 2,
-            Self::WriteStore(_) => 3,
-            _ => 1,
+            #[cfg(test)]
+            Self::ChangeAccess(AccessChange::CreateToken { id, .. }) if id == Self::NEWER_TOKEN => {
+                crate::VERSION + 1
+            }
+            Self::ChangeAccess(change) => protocol::version::required_protocol(change),
+            _ => protocol::version::BASELINE_PROTOCOL,
         }
     }
 }

@@ -193,7 +193,8 @@ impl Master {
             info: agent.info.clone(),
             address: agent.pid.address().to_string(),
             protocol: agent.version.protocol,
-            missing_features: *agent.version.missing_features,
+            program: agent.version.program(),
+            missing_features: agent.version.missing_features,
             gpus: agent.gpu_stocks(),
             network: agent.version.network.as_deref().copied(),
             // The number of copies of a shared volume is private to the master.

@@ -29,8 +29,6 @@ pub(super) enum ServedBy {
 /// An endpoint of the API.
 pub(super) struct ApiEndpoint {
     pub(super) path: &'static str,
-    /// The path that the endpoint had before the API got versions.
-    pub(super) old_path: Option<&'static str>,
     /// The line in `/help`.
     pub(super) help: &'static str,
     served_by: ServedBy,
@@ -46,17 +44,12 @@ impl ApiEndpoint {
     const fn new(path: &'static str, help: &'static str, handler: fn() -> MethodRouter<Arc<Api>>) -> Self {
         Self {
             path,
-            old_path: None,
             help,
             served_by: ServedBy::Leader,
             requirement: || Requirement::Level(Level::Viewer),
             max_body_bytes: None,
             handler,
         }
-    }
-
-    const fn formerly(self, old_path: &'static str) -> Self {
-        Self { old_path: Some(old_path), ..self }
     }
 
     const fn requiring(self, requirement: fn() -> Requirement) -> Self {
@@ -100,40 +93,31 @@ impl ApiEndpoint {
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
 pub(super) static ENDPOINTS: [ApiEndpoint; 43] = [
-    ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
-        .formerly("/tasks/find"),
-    ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
-    ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
-        .formerly("/explain"),
+    ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks)),
+    ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)),
+    ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain)),
     ApiEndpoint::new(api::cluster::CHANGES, "changes of agents and roles", || get(cluster::cluster_changes))
         .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::recovery::STATUS, "the hold after a restore", || get(recovery::recovery_status))
         .requiring(|| Requirement::Level(Level::Admin)),
     ApiEndpoint::new(api::recovery::CONFIRM, "ends that hold", || post(recovery::confirm_recovery))
         .requiring(|| Requirement::Level(Level::Admin)),
-    ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i))
-        .formerly("/can-i"),
+    ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i)),
     ApiEndpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
         get(over_get::read_operator_api)
     }),
-    ApiEndpoint::new(api::sandboxes::OUTPUT, "the output of a task", || get(inspection::read_output))
-        .formerly("/sandbox/output"),
-    ApiEndpoint::new(api::sandboxes::READ, "a part of a task's file", || get(inspection::read_file))
-        .formerly("/sandbox/read"),
-    ApiEndpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory))
-        .formerly("/sandbox/browse"),
-    ApiEndpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file))
-        .formerly("/sandbox/download"),
+    ApiEndpoint::new(api::sandboxes::OUTPUT, "the output of a task", || get(inspection::read_output)),
+    ApiEndpoint::new(api::sandboxes::READ, "a part of a task's file", || get(inspection::read_file)),
+    ApiEndpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory)),
+    ApiEndpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file)),
     ApiEndpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || {
         get(inspection::agent_usage)
     })
-    .formerly("/agents/usage")
     .requiring(|| Requirement::endpoint("/monitor/statistics")),
     ApiEndpoint::new(api::tickets::CREATE, "a login for one agent", || post(inspection::create_ticket)),
     ApiEndpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
         post(container_relay::relay_call)
     })
-    .formerly("/agents/containers")
     .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::volumes::USAGE, "the space that a volume uses", || {
         get(volume_relay::measure_volume)
@@ -161,21 +145,16 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 43] = [
     ApiEndpoint::new(api::hosts::UNPIN, "lets an agent change its description", || post(hosts::unpin_host))
         .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::LIST, "tokens and revoked nodes", || get(tokens::list_tokens))
-        .formerly("/tokens")
         .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::CREATE, "creates a token", || post(tokens::create_token))
-        .formerly("/tokens/create")
         .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::REVOKE, "revokes a token", || post(tokens::revoke_token))
-        .formerly("/tokens/revoke")
         .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::ROTATE, "replaces the join tokens", || post(tokens::rotate_join_tokens))
-        .formerly("/tokens/rotate")
         .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::REVOKE_NODE, "rejects the certificates of a node", || {
         post(tokens::revoke_node)
     })
-    .formerly("/nodes/revoke")
     .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::keys::STATUS, "the keys and their rotation", || get(keys::key_status))
         .requiring(|| Requirement::Level(Level::Admin)),
@@ -204,15 +183,12 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 43] = [
     ApiEndpoint::new(api::teams::POLICY, "rules, teams and users together", || get(teams::read_policy))
         .requiring(|| Requirement::Level(Level::Admin)),
     ApiEndpoint::new(api::secrets::LIST, "secrets without their values", || get(secrets::list_secrets))
-        .formerly("/secrets")
         .of_registry(secrets::MAX_BODY_BYTES)
         .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::secrets::SET, "stores a secret", || post(secrets::set_secret))
-        .formerly("/secrets/set")
         .of_registry(secrets::MAX_BODY_BYTES)
         .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::secrets::REMOVE, "removes a secret", || post(secrets::remove_secret))
-        .formerly("/secrets/remove")
         .of_registry(secrets::MAX_BODY_BYTES)
         .requiring(|| Requirement::Level(Level::Framework)),
 ];
@@ -279,13 +255,12 @@ pub(super) fn router(api: &Arc<Api>) -> Router {
     router.with_state(api.clone())
 }
 
-/// Returns the requirement of a route, if it belongs to this API now or did before. The old path of an
-/// endpoint has the requirement of the new one.
+/// Returns the requirement of a route, if it belongs to this API.
 pub(super) fn requirement(route: &str) -> Option<Requirement> {
     if route == api::PREFIX {
         return Some(Requirement::Level(Level::Viewer));
     }
-    let endpoint = ENDPOINTS.iter().find(|one| one.path == route || one.old_path == Some(route))?;
+    let endpoint = ENDPOINTS.iter().find(|one| one.path == route)?;
     Some((endpoint.requirement)())
 }
 

@@ -116,12 +116,6 @@ where
                 let router = router.clone();
                 async move { endpoint.respond(&api, router, request).await }
             });
-            if let Some(old_path) = endpoint.old_path {
-                let help = format!("has moved to {}", endpoint.path);
-                self.serve(ServedBy::Any, old_path, &help, |_, _| {
-                    std::future::ready(router::moved(endpoint.path))
-                });
-            }
         }
         self.serve(ServedBy::Any, api::PREFIX, "Meseta's own API: see docs/openapi.json", |api, request| {
             std::future::ready(own_api::unknown_path(&api, &request))

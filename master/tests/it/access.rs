@@ -141,7 +141,6 @@ fn failures_of_the_own_api_have_codes() {
             (&viewer, Method::GET, "/meseta/v1/explain", 0, ErrorCode::InvalidRequest, "about"),
             (&viewer, Method::GET, "/meseta/v1/nothing", 0, ErrorCode::UnknownEndpoint, "/meseta/v1/nothing"),
             (&viewer, Method::GET, "/meseta/v1/jobs", 0, ErrorCode::UnknownEndpoint, "--no-jobs"),
-            (&viewer, Method::GET, "/tasks/find", 0, ErrorCode::UnknownEndpoint, "moved to /meseta/v1/tasks"),
         ] {
             let request = request(identity, method, path, "application/json", vec![b' '; body_bytes]);
             let (status, body) = node.serve_http(request).await.status_and_text();

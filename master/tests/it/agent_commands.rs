@@ -67,7 +67,7 @@ impl Script {
             ["unhealthy", problem] => AgentCall::Health { problem: Some((*problem).to_owned()) },
             ["healthy"] => AgentCall::Health { problem: None },
             ["resources", total] => {
-                AgentCall::UpdateResources { total: commands::resources(total)?, gpus: Vec::new().into() }
+                AgentCall::UpdateResources { total: commands::resources(total)?, gpus: Vec::new() }
             }
             // The result of an operation: `operation u1 finished 0000/id cpus:1`, or `-` instead of the ID.
             ["operation", uuid, outcome, id, total] => AgentCall::OperationStatus {

@@ -22,7 +22,9 @@ use crate::limits::MAX_SMALL_FILES_BYTES;
 use crate::{BackupError, BackupKeys};
 
 /// Version of the layout. A release that adds a file raises it.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 2;
+/// Oldest version that can be read. Version 1 belongs to builds before the first release.
+const OLDEST_FORMAT: u32 = 2;
 const MANIFEST: &str = "manifest.json";
 const REGISTRY: &str = "registry";
 const SECURITY: &str = "security/";
@@ -92,7 +94,7 @@ impl Archive {
     /// Reads and verifies a whole backup. With `history`, writes its accounting database to that file.
     ///
     /// # Errors
-    /// No key fits, or the backup is damaged or of a newer version. The file `history` must not be used then.
+    /// No key fits, or the backup is damaged or has another format. The file `history` must not be used then.
     pub fn read(
         input: &mut dyn Read,
         keys: &BackupKeys,
@@ -152,6 +154,9 @@ fn read_entry(entry: &mut tar::Entry<'_, impl Read>, max_bytes: u64) -> Result<V
 
 fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
     let manifest: BackupManifest = serde_json::from_slice(json).map_err(damaged)?;
+    if manifest.format < OLDEST_FORMAT {
+        return Err(BackupError::Earlier);
+    }
     if manifest.format > FORMAT {
         return Err(BackupError::Newer(manifest.version));
     }

@@ -13,6 +13,10 @@ pub enum BackupError {
     Damaged(String),
     #[error("the backup was written by Meseta {0}, whose format is newer; use that version")]
     Newer(String),
+    #[error(
+        "the backup was written by an earlier build of Meseta, whose state this program cannot read; restore it with that build"
+    )]
+    Earlier,
     #[error(transparent)]
     Registry(#[from] registry::codec::Unreadable),
     #[error(

@@ -74,6 +74,14 @@ fn newer_formats_and_files_in_other_directories_are_rejected() {
 }
 
 #[test]
+fn backup_of_an_earlier_build_is_rejected() {
+    let keys = BackupKeys::generate();
+    let mut archive = archive();
+    archive.manifest.format = 1;
+    assert!(matches!(error_of(&encrypt(&archive, &keys), &keys), Some(BackupError::Earlier)));
+}
+
+#[test]
 fn rotation_retains_old_keys_and_must_be_saved_again() {
     fn request(state: &mut State, rotate: Option<usize>, saved: Option<usize>) -> BackupKeys {
         let update = keys::update(state, &BackupKeyRequest { rotate, saved }).unwrap();

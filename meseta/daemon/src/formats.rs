@@ -8,6 +8,7 @@ use crate::master::rejoin::ClusterIdRequest;
 /// Lists the messages and records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl FormatList) {
     backup::formats(list);
+    list.constant("format of work directories", &crate::process::state_format::STATE_FORMAT.to_string());
     list.message::<ClusterIdRequest>("meseta.master.ClusterIdRequest");
     list.message::<Option<registry::ClusterId>>("meseta.master.ClusterIdRequest: reply");
     list.json::<VouchedAccount>("account for which an agent vouches");

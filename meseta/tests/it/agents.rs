@@ -188,7 +188,8 @@ fn a_disconnected_agent_drains_when_it_reregisters() {
 
 #[test]
 fn a_missing_master_is_reported() {
-    let (status, _, stderr) = Meseta::start(&["agents", "--master=127.0.0.1:1", "--timeout=1secs"]).wait();
+    let (status, _, stderr) =
+        Meseta::start(&["agents", "--master=127.0.0.1:1", "--master_timeout=1secs"]).wait();
     assert_eq!(status.code(), Some(69));
     let output = stderr.last().expect("the error is printed");
     assert!(output.contains("no master answers (127.0.0.1:1: Connection refused"), "{output}");

@@ -105,9 +105,9 @@ fn invalid_requests_to_masters_are_rejected() {
     for (arguments, expected) in [
         (&["count"][..], "unknown action 'meseta masters count': expected list, add, remove"),
         (&["add", "4"], "'4' is not ID=HOST:PORT"),
-        (&["--master=nowhere", "status"], "expected HOST:PORT, or several"),
+        (&["--master=nowhere", "list"], "expected HOST:PORT, or several"),
         (&["--timeout=0secs", "remove", "1"], "expected a duration above zero"),
-        (&["--master=127.0.0.1:1", "status"], "no master answers (127.0.0.1:1: Connection refused"),
+        (&["--master=127.0.0.1:1", "list"], "no master answers (127.0.0.1:1: Connection refused"),
         (&["remove", "1", "--master=127.0.0.1:1"], "no master answers (127.0.0.1:1"),
         (&["repair"], "flag '--from_peer' is required"),
         (&["repair", "--from-peer=127.0.0.1:1"], "flag '--work_dir' is required"),

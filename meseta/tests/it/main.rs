@@ -12,6 +12,7 @@ mod configuration;
 mod container_options;
 mod doctor;
 mod drivers;
+mod earlier_state;
 mod errors;
 mod hosts;
 mod jobs;

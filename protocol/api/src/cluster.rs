@@ -6,7 +6,6 @@ use std::sync::Arc;
 use protocol::features::MissingFeatures;
 use protocol::gpus::GpuStock;
 use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
-use protocol::version::HintSince;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role, Unavailability};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -74,6 +73,10 @@ pub struct AgentCapacity {
     pub address: String,
     /// The newest protocol version that the agent understands.
     pub protocol: u32,
+    /// The program that the agent runs.
+    #[serde(default)]
+    #[schema(ignore, value_type = String)]
+    pub program: protocol::version::AgentProgram,
     /// Resources used by other frameworks' tasks and executors.
     #[schema(value_type = Vec<Object>)]
     pub used_by_others: Resources,
@@ -87,17 +90,17 @@ pub struct AgentCapacity {
     #[schema(value_type = Option<Object>)]
     pub unavailability: Option<Unavailability>,
     /// The features that the agent lacks. Only Meseta's own scheduler reads these bits.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[serde(default)]
     #[schema(ignore, value_type = u32)]
-    pub missing_features: HintSince<7, MissingFeatures>,
+    pub missing_features: MissingFeatures,
     /// The agent's GPUs by model.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[serde(default)]
     #[schema(ignore, value_type = Vec<Object>)]
-    pub gpus: HintSince<35, Vec<GpuStock>>,
+    pub gpus: Vec<GpuStock>,
     /// Present if the agent can join the network `cluster`.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[serde(default)]
     #[schema(ignore, value_type = Option<Object>)]
-    pub network: HintSince<60, Option<protocol::directory::NetworkAbility>>,
+    pub network: Option<protocol::directory::NetworkAbility>,
 }
 
 impl From<Capacity> for AgentCapacity {
@@ -106,6 +109,7 @@ impl From<Capacity> for AgentCapacity {
             info,
             address,
             protocol,
+            program,
             used_by_others,
             connected,
             deactivated,
@@ -116,19 +120,19 @@ impl From<Capacity> for AgentCapacity {
             network,
         } = capacity;
         let info = Arc::unwrap_or_clone(info);
-        let missing_features = missing_features.into();
         Self {
             info,
             address,
             protocol,
+            program,
             used_by_others,
             connected,
             deactivated,
             draining,
             unavailability,
             missing_features,
-            gpus: gpus.into(),
-            network: network.into(),
+            gpus,
+            network,
         }
     }
 }
@@ -139,6 +143,7 @@ impl From<AgentCapacity> for Capacity {
             info,
             address,
             protocol,
+            program,
             used_by_others,
             connected,
             deactivated,
@@ -149,19 +154,19 @@ impl From<AgentCapacity> for Capacity {
             network,
         } = agent;
         let info = Arc::new(info);
-        let missing_features = *missing_features;
         Self {
             info,
             address,
             protocol,
+            program,
             used_by_others,
             connected,
             deactivated,
             draining,
             unavailability,
             missing_features,
-            gpus: gpus.0,
-            network: network.0,
+            gpus,
+            network,
         }
     }
 }

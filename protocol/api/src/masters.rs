@@ -53,9 +53,9 @@ pub struct MasterStatus {
     pub answered_at: String,
     /// The number of this master.
     pub id: MemberId,
-    /// The release that this master runs. Absent before 0.2.0.
+    /// The release that this master runs.
     pub version: Option<String>,
-    /// The newest protocol version that this master understands. Absent before 0.2.0.
+    /// The newest protocol version that this master understands.
     pub protocol: Option<u32>,
     /// The ID of the cluster. Absent until the master belongs to one.
     #[serde(with = "crate::text::optional_uuid")]
@@ -105,7 +105,7 @@ pub struct Member {
     pub id: MemberId,
     /// `host:port`, as registered.
     pub address: String,
-    /// Short ID of the registered disk. Older masters do not report it.
+    /// Short ID of the registered disk. Absent until the master has contacted a leader.
     pub disk: Option<String>,
     /// Its part in elections.
     pub role: MemberRole,

@@ -16,7 +16,7 @@ pub const JOBS: &str = "/meseta/v1/usage/jobs";
 
 /// The start of the keys under which the scheduler stores each [`EndedTask`] for the masters, as JSON.
 pub const OUTBOX: &str = "accounting/outbox/";
-/// The start of the keys for the rows of ended batch jobs. Masters of older releases ignore these keys.
+/// The start of the keys for the rows of ended batch jobs.
 pub const JOB_OUTBOX: &str = "accounting/jobs/";
 
 /// The combined resource usage of a task and its sidecars. Values that the agent did not measure are absent.

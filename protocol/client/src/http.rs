@@ -155,7 +155,7 @@ impl Response {
     }
 
     /// As [`Self::accepted`], for a path that may belong to Meseta's own API. A server that has this API
-    /// reports every 404 with a code, so a 404 without one comes from an older server.
+    /// reports every 404 with a code, so a 404 without one comes from another program.
     pub(crate) fn accepted_for(self, request: &Request, server: Server) -> Result<Self, ClientError> {
         let is_unknown = self.status == StatusCode::NOT_FOUND
             && request.target.starts_with(api::PREFIX)
@@ -164,8 +164,8 @@ impl Response {
             return self.accepted();
         }
         let message = match server {
-            Server::Master => "the master runs an older version; upgrade all masters first",
-            Server::Agent => "the agent runs an older version, or is an agent of Mesos",
+            Server::Master => "the server lacks Meseta's API; it may be a master of Mesos",
+            Server::Agent => "the server lacks Meseta's API; it may be an agent of Mesos",
         };
         Err(ApiError::new(api::ErrorCode::UnknownEndpoint, message).into())
     }

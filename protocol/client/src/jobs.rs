@@ -62,7 +62,7 @@ impl Client {
         }
     }
 
-    /// Returns the settings of the cluster for new jobs. Masters of an older release have none.
+    /// Returns the settings of the cluster for new jobs. A master without a scheduler has none.
     ///
     /// # Errors
     /// See [`Client::send`].

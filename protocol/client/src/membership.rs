@@ -252,8 +252,6 @@ impl Client {
 /// Returns the disk that a change replaces, so that the masters recognise a repeated request.
 fn replaced_disk(leader: &MasterStatus, change: &Change) -> Option<String> {
     let Change::Replace { old, .. } = change else { return None };
-    // Older masters do not know the disk.
-    leader.masters.iter().find(|member| member.disk.is_some())?;
     let member = leader.masters.iter().find(|member| member.id == *old);
     Some(member.and_then(|member| member.disk.clone()).unwrap_or_else(|| NO_DISK.to_owned()))
 }

@@ -1,5 +1,4 @@
-//! Reads the output of a task from an agent that only serves plain files: one of Apache Mesos, or an older
-//! one of Meseta.
+//! Reads the output of a task from an agent of Apache Mesos, which only serves plain files.
 
 use protocol::output::{OutputPart, OutputRequest, OutputState, Piece, Stream, start_of_last_lines};
 use protocol::wire::Format;

@@ -11,8 +11,7 @@ use crate::{Client, ClientError, Request};
 
 /// Time for one request, which may cross a slow link and then wait for the disks of several masters.
 const TIMEOUT: Duration = Duration::from_secs(90);
-const NO_UPLOADS: &str =
-    "the master accepts no uploads; it needs a newer release, and must not have the flag --no-jobs";
+const NO_UPLOADS: &str = "the master accepts no uploads; it must not have the flag --no-jobs";
 
 impl Client {
     /// Returns those chunks that the masters lack, and postpones the removal of the others.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::gpus::GpuStock;
 use crate::recovery::{Epoch, Ledger, StateStamp};
-use crate::version::{HintSince, NodeVersion};
+use crate::version::NodeVersion;
 use crate::{
     AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy, OperationId,
     OperationState, ResourceChange, Resources, StatusUpdate, Task, TaskId, TaskInfo, Uuid,
@@ -70,8 +70,7 @@ pub enum AgentCall {
         /// The new total resources of the agent. They may be less than its tasks use.
         total: Resources,
         /// The agent's GPUs by model.
-        #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-        gpus: HintSince<34, Vec<GpuStock>>,
+        gpus: Vec<GpuStock>,
     },
     /// Reports the result of an operation. Repeated until the master acknowledges it.
     OperationStatus {

@@ -13,7 +13,6 @@ pub use ledger::{Ledger, LedgerChange, LedgerEntry, LedgerPage, MAX_LEDGER_PAGES
 pub use origin::{ORIGIN_LABEL, TaskOrigin, Work};
 
 use crate::gpus::GpuPlan;
-use crate::version::HintSince;
 use crate::{AgentId, FrameworkId, Resources, TaskId, UnixTime};
 
 /// The key in the administrators' store that has a [`RecoveryHold`] as JSON, until an operator confirms the recovery.
@@ -74,7 +73,7 @@ pub struct RecoveryUpdate {
 pub struct AgentInventory {
     /// Active tasks of earlier epochs, or of other frameworks of the scheduler.
     pub tasks: Vec<SurvivingTask>,
-    /// During the hold: the scheduler's tasks without a [`TaskOrigin`], which an older release has launched.
+    /// During the hold: the scheduler's tasks without a readable [`TaskOrigin`].
     pub unlabeled: BTreeSet<TaskId>,
     /// The ended tasks of earlier epochs. Absent until the agent has reported them.
     pub ledger: Option<Arc<Ledger>>,
@@ -90,8 +89,7 @@ pub struct SurvivingTask {
     /// The job and the position of the task.
     pub origin: TaskOrigin,
     /// The scheduler's choice of GPUs.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub gpus: HintSince<38, Option<Box<GpuPlan>>>,
+    pub gpus: Option<Box<GpuPlan>>,
     /// The resources, with those of sidecars and their executor.
     pub resources: Resources,
     /// The time of the first status update.

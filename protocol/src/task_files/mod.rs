@@ -22,8 +22,6 @@ use crate::{MissingSecret, TaskId};
 
 /// The receiver of the framework messages that are a [`FilesOrder`] in JSON. No real executor has a slash in its ID.
 pub const FILES_EXECUTOR: &str = "meseta/files";
-/// The first protocol version whose agents understand a [`FilesOrder`].
-pub const FILES_PROTOCOL: u32 = 66;
 /// Maximum size of a rendered file, in bytes.
 pub const MAX_RENDERED_BYTES: usize = 1 << 20;
 

@@ -1843,7 +1843,7 @@ class TaskReport(Model):
     """A task that belongs to a job. If it has sidecars, these fields describe the main container."""
 
     agent_address: str | None = None
-    """The agent's address at launch time, as `ip:port`. Absent for tasks launched by an older release."""
+    """The agent's address at launch time, as `ip:port`."""
 
     agent_id: str
     """The agent that runs the task."""

@@ -43,11 +43,7 @@ impl Realm {
             ["ui" | "index.html", ..] => None,
             ["api", "v1", "scheduler", ..] => Some(Self::Scheduler),
             ["api", "v1", "executor", ..] => Some(Self::Executor),
-            [
-                "api" | "teardown" | "weights" | "quota" | "machine" | "logging" | "tokens" | "nodes"
-                | "secrets",
-                ..,
-            ]
+            ["api" | "teardown" | "weights" | "quota" | "machine" | "logging", ..]
             | ["reserve" | "unreserve" | "create-volumes" | "destroy-volumes", ..]
             | [
                 "meseta",
@@ -87,10 +83,7 @@ mod tests {
                 "/state /master/state.json /slaves /metrics/snapshot /metrics /files/read /flags /masters/status",
                 "readonly",
             ),
-            (
-                "/api/v1 /master/api/v1 /teardown /weights /master/machine/down /logging/toggle /tokens",
-                "readwrite",
-            ),
+            ("/api/v1 /master/api/v1 /teardown /weights /master/machine/down /logging/toggle", "readwrite"),
             ("/meseta/v1/tokens /master/meseta/v1/secrets /meseta/v1/nodes/revoke", "readwrite"),
             ("/meseta/v1/jobs /meseta/v1/health", "readonly"),
             ("/index.html /ui/main.js /ui/api/login /master/ui/api/link", ""),

@@ -8,7 +8,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use protocol::validate::Invalid;
-use protocol::version::Since;
 use protocol::{JobClass, Owner, Ranges, Role};
 use serde::{Deserialize, Serialize};
 
@@ -102,11 +101,9 @@ pub struct QueueLimits {
     /// The longest time limit of batch jobs, in seconds.
     pub max_time_secs: Option<u64>,
     /// The time after which an idle interactive session is stopped, in seconds.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub idle_session_secs: Since<22, Option<u64>>,
+    pub idle_session_secs: Option<u64>,
     /// The time after which a batch job with idle GPUs is stopped, in seconds.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub idle_gpu_secs: Since<23, Option<u64>>,
+    pub idle_gpu_secs: Option<u64>,
 }
 
 impl QueueLimits {
@@ -148,12 +145,8 @@ impl IdleLimits {
 
     fn strictest(all: impl Iterator<Item = QueueLimits> + Clone) -> Self {
         Self {
-            session: all
-                .clone()
-                .filter_map(|limits| *limits.idle_session_secs)
-                .min()
-                .map(Duration::from_secs),
-            gpus: all.filter_map(|limits| *limits.idle_gpu_secs).min().map(Duration::from_secs),
+            session: all.clone().filter_map(|limits| limits.idle_session_secs).min().map(Duration::from_secs),
+            gpus: all.filter_map(|limits| limits.idle_gpu_secs).min().map(Duration::from_secs),
         }
     }
 }

@@ -104,12 +104,6 @@ pub fn unknown_endpoint(path: &str) -> ApiError {
     ApiError::new(ErrorCode::UnknownEndpoint, message)
 }
 
-/// Returns the response for a path that the API had before it got versions.
-pub fn moved(new_path: &str) -> HttpResponse {
-    let message = format!("This endpoint has moved to {new_path}; upgrade the client");
-    error_response(&ApiError::new(ErrorCode::UnknownEndpoint, message))
-}
-
 /// Converts a response that axum itself has produced. Its body is in memory already.
 async fn convert(response: Response) -> HttpResponse {
     let (mut head, body) = response.into_parts();

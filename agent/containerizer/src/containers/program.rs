@@ -79,7 +79,7 @@ pub(super) fn expose(
 }
 
 fn versions_in_use(inner: &Inner) -> BTreeSet<String> {
-    let heritages = inner.records.all().into_iter().filter_map(|record| record.heritage);
+    let heritages = inner.records.all().into_iter().map(|record| record.heritage);
     let variables = heritages.flat_map(|heritage| heritage.environment);
     let programs = variables.filter(|(name, _)| name == PROGRAM_VARIABLE);
     programs.filter_map(|(_, path)| Some(path.rsplit('/').nth(2)?.to_owned())).collect()

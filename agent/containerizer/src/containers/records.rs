@@ -45,10 +45,8 @@ pub(crate) struct ContainerRecord {
     pub(super) pid: i32,
     /// Start time of the main process, which with `pid` identifies it: see
     /// [`identity`](crate::host::process_tree::identity).
-    #[serde(rename = "began")]
     pub(super) start_time: u64,
-    /// The process that stores the output. Absent for sessions, and if an older version of the agent has launched the container.
-    #[serde(default)]
+    /// The process that stores the output. Absent for sessions.
     pub(super) logger: Option<ProcessId>,
     /// Absolute path of the sandbox.
     pub(super) sandbox: PathBuf,
@@ -59,9 +57,8 @@ pub(crate) struct ContainerRecord {
     /// Images whose layers it has mounted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) images: Vec<StoredImage>,
-    /// Absent if an older version of the agent has launched the container.
-    #[serde(default)]
-    pub(super) heritage: Option<Heritage>,
+    /// The settings that its nested containers inherit.
+    pub(super) heritage: Heritage,
     /// Set when a nested or standalone container has ended. Its record stays for the clients that wait for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) result: Option<ContainerResult>,
@@ -72,7 +69,6 @@ pub(crate) struct ContainerRecord {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Line<'a> {
     Container(Cow<'a, ContainerRecord>),
-    #[serde(rename = "gone")]
     Removed(ContainerId),
 }
 
@@ -283,18 +279,45 @@ fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
 
 impl ContainerRecord {
     pub(crate) fn has_monitor(&self) -> bool {
-        self.heritage.as_ref().is_some_and(Heritage::needs_monitor)
+        self.heritage.needs_monitor()
     }
 
     /// Returns the process for which the container's namespaces were created.
     pub(crate) fn first_process(&self) -> i32 {
-        self.heritage.as_ref().and_then(|heritage| heritage.first_process).unwrap_or(self.pid)
+        self.heritage.first_process.unwrap_or(self.pid)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::containers::family::heritage::RootKind;
+    use crate::containers::family::origin::{ContainerKind, ContainerOrigin};
+
+    fn heritage() -> Heritage {
+        let origin = ContainerOrigin {
+            kind: ContainerKind::Executor,
+            executor: None,
+            team: Default::default(),
+            user: None,
+            is_elevated: false,
+        };
+        Heritage {
+            origin,
+            is_default_executor: false,
+            first_process: None,
+            has_init: false,
+            has_pid_namespace: false,
+            terminal: None,
+            has_limits: false,
+            plan: Default::default(),
+            root: RootKind::Host,
+            volumes: Vec::new(),
+            task_volumes: Vec::new(),
+            environment: Vec::new(),
+            secrets: Vec::new(),
+        }
+    }
 
     fn record(id: &str) -> ContainerRecord {
         ContainerRecord {
@@ -307,17 +330,9 @@ mod tests {
             states: States::from([("cgroups/cpu".into(), serde_json::json!({"a": 1}))]),
             images: Vec::new(),
             logger: None,
-            heritage: None,
+            heritage: heritage(),
             result: None,
         }
-    }
-
-    #[test]
-    fn record_of_a_version_without_pods_is_read() {
-        let mut older = serde_json::to_value(record("a")).unwrap();
-        let fields = ["container_id", "boot_id", "pid", "began", "sandbox", "resources", "states"];
-        older.as_object_mut().unwrap().retain(|name, _| fields.contains(&name.as_str()));
-        assert_eq!(serde_json::from_str::<ContainerRecord>(&older.to_string()).unwrap(), record("a"));
     }
 
     #[test]

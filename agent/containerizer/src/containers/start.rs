@@ -193,8 +193,8 @@ fn fork(
     let ForkedProcesses { pid, stream, logger } =
         fork_processes(inner, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
-    let mut record = record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states);
-    record.heritage = Some(heritage);
+    let mut record =
+        record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states, heritage);
     record.logger = logger.as_ref().map(|logger| logger.id);
     let registered = lifecycle::instruct_monitor(inner, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
@@ -277,6 +277,7 @@ fn record(
     sandbox: PathBuf,
     resources: Resources,
     states: States,
+    heritage: super::family::heritage::Heritage,
 ) -> ContainerRecord {
     // The process exists even if it has exited: it is a child that has not been reaped.
     let start_time = identity::start_time(pid).unwrap_or_default();
@@ -291,7 +292,7 @@ fn record(
         resources,
         states,
         logger: None,
-        heritage: None,
+        heritage,
         result: None,
     }
 }

@@ -42,7 +42,6 @@ pub(crate) struct Job {
     pub(super) target: Target,
     /// Expected SHA-256 checksum, in lower case.
     pub(super) sha256: Option<String>,
-    #[serde(rename = "bounds")]
     pub(super) limits: Limits,
 }
 

@@ -120,7 +120,7 @@ pub(super) fn prepare(
         }
     }
     let has_runtime = spec.plan.runtime.is_some();
-    if let Some(runtime) = (*spec.plan.runtime).clone() {
+    if let Some(runtime) = spec.plan.runtime.clone() {
         bundle::delegate(&mut spec, runtime).during("cannot describe the command to the OCI runtime")?;
         // gVisor needs calls that the default filter denies, and installs a stricter filter for itself.
         confinement.filter = None;

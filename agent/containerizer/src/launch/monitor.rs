@@ -18,7 +18,6 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use libactor::codec::HintSince;
 use nix::fcntl::{OFlag, openat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -53,16 +52,13 @@ pub(crate) struct MonitorSpec {
     /// Becomes a symbolic link whose text is the wait status. With the extension `sock`, the switchboard's socket.
     pub(crate) status_link: PathBuf,
     /// Whether the command gets SIGTERM when the agent exits.
-    #[serde(default)]
     pub(crate) stops_with_agent: bool,
     /// Whether the command is a child of the first process.
-    #[serde(default)]
     pub(crate) has_init: bool,
     /// Size of a terminal to create.
     pub(crate) terminal: Option<TerminalSize>,
     /// Whether a client is about to attach to the terminal, and needs all of its output.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) awaits_client: HintSince<19, bool>,
+    pub(crate) awaits_client: bool,
 }
 
 /// The state that a monitor leaves to the first process of its container.
@@ -238,7 +234,7 @@ impl Monitor {
                 device,
                 log,
                 &spec.status_link.with_extension("sock"),
-                *spec.awaits_client,
+                spec.awaits_client,
             )?);
         }
         let surroundings = Surroundings {

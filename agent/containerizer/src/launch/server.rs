@@ -26,8 +26,7 @@ impl ProcessKind {
     /// Position of the kind among the clone flags of a request. The kernel has no flags there.
     const SHIFT: u32 = 56;
 
-    /// Returns the bits that stand for this kind in a request. A launcher of an older version passes them to the kernel,
-    /// which rejects them.
+    /// Returns the bits that stand for this kind in a request.
     pub(super) fn flags(self) -> u64 {
         (self as u64 + 1) << Self::SHIFT
     }
@@ -85,7 +84,6 @@ pub(super) fn serve() -> io::Result<Served> {
     let _ = libactor::entropy();
     crate::launch::seccomp::prepare();
     while let Some(request) = receive(&control)? {
-        // An agent of an older version names no kind.
         let kind = ProcessKind::of_flags(request.flags).ok_or(io::Error::from(nix::Error::EPROTO));
         let cgroup = request.cgroup.as_ref().map(AsFd::as_fd);
         let forked =

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use libactor::codec::{HintSince, Since};
 use protocol::Command;
 use serde::{Deserialize, Serialize};
 
@@ -52,14 +51,14 @@ pub struct LaunchPlan {
     /// Variables added to the executor's environment. They override those of the framework.
     pub environment: Vec<(String, String)>,
     /// The OCI runtime that runs the commands in the image.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub runtime: Since<11, Option<PathBuf>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub runtime: Option<PathBuf>,
     /// Further groups of a user of the host, which the device files of its GPUs require.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub device_groups: HintSince<37, Vec<u32>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub device_groups: Vec<u32>,
     /// The options of a container with an image.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    pub tuning: Since<58, KernelTuning>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tuning: KernelTuning,
 }
 
 impl LaunchPlan {
@@ -197,8 +196,6 @@ impl Mount {
 /// An image as the root directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootFilesystem {
-    // An older launcher must reject the plan: it lacks `empty_mounts`, and would change the mounts of the host.
-    #[serde(rename = "image", alias = "overlay")]
     pub overlay: Overlay,
     /// A mount namespace without the mounts of the host.
     #[serde(default)]

@@ -172,7 +172,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
-    let health_check = provision.defaults.health_check().unwrap_or_default().into();
+    let health_check = provision.defaults.health_check().unwrap_or_default();
     let image =
         ImageCommand { entrypoint, cmd, docker: provision.follows_docker(), stop_signal, health_check };
     match &mut launch.command {
@@ -200,7 +200,7 @@ fn use_runtime(plan: &mut LaunchPlan, runtime: &Path) -> Result<(), ProvisionErr
     } else {
         // The runtime is a program of the host, and needs its mounts.
         root.empty_mounts = None;
-        *plan.runtime = Some(runtime.to_owned());
+        plan.runtime = Some(runtime.to_owned());
         return Ok(());
     };
     Err(ProvisionError::OciRuntime { unsupported })

@@ -112,7 +112,7 @@ impl Provisioner {
             return Err(ProvisionError::HostSysctl { name: name.clone() });
         }
         plan.devices.extend(devices::requested(options)?);
-        *plan.tuning = KernelTuning {
+        plan.tuning = KernelTuning {
             sysctls: options.sysctls.clone(),
             owns_network: provision.owns_network(),
             privileged: options.privileged,

@@ -15,9 +15,7 @@ use super::error::ProvisionError;
 use super::image::store::catalog::StoredImage;
 use super::network::NetworkSettings;
 use super::network::container::ContainerNetwork;
-use super::state::{
-    DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, IMAGES_FILE, Provisioner, recorded_host_id,
-};
+use super::state::{DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, Provisioner, recorded_host_id};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, executor_socket};
 use crate::host::os;
@@ -169,9 +167,7 @@ impl Provisioner {
         images: &[StoredImage],
     ) -> Result<Holdings, StepError> {
         let directory = &self.directory(container_id);
-        let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
-        let images = of_older_agent.unwrap_or_else(|| images.to_vec());
-        let leases: io::Result<Vec<_>> = images.into_iter().map(|image| self.store.lease(image)).collect();
+        let leases: io::Result<Vec<_>> = images.iter().map(|image| self.store.lease(image.clone())).collect();
         Ok(Holdings {
             slirp: None,
             images: leases.during("cannot protect its images")?,

@@ -35,9 +35,6 @@ use crate::launch::seccomp;
 use crate::plan::layout::directories;
 use crate::plan::{ContainerSpec, Overlay, Usage, UserNamespace};
 
-/// File with the images of a container that an older agent has launched. Newer ones list them in the container's record.
-pub(super) const IMAGES_FILE: &str = "images.json";
-
 /// File with the daemon of a Docker container.
 pub(super) const DOCKER_FILE: &str = "docker.json";
 

@@ -2,9 +2,9 @@
 
 mod crash;
 mod damage;
+mod encoding;
 mod model;
 mod plain;
-mod recorded;
 #[path = "../../../../support/journal/tests/support/mod.rs"]
 mod support;
 
@@ -58,7 +58,7 @@ fn executor(id: &str) -> Record {
         sandbox: "slaves/S1/frameworks/F1".into(),
         subscribed: true,
         relaunched: true,
-        agent_address: Some("10.0.0.1:5051".parse().unwrap()),
+        agent_address: "10.0.0.1:5051".parse().unwrap(),
         volumes: Default::default(),
     })
 }

@@ -98,8 +98,7 @@ pub struct AgentRecord {
     pub info: AgentInfo,
     /// `/proc/sys/kernel/random/boot_id` of the host at the time of writing.
     pub boot_id: String,
-    /// Settings that its running containers depend on. Absent in records of older versions.
-    #[serde(default)]
+    /// Settings that its running containers depend on. Absent for the agents of a local cluster.
     pub containers: Option<ContainerSettings>,
 }
 
@@ -135,16 +134,12 @@ pub struct ExecutorRecord {
     /// Relative to the agent's work directory.
     pub sandbox: PathBuf,
     /// Whether it has ever subscribed. No task is delivered before that.
-    #[serde(default)]
     pub subscribed: bool,
     /// Whether it replaces a run that a previous agent process requested and that never subscribed.
-    #[serde(default)]
     pub relaunched: bool,
-    /// Address at which it expects the agent. Absent in records of older versions.
-    #[serde(default)]
-    pub agent_address: Option<SocketAddr>,
+    /// Address at which it expects the agent.
+    pub agent_address: SocketAddr,
     /// Persistent volumes of its container.
-    #[serde(default)]
     pub volumes: Resources,
 }
 

@@ -310,7 +310,7 @@ mod tests {
             kill_deadline: None,
             subscribed: false,
             relaunched: false,
-            agent_address: None,
+            agent_address: ([127, 0, 0, 1], 5051).into(),
             delivered: Default::default(),
             pending_kills: Default::default(),
             reregistration_timeout: Default::default(),

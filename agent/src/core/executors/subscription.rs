@@ -72,7 +72,7 @@ impl Agent {
         unacknowledged: Unacknowledged,
         out: &mut Vec<Output>,
     ) {
-        let address = Some(self.config.pid.address());
+        let address = self.config.pid.address();
         let executor = self.executor_mut(container_id).expect("every container has an executor");
         let state = match executor.state {
             ExecutorState::Terminating(_) => ExecutorState::Terminating(Some(from.clone())),

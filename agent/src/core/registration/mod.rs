@@ -152,10 +152,10 @@ impl Agent {
         let mut agent = self.config.info.clone();
         agent.id = self.id.clone();
         let mut version = NodeVersion::from(self.config.version.as_str());
-        *version.missing_features = self.config.missing_features;
-        *version.gpus = self.config.gpus.clone();
+        version.missing_features = self.config.missing_features;
+        version.gpus = self.config.gpus.clone();
         let incarnation = self.started.as_nanos();
-        *version.network = self
+        version.network = self
             .config
             .network
             .map(|identity| Box::new(protocol::directory::NetworkAbility { identity, incarnation }));
@@ -366,7 +366,7 @@ impl Agent {
             (self.total_changed || self.revocable.is_some(), self.phase(), self.master().cloned())
         {
             let total = self.latest_total().clone() + self.revocable();
-            let gpus = self.config.gpus.clone().into();
+            let gpus = self.config.gpus.clone();
             out.push(Output::ToMaster { to, call: AgentCall::UpdateResources { total, gpus } });
         }
     }

@@ -350,7 +350,7 @@ impl Agent {
             kill_deadline: None,
             subscribed: false,
             relaunched,
-            agent_address: Some(self.config.pid.address()),
+            agent_address: self.config.pid.address(),
             delivered: VecDeque::new(),
             pending_kills: BTreeMap::new(),
             reregistration_timeout: Duration::ZERO,

@@ -41,7 +41,7 @@ fn state_files_are_private() {
         accessible(work_dir, &mut found);
     }
     assert!(found.is_empty(), "accessible to other users: {found:#?}");
-    // Earlier versions created the directory with other permissions.
+    // A copy of the directory may have other permissions.
     let checkpoint = agent.join("checkpoint");
     fs::set_permissions(&checkpoint, fs::Permissions::from_mode(0o755)).unwrap();
     cluster.kill_agent();

@@ -337,6 +337,7 @@ impl ApiCall<'_> {
             | Obstacle::InClusterRange
             | Obstacle::NoSubnet
             | Obstacle::VolumeNeighbor(_)
+            | Obstacle::MesosAgent
             | Obstacle::OlderRelease => "UnfulfilledConstraint",
             Obstacle::Volume(_)
             | Obstacle::Lender(_)

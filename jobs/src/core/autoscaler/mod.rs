@@ -50,7 +50,7 @@ fn is_used(traffic: &ServiceTraffic) -> bool {
 impl Jobs {
     /// Returns the number of instances that the autoscaler has chosen, unless the job is no active service with one.
     pub fn scaled_size(&self, name: &JobId) -> Option<u32> {
-        *self.tables.jobs.get(name).filter(|job| job.is_active())?.scaled_to
+        self.tables.jobs.get(name).filter(|job| job.is_active())?.scaled_to
     }
 
     /// Reports whether a service has scaled to zero, so that the next request starts an instance.

@@ -74,10 +74,10 @@ impl Jobs {
         let version = self.current(name).clone();
         let spec = &version.spec;
         let has_inputs = !spec.files.is_empty() || spec.startup_secrets().next().is_some();
-        if !has_inputs || *spec.on_change == ChangeReaction::Ignore {
+        if !has_inputs || spec.on_change == ChangeReaction::Ignore {
             self.configuration.watches.remove(name);
             if self.tables.jobs[name].inputs.is_some() {
-                *self.tables.jobs.edit(name).inputs = None;
+                self.tables.jobs.edit(name).inputs = None;
             }
             return;
         }
@@ -152,7 +152,7 @@ impl Jobs {
             new.cause = cause;
         }
         if new != old {
-            *self.tables.jobs.edit(name).inputs = Some(Box::new(new));
+            self.tables.jobs.edit(name).inputs = Some(Box::new(new));
         }
     }
 

@@ -66,7 +66,7 @@ fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
             || spec.certificate_secrets().any(|name| name == secret);
         return is_needed.then_some(SecretEffect::NextUse);
     }
-    Some(if spec.kind() != JobKind::Service || *spec.on_change == ChangeReaction::Ignore {
+    Some(if spec.kind() != JobKind::Service || spec.on_change == ChangeReaction::Ignore {
         SecretEffect::NextUse
     } else if spec.on_change.rewrites() && !is_at_startup {
         SecretEffect::Rewrite

@@ -49,7 +49,7 @@ fn by_name(ports: &[PortSpec], numbers: &[u16]) -> BTreeMap<String, u16> {
 
 /// Returns the services whose instances cause updates of a job.
 fn update_triggers(spec: &JobSpec) -> BTreeSet<JobId> {
-    if *spec.on_change != ChangeReaction::Update || spec.kind() != JobKind::Service {
+    if spec.on_change != ChangeReaction::Update || spec.kind() != JobKind::Service {
         return BTreeSet::new();
     }
     spec.file_needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()

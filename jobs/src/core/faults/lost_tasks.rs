@@ -79,7 +79,7 @@ impl Jobs {
         let mut taken = BTreeSet::new();
         let are_all_replaced = if spec.kind() == JobKind::Service {
             // No other agent replaces a task that serves its host.
-            *spec.every_agent || live.count() >= self.size(name) as usize
+            spec.every_agent || live.count() >= self.size(name) as usize
         } else if spec.nodes.is_some() {
             // The other members must end before a gang can start again.
             self.fits_without(name, Vec::new())

@@ -47,7 +47,7 @@ fn published_ports(spec: &JobSpec) -> Vec<AgentServicePort> {
         let Some(port) = own.service_port else { continue };
         let Some(container_port) = own.inner_number() else { continue };
         for transport in transports(own) {
-            published.push(AgentServicePort { port, transport, container_port, loopback: *own.loopback });
+            published.push(AgentServicePort { port, transport, container_port, loopback: own.loopback });
         }
     }
     published
@@ -94,10 +94,9 @@ impl Jobs {
     pub(in crate::core) fn update_listing(&mut self, name: &JobId) {
         let is_live = self.tables.jobs[name].ended_at.is_none();
         let mut versions = std::iter::once(self.current(name)).chain(self.fallback(name)).filter(|_| is_live);
-        let found = versions.find(|version| version.spec.joins_cluster_network() || is_listed(&version.spec));
-        // Earlier releases have accepted and ignored the labels, and cannot read the records.
-        let found =
-            found.filter(|_| self.masters_protocol >= api::job_file::CLUSTER_NETWORK_PROTOCOL).cloned();
+        let found = versions
+            .find(|version| version.spec.joins_cluster_network() || is_listed(&version.spec))
+            .cloned();
         let had_users = !self.network.users.is_empty();
         if found.is_some() {
             self.network.users.insert(name.clone());

@@ -121,7 +121,7 @@ impl Jobs {
     }
 
     fn serves_every_agent(&self, name: &JobId) -> bool {
-        self.find_current(name).is_some_and(|version| *version.spec.every_agent)
+        self.find_current(name).is_some_and(|version| version.spec.every_agent)
     }
 
     /// Records that the agent of a booking has had work until now.

@@ -53,9 +53,10 @@ impl<'a> HostSearch<'a> {
         match obstacle {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
             Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
+            Obstacle::MesosAgent => "the job needs an agent of Meseta, not of Apache Mesos".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
             Obstacle::NoClusterNetwork => {
-                "the network 'cluster' needs an agent of this release that runs as root with nftables, or \
+                "the network 'cluster' needs an agent of Meseta that runs as root with nftables, or \
                  'meseta local' on a host that allows user namespaces; otherwise, choose another network"
                     .to_owned()
             }

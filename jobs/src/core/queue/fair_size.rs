@@ -35,7 +35,7 @@ fn part_of(host: &Host, spec: &JobSpec, need: Load) -> Option<Load> {
     total.contains(need).then(|| Load { cpus: part(total.cpus), mem: part(total.mem), ..need })
 }
 
-/// Reports whether an agent has the type of GPU that a job requests. Older agents do not report their types.
+/// Reports whether an agent has the type of GPU that a job requests. Agents of Mesos do not report their types.
 fn has_gpu_model(host: &Host, spec: &JobSpec) -> bool {
     let size = &spec.resources;
     let accepts_all = size.gpu_type.is_none() && size.gpu_mem.is_none();
@@ -89,12 +89,12 @@ impl Jobs {
 
     /// Completes the size of a batch job if it is open, and an agent is suitable. Runs of a schedule are sized one by one.
     pub(in crate::core) fn with_fair_size(&self, mut version: JobVersion) -> JobVersion {
-        if *version.is_size_open
+        if version.is_size_open
             && version.spec.kind() == JobKind::Batch
             && let Some(size) = self.fair_size(&Arc::new(version.clone()))
         {
             version.spec.resources = size;
-            *version.is_size_open = false;
+            version.is_size_open = false;
         }
         version
     }
@@ -103,7 +103,7 @@ impl Jobs {
     /// the schedule.
     pub(super) fn submitted_fingerprint(&self, spec: &JobSpec) -> u64 {
         let schedule = spec.name.parent().and_then(|parent| self.find_current(&parent));
-        match schedule.filter(|schedule| *schedule.is_size_open) {
+        match schedule.filter(|schedule| schedule.is_size_open) {
             Some(schedule) => {
                 fingerprint(&JobSpec { resources: schedule.spec.resources.clone(), ..spec.clone() })
             }
@@ -114,11 +114,11 @@ impl Jobs {
     /// Completes the size of a batch job that was submitted before its first suitable agent.
     pub(in crate::core) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
-        if !*current.is_size_open || self.tables.tasks.has_any(name) {
+        if !current.is_size_open || self.tables.tasks.has_any(name) {
             return;
         }
         let version = self.with_fair_size(JobVersion::clone(current));
-        if *version.is_size_open {
+        if version.is_size_open {
             self.queue.open_sizes.insert(name.clone());
         } else {
             self.set_demand(name, None);

@@ -362,7 +362,7 @@ impl Jobs {
             waiting: forecast.starts[demand.name()].reason,
             team: demand.name().team(),
             name: Some(demand.name().clone()),
-            number: *demand.version().job_number,
+            number: demand.version().job_number,
             tasks: demand.wanted.count,
             resources: demand.shape().size.to_string(),
             submitted_at: seconds(demand.rank.queued_at),

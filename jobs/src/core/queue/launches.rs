@@ -146,7 +146,7 @@ impl Jobs {
             ports,
             position,
             launched_at: self.now,
-            gpus: gpus.into(),
+            gpus,
             special_resources: is_special.then(|| parts.iter().sum::<Resources>()),
             ..Instance::new(task_id.into(), framework_id, agent_id, version)
         };

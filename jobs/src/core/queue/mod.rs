@@ -204,10 +204,8 @@ impl Jobs {
     }
 
     pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
-        if let Some(version) = update.masters_protocol.filter(|version| *version != self.masters_protocol) {
+        if let Some(version) = update.masters_protocol {
             self.masters_protocol = version;
-            // The entries of services in the network's directory depend on it.
-            self.stale.extend(self.catalog.services_after(None).cloned());
         }
         if update.is_complete {
             for host in self.queue.fleet.all() {

@@ -90,7 +90,7 @@ impl Jobs {
     /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
     /// anyway, so the changes of that time share one pass.
     pub(in crate::core) fn run_queue(&mut self) {
-        let can_launch = self.subscription.connected && !self.is_retiring() && self.writing.is_none();
+        let can_launch = self.subscription.connected && self.writing.is_none();
         if !can_launch || !self.queue.needs_pass {
             return;
         }

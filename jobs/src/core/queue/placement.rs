@@ -48,6 +48,8 @@ pub enum Obstacle {
     FailedLaunches,
     /// The job uses a feature that the release of the agent lacks.
     OlderRelease,
+    /// The job uses a feature that agents of Apache Mesos lack.
+    MesosAgent,
     /// The agent cannot join the network `cluster`.
     NoClusterNetwork,
     /// The agent's own address is in the range of that network.
@@ -151,7 +153,7 @@ impl Placer {
         if spec.nodes.is_some() && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Member);
         }
-        if *spec.every_agent && self.by_agent.contains_key(&host.id) {
+        if spec.every_agent && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Constraint("one task on each agent".to_owned()));
         }
         for (constraint, counts) in spec.constraints.iter().zip(&self.counts) {
@@ -198,9 +200,10 @@ impl Placer {
         if !protocol::version::understands(host.capacity.protocol, &self.version.spec) {
             return Err(Obstacle::OlderRelease);
         }
-        if host.capacity.protocol < api::job_file::RUNTIME_PROTOCOL && self.version.spec.has_uploaded_image()
+        if host.capacity.program == protocol::version::AgentProgram::Mesos
+            && self.version.spec.needs_meseta_agent()
         {
-            return Err(Obstacle::OlderRelease);
+            return Err(Obstacle::MesosAgent);
         }
         self.volume_group.admits(jobs, &host.id, host.info())?;
         if let Some(claim) = self.volume_group.anchor(jobs) {

@@ -151,7 +151,7 @@ impl<'a> DryRun<'a> {
 
 impl Jobs {
     fn planned_size(&self, version: &JobVersion) -> u32 {
-        if *version.spec.every_agent {
+        if version.spec.every_agent {
             return self.matching_agents(&version.spec).len() as u32;
         }
         self.inherited_size(version).unwrap_or_else(|| version.spec.size())

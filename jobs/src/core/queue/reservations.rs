@@ -72,8 +72,7 @@ impl AgentKind {
             special: names.filter(|name| !["cpus", "mem", "disk"].contains(&&***name)).cloned().collect(),
             constraints: selecting.map(ToString::to_string).collect(),
             partitions: demand.shape().partitions.clone(),
-            bound_job: (*spec.every_agent || spec.is_bound() || spec.is_stateful())
-                .then(|| spec.name.clone()),
+            bound_job: (spec.every_agent || spec.is_bound() || spec.is_stateful()).then(|| spec.name.clone()),
         }
     }
 }

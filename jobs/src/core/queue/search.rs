@@ -227,7 +227,7 @@ impl<'a> HostSearch<'a> {
     /// different agents, and all others are alike.
     pub(super) fn each_instance(self) -> impl Iterator<Item = Self> {
         let wanted = &self.demand.wanted;
-        let count = if *wanted.version.spec.every_agent {
+        let count = if wanted.version.spec.every_agent {
             usize::MAX
         } else if wanted.version.spec.is_stateful() {
             wanted.count

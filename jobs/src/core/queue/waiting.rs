@@ -34,6 +34,7 @@ pub(super) struct Shape {
     pub(super) is_whole_agent: bool,
     /// The protocol version that an agent needs.
     protocol: u32,
+    needs_meseta_agent: bool,
     joins_cluster_network: bool,
     /// The job, if its own tasks or volumes decide where it fits.
     pub(super) job: Option<JobId>,
@@ -42,7 +43,7 @@ pub(super) struct Shape {
 impl Shape {
     fn of(spec: &JobSpec, partitions: &[String]) -> Self {
         let size = size_of_task(spec);
-        let is_unique = *spec.every_agent
+        let is_unique = spec.every_agent
             || spec.is_bound()
             || spec.is_stateful()
             || (spec.nodes.is_none() && counts_tasks(spec));
@@ -63,6 +64,7 @@ impl Shape {
             partitions: partitions.to_vec(),
             is_whole_agent: spec.queue.exclusive,
             protocol: protocol::version::required_protocol(spec),
+            needs_meseta_agent: spec.needs_meseta_agent(),
             joins_cluster_network: spec.joins_cluster_network(),
             job: is_unique.then(|| spec.name.clone()),
         }

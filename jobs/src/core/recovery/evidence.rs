@@ -231,9 +231,7 @@ impl Jobs {
         let Some((id, _)) = counts.into_iter().max_by_key(|(_, count)| *count) else { return };
         tracing::info!(framework_id = %id, "framework of jobs adopted from the agents");
         self.tables.frameworks.retain(|_| false);
-        self.tables
-            .frameworks
-            .insert(id.clone(), FrameworkRecord { is_shared: true, ..FrameworkRecord::default() });
+        self.tables.frameworks.insert(id.clone(), FrameworkRecord::default());
         self.subscription = Default::default();
     }
 

@@ -15,7 +15,7 @@ use crate::core::{Jobs, VolumeKey};
 
 /// The volumes of an instance, or only their reservation.
 pub(super) struct FoundVolume {
-    /// Absent if an older release has created the volumes.
+    /// Absent if the reservation has no valid label for its instance.
     pub(super) key: Option<VolumeKey>,
     pub(super) claim: VolumeClaim,
 }

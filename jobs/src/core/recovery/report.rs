@@ -328,7 +328,7 @@ impl Jobs {
         for agent in self.recovery.agents.values().filter(|_| horizon.is_some()) {
             let host = &agent.capacity.info.hostname;
             for id in agent.inventory.unlabeled.iter().filter(|id| !self.task_keys.contains_key(*id)) {
-                let finding = format!("on {host} was launched by an older release");
+                let finding = format!("on {host} has no readable label that names its job");
                 differences.push(DifferenceKind::Task.of(
                     id.as_str(),
                     finding,

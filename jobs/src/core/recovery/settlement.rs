@@ -238,7 +238,7 @@ impl Jobs {
             position: task.origin.position,
             launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),
             special_resources: Some(task.resources),
-            gpus: task.gpus.0.into(),
+            gpus: task.gpus,
             confirmed: false,
             // A sidecar that has ended already will not report that again.
             sidecars: Vec::new(),

@@ -1,11 +1,9 @@
-//! One framework for all owners: its roles, the shares within a role, and the upgrade from many frameworks.
+//! One framework for all owners: its roles, and the shares within a role.
 
 use protocol::container::retains_image_user;
-use protocol::store::StoreEntry;
 use protocol::{Owner, Role, TaskState};
-use serde_json::json;
 
-use super::{JobResult, ModelCluster, Submission, command, id, submission};
+use super::{ModelCluster, Submission, command, id, submission};
 use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
 
 /// Submits a batch job of a principal. Its command is its name.
@@ -110,53 +108,6 @@ fn owners_in_a_role_get_equal_shares_whatever_their_priorities() {
         cluster.run(1);
     }
     assert_eq!(cluster.census(command), "a a e e");
-}
-
-/// Returns a cluster whose store and tasks are as the previous release has left them, with a framework for each job.
-fn cluster_before_upgrade() -> ModelCluster {
-    let mut cluster = ModelCluster::new(2);
-    cluster.submit("db", "service", "command='db';volumes=[{path='data',size=1}]", 2);
-    cluster.submit("sim", "batch", "command='sim';constraints=['hostname IS a1']", 2);
-    let shared = cluster.jobs.framework_id().unwrap().to_string();
-    cluster.store.remove(&format!("jobs/frameworks/{shared}")).unwrap();
-    for task in cluster.running.values_mut() {
-        let name = command(&task.info);
-        task.framework_id = format!("jobs-of-{name}").into();
-        for entry in cluster.store.values_mut().filter(|entry| entry.key.contains(&format!("/{name}@"))) {
-            let text = String::from_utf8_lossy(&entry.value).replace("reserver", "tenant");
-            entry.value = text.replace(&shared, task.framework_id.as_str()).into();
-        }
-        let tenant = json!({ "name": "jobs", "principal": name, "user": name, "role": "*", "gangs": false });
-        let key = format!("jobs/frameworks/{}", task.framework_id);
-        let value = json!({ "Framework": tenant }).to_string().into();
-        cluster.store.insert(key.clone(), StoreEntry { key, value, version: 1 });
-    }
-    cluster
-}
-
-#[test]
-fn tasks_of_the_previous_release_end_before_they_start_again() {
-    let cluster = &mut cluster_before_upgrade();
-    cluster.fail_over();
-    assert_eq!(cluster.census(command), "");
-    cluster.run(5);
-    assert_eq!(cluster.census(command), "db sim");
-    assert_eq!(cluster.launched.len(), 4);
-    assert_eq!(cluster.jobs.tables.frameworks.len(), 1);
-    assert!(cluster.running.values().all(|task| Some(&task.framework_id) == cluster.jobs.framework_id()));
-    assert!(cluster.jobs.tables.jobs["sim"].events.iter().any(|event| event.message.contains("upgrade")));
-}
-
-#[test]
-fn job_whose_old_task_may_still_run_is_stopped_with_the_reason() {
-    let cluster = &mut cluster_before_upgrade();
-    let agent = cluster.launched[0].agent_id.clone();
-    cluster.agents.remove(&agent);
-    cluster.fail_over();
-    cluster.run(130);
-    assert_eq!(cluster.result("db"), Some(JobResult::Stopped));
-    cluster.assert_explains("db", "did not report its end");
-    assert_eq!(cluster.launched.iter().map(command).collect::<Vec<_>>(), ["db", "sim", "sim"]);
 }
 
 #[test]

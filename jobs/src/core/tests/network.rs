@@ -139,18 +139,6 @@ fn services_in_any_network_share_a_named_vip() {
 }
 
 #[test]
-fn vip_takes_effect_when_the_last_master_is_upgraded() {
-    let cluster = &mut ModelCluster::new(1);
-    cluster.jobs.masters_protocol = api::job_file::CLUSTER_NETWORK_PROTOCOL - 1;
-    cluster.submit("web", "service", "command='x';ports=[{labels.VIP_0='/web:80'}]", 10);
-    assert!(cluster.jobs.reach_of(&id("web")).is_none());
-    let masters_protocol = Some(protocol::version::PROTOCOL);
-    cluster.jobs.update_cluster(protocol::planning::ClusterUpdate { masters_protocol, ..Default::default() });
-    cluster.run(2);
-    assert!(cluster.jobs.reach_of(&id("web")).is_some());
-}
-
-#[test]
 fn absent_agent_leaves_at_once_if_its_key_for_wireguard_has_another_address() {
     let cluster = &mut ModelCluster::new(2);
     cluster.network_ability.identity.wireguard = true;

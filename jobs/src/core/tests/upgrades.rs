@@ -1,4 +1,4 @@
-//! Records of newer releases, damaged records, and nodes of older releases.
+//! Records of newer releases, damaged records, nodes of older releases, and agents of Apache Mesos.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use libactor::Machine;
 use protocol::messages::Call;
 use protocol::planning::{Capacity, ClusterUpdate};
 use protocol::store::StoreEntry;
-use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
+use protocol::version::{AgentProgram, BASELINE_PROTOCOL, PROTOCOL};
 use protocol::{Source, TaskState, TaskStatus, Uuid};
 use serde_json::Value;
 
@@ -202,12 +202,15 @@ fn job_waits_for_an_agent_that_understands_it() {
 }
 
 #[test]
-fn jobs_of_metronome_wait_until_all_masters_can_read_them() {
-    let mut cluster = cluster_with_database();
-    let mut submission = crate::core::Submission::from(&**cluster.jobs.current(&id("db")));
-    submission.origin = crate::core::JobOrigin::Metronome("{}".to_owned());
-    assert!(cluster.jobs.check_submissions(vec![submission.clone()]).is_ok());
-    cluster.jobs.masters_protocol = BASELINE_PROTOCOL;
-    let refusal = cluster.jobs.check_submissions(vec![submission]).unwrap_err();
-    assert!(refusal.to_string().contains("upgrade all masters"), "{refusal}");
+fn agent_of_mesos_gets_only_jobs_without_extensions() {
+    let mut cluster = ModelCluster::new(1);
+    let of_mesos = |agent| Capacity { program: AgentProgram::Mesos, ..cluster.capacity(agent) };
+    let agents = cluster.agents.keys().map(|agent| (agent.clone(), Some(of_mesos(agent)))).collect();
+    let update = ClusterUpdate { agents, ..ClusterUpdate::default() };
+    cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
+    cluster.submit("extended", "service", "command='extended';health.program=['true']", 0);
+    cluster.submit("plain", "service", "command='plain'", 0);
+    cluster.settle();
+    cluster.assert_explains("extended", "needs an agent of Meseta");
+    assert_eq!(cluster.launched.iter().map(super::command).collect::<Vec<_>>(), ["plain"]);
 }

@@ -148,7 +148,7 @@ fn size_is_chosen_when_the_first_agent_with_gpus_arrives() {
 }
 
 #[test]
-fn job_of_an_earlier_release_retains_its_size() {
+fn job_without_an_open_size_retains_its_size() {
     let cluster = &mut ModelCluster::new(1);
     let spec = job("type='batch';command='x';resources.gpus=1").job;
     cluster
@@ -166,5 +166,5 @@ fn job_of_an_earlier_release_retains_its_size() {
 fn written_size_needs_no_search_of_the_agents() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit_and_run(&job("type='batch';command='x';resources={gpus=1,cpus=1,mem=64}"), 1);
-    assert!(!*cluster.jobs.current(&"a".into()).is_size_open);
+    assert!(!cluster.jobs.current(&"a".into()).is_size_open);
 }

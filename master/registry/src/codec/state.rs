@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ::access::{AccessPolicy, AccessState};
 use protocol::wire::registry as stored;
 use protocol::{AgentId, FrameworkId, UnixTime};
 
@@ -21,21 +20,7 @@ use crate::{
 /// Returns the oldest version whose programs can read a state. The content decides, not the writer, so that
 /// masters of two versions can exchange snapshots until a newer feature is used.
 fn version_of(state: &State) -> u32 {
-    if state.access.keys.generation != 0 {
-        return 5;
-    }
-    if state.access.policy != AccessPolicy::default() {
-        return 4;
-    }
-    // Older masters may skip the pins, which are restored when the agents register again.
-    if state.hosts.assigned != Arc::default() {
-        return 4;
-    }
-    if !state.store.is_empty() {
-        return 3;
-    }
-    let is_first = *state.access == AccessState::default() && state.secrets.0.is_empty();
-    if is_first { 1 } else { 2 }
+    protocol::version::required_protocol(&(&state.access, &state.hosts))
 }
 
 pub(super) fn to_stored(state: &State) -> stored::State {
@@ -69,7 +54,7 @@ pub(super) fn to_stored(state: &State) -> stored::State {
     });
     let former = state.former_masters.iter();
     let mut stored = stored::State {
-        version: version_of(state).max(libactor::codec::required_version(&(&state.access, &state.hosts))),
+        version: version_of(state),
         leader: state.leader.as_ref().map(leader_to_stored),
         cluster: state.cluster.map(|cluster| uuid_to_stored(cluster.0)),
         masters: masters.collect(),

@@ -84,7 +84,7 @@ impl Master {
             AgentCall::Health { problem } => self.update_health(turn, &id, problem),
             AgentCall::Unregister => self.unregister_agent(turn, &id),
             AgentCall::UpdateResources { total, gpus } => {
-                self.set_gpu_stocks(&id, gpus.0);
+                self.set_gpu_stocks(&id, gpus);
                 self.update_resources(turn, &id, total);
             }
             AgentCall::OperationStatus { result, total } => {

@@ -32,8 +32,8 @@ impl Master {
 
     /// Records the models that an agent has reported after its registration.
     pub(in crate::core) fn set_gpu_stocks(&mut self, id: &AgentId, stocks: Vec<GpuStock>) {
-        if let Some(agent) = self.agents.get_mut(id).filter(|agent| *agent.version.gpus != stocks) {
-            *agent.version.gpus = stocks;
+        if let Some(agent) = self.agents.get_mut(id).filter(|agent| agent.version.gpus != stocks) {
+            agent.version.gpus = stocks;
             self.feed.note_agent(id);
         }
     }

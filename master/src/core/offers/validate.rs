@@ -86,6 +86,12 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
     if let Some(problem) = &task.problem {
         return Err(Invalid(problem.clone()));
     }
+    if task.files.is_some() && !agent.version.writes_task_files() {
+        return Err(Invalid(format!(
+            "Task has files, which the agent of Apache Mesos on {} cannot write",
+            agent.info.hostname
+        )));
+    }
     if !protocol::version::understands(agent.version.protocol, &(task, &framework.info)) {
         return Err(Invalid(format!(
             "Task uses a feature that the older release on agent {} lacks: upgrade that agent",

@@ -4,7 +4,7 @@ use access::Subject;
 use bytes::Bytes;
 use protocol::directory::DIRECTORY_EXECUTOR;
 use protocol::messages::{AgentEvent, Event};
-use protocol::task_files::{FILES_EXECUTOR, FILES_PROTOCOL, FilesOrder};
+use protocol::task_files::{FILES_EXECUTOR, FilesOrder};
 use protocol::{AgentId, ExecutorId, FrameworkId, Owner, TaskId};
 
 use crate::core::turn::Turn;
@@ -27,7 +27,7 @@ impl Master {
                 version()?.network.is_some().then_some(AgentEvent::Directory { framework_id, update: data })
             }
             FILES_EXECUTOR => {
-                version().filter(|version| version.protocol >= FILES_PROTOCOL)?;
+                version().filter(|version| version.writes_task_files())?;
                 let order: Box<FilesOrder> = serde_json::from_slice(&data).ok()?;
                 let framework = self.frameworks.get(&framework_id)?;
                 let record =

@@ -52,8 +52,8 @@ pub(super) fn describe_queue(limits: QueueLimits) -> BTreeMap<QueueLimitName, u6
         (QueueLimitName::WaitingJobs, limits.waiting_jobs),
         (QueueLimitName::DefaultTimeSecs, limits.default_time_secs),
         (QueueLimitName::MaxTimeSecs, limits.max_time_secs),
-        (QueueLimitName::IdleSessionSecs, *limits.idle_session_secs),
-        (QueueLimitName::IdleGpuSecs, *limits.idle_gpu_secs),
+        (QueueLimitName::IdleSessionSecs, limits.idle_session_secs),
+        (QueueLimitName::IdleGpuSecs, limits.idle_gpu_secs),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
@@ -73,12 +73,12 @@ pub(super) fn changed_queue(
             QueueLimitName::WaitingJobs => limits.waiting_jobs = *value,
             QueueLimitName::DefaultTimeSecs => limits.default_time_secs = *value,
             QueueLimitName::MaxTimeSecs => limits.max_time_secs = *value,
-            QueueLimitName::IdleSessionSecs => *limits.idle_session_secs = *value,
-            QueueLimitName::IdleGpuSecs => *limits.idle_gpu_secs = *value,
+            QueueLimitName::IdleSessionSecs => limits.idle_session_secs = *value,
+            QueueLimitName::IdleGpuSecs => limits.idle_gpu_secs = *value,
         }
     }
     let times =
-        [limits.default_time_secs, limits.max_time_secs, *limits.idle_session_secs, *limits.idle_gpu_secs];
+        [limits.default_time_secs, limits.max_time_secs, limits.idle_session_secs, limits.idle_gpu_secs];
     if !times.iter().flatten().all(|seconds| (1..=MAX_DURATION.as_secs()).contains(seconds)) {
         return Err(Invalid("a time must be between 1 second and 10 years; 'none' removes it".to_owned()));
     }

@@ -207,7 +207,7 @@ impl MasterWire {
             }
             AgentReport::Revocable(Some(revocable)) if revocable != agent.revocable => {
                 agent.revocable = revocable;
-                vec![AgentCall::UpdateResources { total: agent.total(), gpus: Vec::new().into() }]
+                vec![AgentCall::UpdateResources { total: agent.total(), gpus: Vec::new() }]
             }
             AgentReport::Revocable(_) => Vec::new(),
             AgentReport::EarlierOperation(acknowledgement) => {

@@ -4,9 +4,6 @@ use std::any::TypeId;
 
 use clap::{Arg, ArgAction, Command};
 
-/// Former name of `--master_timeout`. It is valid in each command that has no `--timeout` of its own.
-const OLD_MASTER_TIMEOUT: &str = "timeout";
-
 /// A part of a command line.
 #[derive(Clone, Debug)]
 pub struct Item<'a> {
@@ -72,11 +69,7 @@ fn with_name<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 /// Finds a flag by any spelling of its name, which has no leading dashes. The result has no value.
 pub fn find_flag<'a>(command: &'a Command, name: &str) -> Option<FlagUse<'a>> {
     let name = canonical(name);
-    let mut flag = with_name(command, &name);
-    if name == OLD_MASTER_TIMEOUT {
-        flag = flag.or_else(|| with_name(command, "master_timeout"));
-    }
-    if let Some(flag) = flag {
+    if let Some(flag) = with_name(command, &name) {
         return Some(FlagUse { flag, is_negated: false, value: None });
     }
     let flag = with_name(command, name.strip_prefix("no_")?).filter(|flag| is_switch(flag))?;

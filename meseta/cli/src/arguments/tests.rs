@@ -83,7 +83,7 @@ fn flags_of_a_program_are_not_those_of_the_command() {
 #[test]
 fn flags_have_the_spellings_of_mesos() {
     assert_eq!(
-        respelled("agents --sort-by -mem --no-headers -wojson --timeout=1s", &[]),
+        respelled("agents --sort-by -mem --no-headers -wojson --master-timeout=1s", &[]),
         "--sort_by=-mem --headers=false --watch=true --output=json --master_timeout=1s"
     );
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -172,8 +172,7 @@ fn launch_error(error: ClientError, command: &CommandInfo) -> anyhow::Error {
         return error.into();
     }
     let is_tool = SessionTool::of(&command.command).is_some();
-    let advice =
-        if is_tool { "; if the agent has an older release, upgrade it, or use 'meseta exec'" } else { "" };
+    let advice = if is_tool { "; if the agent belongs to Apache Mesos, use 'meseta exec'" } else { "" };
     ExitError::new(NOT_STARTED, format!("{error}{advice}")).into()
 }
 

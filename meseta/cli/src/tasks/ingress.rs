@@ -173,7 +173,7 @@ impl IngressStartArgs {
             https_port: self.https_port.or(previous.https_port),
             acme: self.acme(previous.acme)?,
         };
-        *spec.ingress = Some(Box::new(settings));
+        spec.ingress = Some(Box::new(settings));
         if self.all_agents || !self.constraint.is_empty() {
             spec.constraints = self.constraint;
         }

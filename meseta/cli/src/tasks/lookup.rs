@@ -363,8 +363,8 @@ impl NamedTasks {
     }
 }
 
-/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from
-/// older versions can have the same number.
+/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos
+/// can have the same number.
 pub(crate) fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
     let named: BTreeSet<AgentId> = ids.map(AgentId::from).filter(|id| id.is_named(name)).collect();
     if named.len() < 2 {

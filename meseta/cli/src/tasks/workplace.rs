@@ -39,7 +39,7 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
         let host_path = Some(directory.clone());
         spec.volumes.push(VolumeSpec { path: directory.clone(), host_path, ..VolumeSpec::default() });
     }
-    *spec.workplace = Some(Workplace::Shared);
+    spec.workplace = Some(Workplace::Shared);
     spec.cwd = Some(directory);
     request.environment = Some(environment);
     Ok(())

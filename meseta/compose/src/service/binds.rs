@@ -88,16 +88,16 @@ fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
     let inside = relative.trim_start_matches("./").trim_start_matches("../");
     let (first, rest) = inside.split_once('/').unwrap_or((inside, ""));
     let upwards = "parent.".repeat(relative.split('/').filter(|part| *part == "..").count());
-    *volume.name = Some(format!("{upwards}dir.{}", volume_word(first)));
-    *volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
+    volume.name = Some(format!("{upwards}dir.{}", volume_word(first)));
+    volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
 }
 
 /// Stores `~/data` in a volume. As a host path, the data would depend on the teammate who runs `meseta up`.
 pub(super) fn bind_home(rest: &str, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
     let inside = container_path(&format!("{rest}/{}", volume.subpath.take().unwrap_or_default()));
     store_in_volume(&format!(".{inside}"), volume);
-    *volume.name = volume.name.take().map(|name| format!("home.{name}"));
-    *volume.no_copy = true;
+    volume.name = volume.name.take().map(|name| format!("home.{name}"));
+    volume.no_copy = true;
     key.warn(&format!(
         "replaces ~/{rest} by a volume that starts empty: write an absolute path for files on the agent"
     ));
@@ -141,7 +141,7 @@ impl ComposeService<'_> {
                 .get("working_dir")
                 .text()
                 .is_some_and(|path| Path::new(path).starts_with(&volume.path));
-        !(is_code || volume.read_only || self.is_replicated() || *self.job.every_agent)
+        !(is_code || volume.read_only || self.is_replicated() || self.job.every_agent)
     }
 
     pub(super) fn bind_project_path(
@@ -152,12 +152,12 @@ impl ComposeService<'_> {
         written: &WrittenPaths,
     ) {
         let name = relative(path, self.project.directory()).display().to_string();
-        let is_data = !written.is_copied(path) && written.overlaps(path) && !*self.job.every_agent;
+        let is_data = !written.is_copied(path) && written.overlaps(path) && !self.job.every_agent;
         let exists = path.exists();
         if exists {
-            *volume.local = Some(name.clone());
+            volume.local = Some(name.clone());
         } else {
-            *volume.no_copy = true;
+            volume.no_copy = true;
             if !is_data || path.extension().is_some() {
                 key.warn(&format!("mounts an empty directory, because {name} does not exist"));
             }
@@ -165,7 +165,7 @@ impl ComposeService<'_> {
         if is_data {
             store_in_volume(&name, volume);
         } else if path.is_dir() && self.stores_data_in_tree(volume) {
-            *volume.name =
+            volume.name =
                 Some(format!("project{}-files", volume_word(name.strip_prefix('.').unwrap_or(&name))));
         }
         if volume.name.is_some() {
@@ -174,7 +174,7 @@ impl ComposeService<'_> {
             }
             return;
         }
-        *volume.scratch = !volume.read_only || !exists;
+        volume.scratch = !volume.read_only || !exists;
         if !volume.read_only {
             key.warn(&format!("gives each task a copy of {name}, and discards its changes: add ':ro', or store data in a volume"));
         }
@@ -191,14 +191,14 @@ impl ComposeService<'_> {
         };
         let access = self.job.volumes.iter().filter(has_data).map(|volume| volume.read_only);
         let Some(read_only) = access.reduce(|left, right| left && right) else { return };
-        if *self.job.every_agent || !self.job.constraints.is_empty() || self.overrides("constraints") {
+        if self.job.every_agent || !self.job.constraints.is_empty() || self.overrides("constraints") {
             self.job.single = self.is_service() && !self.is_replicated() && !read_only;
             return;
         }
         self.job.volumes.push(VolumeSpec {
             path: format!(".{ANCHOR_VOLUME}"),
-            name: Some(ANCHOR_VOLUME.to_owned()).into(),
-            no_copy: true.into(),
+            name: Some(ANCHOR_VOLUME.to_owned()),
+            no_copy: true,
             read_only,
             ..VolumeSpec::default()
         });

@@ -100,7 +100,7 @@ impl ComposeService<'_> {
                 "does not name a port of the container: write a line such as '8000: shop.example.com'",
             );
         };
-        let route = route(key).map(Box::new).into();
+        let route = route(key).map(Box::new);
         if let Some(port) = self.job.ports.iter_mut().find(|port| port.container_port == container_port) {
             port.route = route;
         } else {

@@ -141,7 +141,7 @@ impl<'a> ComposeService<'a> {
         self.job.volumes.retain(|volume| volume.path != file.path);
         self.job.volumes.push(VolumeSpec {
             path: file.path,
-            local: local.into(),
+            local,
             read_only: true,
             ..VolumeSpec::default()
         });

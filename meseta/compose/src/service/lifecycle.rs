@@ -46,14 +46,14 @@ fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
     let words: Vec<&str> = test.items().iter().map(|word| word.raw().unwrap_or_default()).collect();
     let mut check = CheckSpec::default();
     match words.as_slice() {
-        [] => *check.from_image = true,
+        [] => check.from_image = true,
         ["NONE", ..] => {}
         ["CMD", program @ ..] if !program.is_empty() => {
-            *check.program = program.iter().map(ToString::to_string).collect()
+            check.program = program.iter().map(ToString::to_string).collect()
         }
         ["CMD-SHELL", line] | [line] => check.command = Some((*line).to_owned()),
         ["CMD-SHELL", rest @ ..] => {
-            *check.program = ["/bin/sh", "-c"].iter().chain(rest).map(ToString::to_string).collect()
+            check.program = ["/bin/sh", "-c"].iter().chain(rest).map(ToString::to_string).collect()
         }
         _ => test.refuse("has an unknown form: start the list with CMD, CMD-SHELL or NONE"),
     }
@@ -86,16 +86,16 @@ impl ComposeService<'_> {
         let mode = self.key.get("deploy").get("mode");
         match mode.text() {
             None | Some("replicated" | "replicated-job") => {
-                *self.job.every_agent = self.overrides("every_agent")
+                self.job.every_agent = self.overrides("every_agent")
             }
-            Some("global") => *self.job.every_agent = true,
+            Some("global") => self.job.every_agent = true,
             Some(other) => {
                 mode.refuse(&format!("cannot be '{other}': choose replicated, global or replicated-job"))
             }
         }
         let replicas = self.key.get("deploy").get("replicas").or(self.key.get("scale"));
         let Some(count) = replicas.number::<u32>() else { return };
-        if *self.job.every_agent || self.overrides("autoscale") {
+        if self.job.every_agent || self.overrides("autoscale") {
             replicas.warn("has no effect: the cluster chooses the number of instances of this service");
         } else if self.is_service() {
             self.job.instances = Some(count);
@@ -121,13 +121,13 @@ impl ComposeService<'_> {
             }
         }
         if self.is_service() {
-            *self.job.restart.on = on;
-            *self.job.restart.attempts = attempts;
+            self.job.restart.on = on;
+            self.job.restart.attempts = attempts;
         } else if key.is_set() || attempts.is_some() {
             self.job.retries = attempts.unwrap_or(ONE_SHOT_RETRIES);
         }
-        if *self.job.restart.attempts > Some(0) {
-            *self.job.restart.window = policy.get("window").period();
+        if self.job.restart.attempts > Some(0) {
+            self.job.restart.window = policy.get("window").period();
         } else {
             policy.without_effect(&["window"], "it needs a long-running service with 'max_attempts'");
         }
@@ -150,7 +150,7 @@ impl ComposeService<'_> {
         let Some(mut check) = probe(&key) else { return };
         // Whether an image has a HEALTHCHECK is unknown here. Docker requires one only if a service waits for it.
         let needs_check = self.project.awaited_healthy.contains(self.name) && !self.overrides("readiness");
-        if *check.from_image && !needs_check {
+        if check.from_image && !needs_check {
             if key.is_used() {
                 key.warn("has no effect without 'test': copy the image's HEALTHCHECK there");
             }
@@ -163,8 +163,8 @@ impl ComposeService<'_> {
             return key.warn("has no effect: 'x-meseta.readiness' replaces it");
         }
         self.allow_update_time(&key, start_period);
-        *check.unready_interval = Some(unready).filter(|unready| unready.0 < interval.0);
-        *check.tolerated_failures = retries - 1;
+        check.unready_interval = Some(unready).filter(|unready| unready.0 < interval.0);
+        check.tolerated_failures = retries - 1;
         self.job.readiness = Some(Box::new(CheckSpec { interval, timeout, ..check }));
     }
 
@@ -225,7 +225,7 @@ impl ComposeService<'_> {
 
     /// Lets an update stop this many old instances before it starts their replacements.
     pub(super) fn stop_first(&mut self, at_once: u32) {
-        if !self.is_service() || *self.job.every_agent {
+        if !self.is_service() || self.job.every_agent {
             return;
         }
         self.job.update.max_surge = "0".parse().expect("zero must be a portion");
@@ -256,7 +256,7 @@ impl ComposeService<'_> {
                 "a failed update is rolled back, or paused with 'pause'",
             ),
         }
-        if self.job.is_exclusive() || *self.job.every_agent {
+        if self.job.is_exclusive() || self.job.every_agent {
             return key.without_effect(
                 &["order", "parallelism"],
                 "the instances of this service stop first, one at a time",

@@ -86,7 +86,7 @@ impl<'a> ComposeService<'a> {
     }
 
     fn is_replicated(&self) -> bool {
-        self.job.instances > Some(1) || *self.job.every_agent || self.overrides("autoscale")
+        self.job.instances > Some(1) || self.job.every_agent || self.overrides("autoscale")
     }
 
     fn check_other_keys(&self) {

@@ -94,7 +94,7 @@ impl<'a> ComposeMount<'a> {
         for option in options.split_terminator(',') {
             match option {
                 "ro" => self.volume.read_only = true,
-                "nocopy" => *self.volume.no_copy = true,
+                "nocopy" => self.volume.no_copy = true,
                 "rw" => {}
                 _ => self.key.warn(&format!("has the option '{option}', which has no effect")),
             }
@@ -124,8 +124,8 @@ impl<'a> ComposeMount<'a> {
         }
         self.volume.read_only = key.get("read_only").is_true();
         self.volume.size = key.get("tmpfs").get("size").size();
-        *self.volume.no_copy = key.get("volume").get("nocopy").is_true();
-        *self.volume.subpath =
+        self.volume.no_copy = key.get("volume").get("nocopy").is_true();
+        self.volume.subpath =
             key.get("volume").get("subpath").text().map(|path| path.trim_matches('/').to_owned());
         self.volume.path = container_path(key.get("target").required()?);
         match kind.text() {
@@ -162,7 +162,7 @@ impl<'a> ComposeMount<'a> {
             make_tmpfs(&mut self.volume, option("o"), &options);
         } else {
             definition.unsupported(&["driver_opts"], remedy);
-            *self.volume.name = Some(shared_name.map_or_else(|| name.to_owned(), |name| format!("/{name}")));
+            self.volume.name = Some(shared_name.map_or_else(|| name.to_owned(), |name| format!("/{name}")));
         }
         if external.is_used() {
             external.warn(
@@ -226,7 +226,7 @@ impl ComposeService<'_> {
             ComposeMountSource::Home(rest) => super::binds::bind_home(&rest, &mut volume, &key),
             ComposeMountSource::Bind { path, is_in_project } => {
                 let path = without_dots(&path.join(volume.subpath.take().unwrap_or_default()));
-                *volume.no_copy = false;
+                volume.no_copy = false;
                 if is_in_project {
                     self.bind_project_path(&path, &mut volume, &key, written);
                 } else {
@@ -238,16 +238,16 @@ impl ComposeService<'_> {
                     "retains {} only as long as each task: name the volume to retain the data",
                     volume.path
                 ));
-                *volume.scratch = true;
+                volume.scratch = true;
             }
             ComposeMountSource::Anonymous
                 if PACKAGE_DIRECTORIES.iter().any(|name| volume.path.ends_with(name)) =>
             {
-                *volume.scratch = true
+                volume.scratch = true
             }
             ComposeMountSource::Anonymous => {
-                *volume.name = Some(format!("anonymous.{owner}"));
-                *volume.subpath = Some(volume_word(&volume.path));
+                volume.name = Some(format!("anonymous.{owner}"));
+                volume.subpath = Some(volume_word(&volume.path));
             }
         }
         volume

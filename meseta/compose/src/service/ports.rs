@@ -119,8 +119,8 @@ impl ComposeService<'_> {
             self.add_port(PortSpec {
                 container_port: Some(target),
                 service_port: published.get(index).copied(),
-                loopback: is_loopback.into(),
-                on_host: published.is_empty().into(),
+                loopback: is_loopback,
+                on_host: published.is_empty(),
                 protocol: Some(entry.protocol.to_lowercase())
                     .filter(|name| !name.is_empty() && name != "tcp"),
                 ..PortSpec::default()

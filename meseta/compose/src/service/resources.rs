@@ -135,7 +135,7 @@ impl ComposeService<'_> {
             "to spread the instances, set 'constraints: [ATTRIBUTE GROUP_BY]' in 'x-meseta'",
         );
         let maximum = placement.get("max_replicas_per_node");
-        if let Some(count) = maximum.number::<u32>().filter(|count| *count > 0 && !*self.job.every_agent) {
+        if let Some(count) = maximum.number::<u32>().filter(|count| *count > 0 && !self.job.every_agent) {
             self.job.constraints.extend(maximum.convert(&format!("hostname MAX_PER {count}")));
         }
     }

@@ -125,7 +125,7 @@ fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
     let checked: Vec<_> = jobs(&text).into_iter().filter(|job| job.readiness.is_some()).collect();
     assert_eq!(checked.len(), 1);
     assert!(checked[0].name.as_str().ends_with("db"));
-    assert!(*checked[0].readiness.as_ref().unwrap().from_image);
+    assert!(checked[0].readiness.as_ref().unwrap().from_image);
     for disabled in ["disable: true", "test: [NONE]"] {
         let text = text.replace("image: a", &format!("image: a, healthcheck: {{{disabled}}}"));
         assert_refused(&text, "'services.web.depends_on.db.condition' needs the disabled 'healthcheck'");

@@ -77,7 +77,7 @@ fn a_host_path_avoids_the_link_var_run() {
 #[test]
 fn a_project_that_is_mounted_as_code_needs_no_volume() {
     for keys in ["volumes: ['.:/app']", "volumes: ['.:/x'], working_dir: /x", "volumes: ['.:/x'], scale: 2"] {
-        assert!(*job(keys).volumes[0].scratch, "{keys}");
+        assert!(job(keys).volumes[0].scratch, "{keys}");
     }
 }
 

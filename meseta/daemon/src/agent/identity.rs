@@ -22,6 +22,7 @@ use agent::containerizer::{has_running_containers, provisioner};
 use anyhow::{Result, anyhow, bail};
 
 use crate::process::random_seed;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::{WorkDir, WorkDirError};
 
 /// Name of the file in the work directory.
@@ -101,7 +102,8 @@ impl Claim {
                 other.directory.display()
             );
         }
-        self.identity.write(path).map_err(|error| anyhow!("cannot write to {}: {error}", path.display()))?;
+        let written = StateKind::Runtime.record(path).and_then(|()| self.identity.write(path));
+        written.map_err(|error| anyhow!("cannot write to {}: {error}", path.display()))?;
         Ok(lock)
     }
 }
@@ -161,7 +163,7 @@ fn lock_original(id: &str, original: &Path, work_dir: &Path) -> Original {
             .is_some_and(|original| is_original(&original) && is_locked(&original));
         return if is_used { Original::InUse } else { Original::Missing };
     }
-    match WorkDir::lock(original, "agent") {
+    match WorkDir::lock(original, StateKind::Agent) {
         Ok(lock) => Original::Unused(lock),
         Err(WorkDirError::InUse { .. }) => Original::InUse,
         Err(error) => {
@@ -229,7 +231,7 @@ mod tests {
 
     /// Starts an agent in a directory. Returns its lock and whether it has found its previous state.
     fn start(work_dir: &Path) -> (WorkDir, bool) {
-        let lock = WorkDir::lock(work_dir, "agent").unwrap();
+        let lock = WorkDir::lock(work_dir, StateKind::Agent).unwrap();
         claim(lock.path(), &lock.path().join("run")).unwrap().record().unwrap();
         let state = checkpoint::directory(lock.path());
         let found = state.exists();

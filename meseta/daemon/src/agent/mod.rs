@@ -59,6 +59,7 @@ use crate::node::policy::LoginRules;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
 use crate::process::signals::{SurvivedSignals, TerminationSignals, UnregisterSignal};
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
 use crate::program::Program;
@@ -181,7 +182,7 @@ async fn serve(
         listen.advertise_ip = detect::local_ip_towards(&source.route_targets(&masters)).await;
     }
     let oversubscription = flags.oversubscription.select()?;
-    let locked = WorkDir::lock(&flags.work_dir, "agent")?;
+    let locked = WorkDir::lock(&flags.work_dir, StateKind::Agent)?;
     let work_dir = locked.path();
     let log = flags.log.own.start_in(work_dir, "agent")?;
     let mut run = RecordedRun::begin(run_record(&flags, values, program)?, work_dir, "agent");
@@ -189,6 +190,7 @@ async fn serve(
     survived.handle(&log);
 
     let mut containers = containerizer_config(&flags, work_dir)?;
+    StateKind::Runtime.check(&containers.runtime_dir)?;
     let claim = identity::claim(work_dir, &containers.runtime_dir)?;
     make_room_to_start(work_dir, &containers.runtime_dir);
     let checkpoint = flags.recovery.open_checkpoint(work_dir)?;

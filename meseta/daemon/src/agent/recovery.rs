@@ -1,7 +1,6 @@
 //! Recovery of an agent after a restart: its checkpoint, its port, and the settings.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -150,8 +149,7 @@ impl<'a> PreviousExecutors<'a> {
     /// # Errors
     /// This host does not have an address any more, or another process uses it.
     pub(super) async fn listen(&self, node: &Node) -> Result<()> {
-        let unknown = SocketAddr::new(node.address().ip(), self.agent.info.port);
-        let addresses = self.executors.iter().map(|executor| executor.agent_address.unwrap_or(unknown));
+        let addresses = self.executors.iter().map(|executor| executor.agent_address);
         for address in addresses.collect::<BTreeSet<_>>() {
             if address == node.address() {
                 continue;

@@ -186,7 +186,7 @@ impl LocalStopFlags {
         let was_running = stop(&work_dir)?;
         if was_running {
             // Opening the directory removes the networks that the tasks have left.
-            ClusterDirectory::new(Some(work_dir.clone()))?;
+            ClusterDirectory::of_stopped_cluster(&work_dir)?;
         }
         print(if was_running {
             "The local cluster has stopped.\n"

@@ -34,6 +34,7 @@ use crate::node::listen::ListenConfig;
 use crate::node::report::{ProcessInfo, adjust_log_over_http};
 use crate::process::log_store::LogDirectory;
 use crate::process::logging::LogControl;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::create_public;
 use crate::process::{journal, random_seed};
 use crate::program::Program;
@@ -158,6 +159,10 @@ impl LocalCluster {
         adjust_log_over_http(&master, log.clone());
         let master_dir = &master_directory(directory);
         fs::create_dir_all(master_dir)?;
+        if flags.work_dir.is_some() {
+            // `meseta masters log` can read this directory.
+            StateKind::Master.record(master_dir)?;
+        }
         RunRecord::new(program).serve(&master, master_dir, LogDirectory::new(master_dir, "master"))?;
         // Other threads prepare the next agent while this one starts the master or the previous agent.
         let mut prepared =

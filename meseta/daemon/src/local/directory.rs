@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `local-master/`, `agent-N/` | the work directories of the daemons; the first has the log |
 //! | `local.lock` | locked from the start of the cluster until its tasks have ended |
+//! | `local.format` | the format of the state |
 //! | `local-flags.json` | the flags that `meseta local start` reuses |
 //! | `local.json`, `local.address` | the summary, and the address for other commands; valid while they are locked |
 
@@ -22,6 +23,7 @@ use linux::task_dir::TaskDir;
 use super::summary::LocalSummary;
 use crate::process::log_store::{LogDirectory, STORE};
 use crate::process::random_seed;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 
 /// The file that [`WorkDir`] locks.
@@ -74,13 +76,13 @@ fn await_tasks(cluster: &Path) -> io::Result<()> {
 
 /// Deletes the state of a stopped cluster. Other files stay, because the user may have named any directory.
 pub(super) fn delete(cluster: &Path) -> Result<()> {
-    let _locked = ClusterDirectory::new(Some(cluster.to_owned()))?;
+    let _locked = ClusterDirectory::of_stopped_cluster(cluster)?;
     // The files of images belong to further users, which only exist in the namespace.
     let obstacle = if nix::unistd::geteuid().is_root() { None } else { rootless::enter().err() };
     let obstacle = obstacle.map(|error| format!("; {error}")).unwrap_or_default();
-    let mut entries = Vec::from(
-        [LOCK_FILE, FLAGS_FILE, SUMMARY_FILE, LOCAL_ADDRESS_FILE, MASTER_DIRECTORY]
-            .map(|name| cluster.join(name)),
+    let mut entries = vec![cluster.join(LOCK_FILE), StateKind::Local.format_file(cluster)];
+    entries.extend(
+        [FLAGS_FILE, SUMMARY_FILE, LOCAL_ADDRESS_FILE, MASTER_DIRECTORY].map(|name| cluster.join(name)),
     );
     entries.extend(existing_agents(cluster));
     let directory = TaskDir::open_trusted(cluster)?;
@@ -112,14 +114,22 @@ impl ClusterDirectory {
             Some(path) => path,
             None => std::env::temp_dir().join(format!("meseta-local-{:016x}", random_seed()?)),
         };
-        let work_dir = WorkDir::lock(&path, "local")?;
+        let work_dir = WorkDir::lock(&path, StateKind::Local)?;
+        Self::clean_up(work_dir, is_temporary.then(|| TemporaryDirectory(path)))
+    }
+
+    /// Like [`Self::new`], but accepts state in any format, so that a user can stop and delete a cluster of another build.
+    pub(super) fn of_stopped_cluster(path: &Path) -> Result<Self> {
+        Self::clean_up(WorkDir::lock_any_format(path, StateKind::Local)?, None)
+    }
+
+    fn clean_up(work_dir: WorkDir, temporary: Option<TemporaryDirectory>) -> Result<Self> {
         await_tasks(work_dir.path())?;
         for agent in existing_agents(work_dir.path()) {
             if let Err(error) = host_network::tear_down(&agent) {
                 tracing::warn!(agent = %agent.display(), %error, "cannot remove the networks of the previous run");
             }
         }
-        let temporary = is_temporary.then(|| TemporaryDirectory(path));
         Ok(Self { published: RefCell::default(), work_dir, _temporary: temporary })
     }
 

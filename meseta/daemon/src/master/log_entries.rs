@@ -10,6 +10,8 @@ use cli::output::{print, printable};
 use registry::replication::{Entry, EntryKind};
 use registry::{AccessChange, Operation, codec, disk};
 
+use crate::process::state_format::StateKind;
+
 /// Print the entries of the replicated log of a stopped master on this host.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Entries")]
@@ -31,6 +33,7 @@ impl LogEntriesFlags {
     /// # Errors
     /// The directory has no log, is in use, or is damaged.
     pub fn run(self) -> Result<ExitCode> {
+        StateKind::Master.check(&self.work_dir)?;
         let replica = disk::read(&disk::directory(&self.work_dir))?
             .with_context(|| format!("{} is not the work directory of a master", self.work_dir.display()))?;
         print(&format!(

@@ -64,6 +64,7 @@ use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
 use crate::process::signals::{SurvivedSignals, TerminationSignals};
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
 use crate::program::{Plugins, Program};
@@ -190,7 +191,7 @@ async fn serve(
     let flags: MasterFlags = values.parse()?;
     let MasterSetup { mut listen, join_token, membership, mut master, provider, mut authorizer } =
         MasterSetup::new(&flags, values, program)?;
-    let work_dir = WorkDir::lock(&flags.work_dir, "master")?;
+    let work_dir = WorkDir::lock(&flags.work_dir, StateKind::Master)?;
     let log = flags.log.own.start_in(work_dir.path(), "master")?;
     let mut run = RecordedRun::begin(run_record(&flags, values, program), work_dir.path(), "master");
     survived.handle(&log);

@@ -28,6 +28,7 @@ use super::staging;
 use super::storage::new_disk_id;
 use crate::backups::{BackupSource, RegistrySummary, read_keys};
 use crate::node::security_directory;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, journal};
 use crate::usage::DATABASE;
@@ -87,7 +88,7 @@ impl RecoverFlags {
                 self.work_dir.display()
             );
         }
-        let _lock = WorkDir::lock(&self.work_dir, "master")?;
+        let _lock = WorkDir::lock(&self.work_dir, StateKind::Master)?;
         let prepared = self.prepare(&staging::begin(&self.work_dir)?);
         if prepared.is_err() || self.dry_run {
             staging::discard(&self.work_dir)?;

@@ -23,6 +23,7 @@ use registry::{MemberId, disk};
 use super::membership::member_id;
 use super::storage::new_disk_id;
 use crate::flags::parsers::positive_duration;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 
 /// Time for which the repair waits for a leader.
@@ -62,7 +63,7 @@ impl RepairFlags {
             master_timeout: Some(self.timeout.into()),
         };
         let client = peer.connect()?;
-        let work_dir = WorkDir::lock(&self.work_dir, "master")?;
+        let work_dir = WorkDir::lock(&self.work_dir, StateKind::Master)?;
         let directory = disk::directory(work_dir.path());
         let identity = disk::identity(&directory);
         let id = self.master_id(identity.as_ref())?;

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::stat::{Mode, umask};
 
+use super::state_format::{StateFormatError, StateKind};
+
 #[derive(Debug, thiserror::Error)]
 pub enum WorkDirError {
     #[error(
@@ -17,6 +19,8 @@ pub enum WorkDirError {
         "work directory {path} is in use by another {component}; stop that process or choose another --work_dir"
     )]
     InUse { path: PathBuf, component: &'static str },
+    #[error(transparent)]
+    Format(#[from] StateFormatError),
 }
 
 /// Work directory that this process has locked. The lock is released on drop, or by the kernel when the
@@ -33,8 +37,20 @@ impl WorkDir {
     /// of tasks and other secrets.
     ///
     /// # Errors
+    /// See [`WorkDirError`]. A directory with state in another format is not changed.
+    pub fn lock(path: &Path, kind: StateKind) -> Result<Self, WorkDirError> {
+        kind.check(path)?;
+        let locked = Self::lock_any_format(path, kind)?;
+        kind.record(path).map_err(|error| WorkDirError::NotWritable { path: path.to_owned(), error })?;
+        Ok(locked)
+    }
+
+    /// Like [`Self::lock`], but neither checks nor records the format of the state.
+    ///
+    /// # Errors
     /// See [`WorkDirError`]. At most an empty directory and its lock file are left behind.
-    pub fn lock(path: &Path, component: &'static str) -> Result<Self, WorkDirError> {
+    pub fn lock_any_format(path: &Path, kind: StateKind) -> Result<Self, WorkDirError> {
+        let component = kind.name();
         let failed = |error| WorkDirError::NotWritable { path: path.to_owned(), error };
         umask(Mode::S_IRWXG | Mode::S_IRWXO);
         create_public(path).map_err(failed)?;
@@ -75,7 +91,7 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "the lock must be in use for a while")]
     fn lock_is_available_shortly_after_its_previous_use() {
         let directory = tempfile::tempdir().unwrap();
-        let previous = WorkDir::lock(directory.path(), "agent").unwrap();
+        let previous = WorkDir::lock(directory.path(), StateKind::Agent).unwrap();
         // The copy of a process that is being started.
         let copy = previous._lock.try_clone().unwrap();
         drop(previous);
@@ -83,16 +99,16 @@ mod tests {
             std::thread::sleep(std::time::Duration::from_millis(20));
             drop(copy);
         });
-        let next = WorkDir::lock(directory.path(), "agent").unwrap();
+        let next = WorkDir::lock(directory.path(), StateKind::Agent).unwrap();
         starting.join().unwrap();
-        assert!(matches!(WorkDir::lock(directory.path(), "agent"), Err(WorkDirError::InUse { .. })));
+        assert!(matches!(WorkDir::lock(directory.path(), StateKind::Agent), Err(WorkDirError::InUse { .. })));
         drop(next);
     }
 
     #[test]
     fn other_users_can_pass_the_work_directory_but_not_read_new_files() {
         let directory = tempfile::tempdir().unwrap();
-        let work_dir = WorkDir::lock(&directory.path().join("a/b"), "agent").unwrap();
+        let work_dir = WorkDir::lock(&directory.path().join("a/b"), StateKind::Agent).unwrap();
         std::fs::create_dir(work_dir.path().join("run")).unwrap();
         std::fs::write(work_dir.path().join("run/containers"), "").unwrap();
         let mode =
@@ -107,18 +123,18 @@ mod tests {
     fn a_work_directory_is_locked_once_per_component() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a/b");
-        let lock = WorkDir::lock(&path, "master").unwrap();
-        let error = WorkDir::lock(&path, "master").unwrap_err().to_string();
+        let lock = WorkDir::lock(&path, StateKind::Master).unwrap();
+        let error = WorkDir::lock(&path, StateKind::Master).unwrap_err().to_string();
         assert!(error.contains("in use by another master"), "{error}");
-        WorkDir::lock(&path, "agent").unwrap();
+        WorkDir::lock(&path, StateKind::Agent).unwrap();
         drop(lock);
-        WorkDir::lock(&path, "master").unwrap();
+        WorkDir::lock(&path, StateKind::Master).unwrap();
     }
 
     #[test]
     fn an_unwritable_directory_is_rejected_with_a_remedy() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let error = WorkDir::lock(&file.path().join("x"), "agent").unwrap_err().to_string();
+        let error = WorkDir::lock(&file.path().join("x"), StateKind::Agent).unwrap_err().to_string();
         assert!(error.contains("cannot write to") && error.contains("--work_dir"), "{error}");
     }
 }

@@ -23,6 +23,7 @@ use crate::config::DaemonKind;
 use crate::doctor::configured;
 use crate::node::diagnosis::RunRecord;
 use crate::process::log_store::LogDirectory;
+use crate::process::state_format::StateKind;
 use crate::program::Program;
 
 const CONFIG_DIRECTORY: &str = "/etc/meseta";
@@ -49,7 +50,7 @@ impl<'a> HostService<'a> {
     /// Reads the configuration of a daemon. A host without one gets that of the packages.
     ///
     /// # Errors
-    /// The configuration is invalid, or turns security off.
+    /// The configuration is invalid or turns security off, or the work directory has state in another format.
     pub fn load(kind: DaemonKind, program: &'a Program) -> Result<Self> {
         let path = config_file(kind);
         let original = match fs::read_to_string(&path) {
@@ -71,6 +72,11 @@ impl<'a> HostService<'a> {
             !planned.report.insecure,
             "the {kind} is configured as insecure, and this command only sets up protected clusters"
         );
+        let state = match kind {
+            DaemonKind::Master => StateKind::Master,
+            DaemonKind::Agent => StateKind::Agent,
+        };
+        state.check(Path::new(&planned.report.work_dir))?;
         Ok(Self { kind, program, original, text, planned, log_offset: 0 })
     }
 

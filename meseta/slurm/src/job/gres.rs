@@ -68,7 +68,7 @@ pub(super) fn add_other_resources(size: &mut TaskSize, text: &str) -> Result<()>
     {
         ensure!(!["mps", "shard"].contains(&name), "request a part of a GPU as gpu:0.25");
         if name == "gpumem" {
-            *size.gpu_mem = Some(Box::new(parse_megabytes(amount)?.to_string().parse()?));
+            size.gpu_mem = Some(Box::new(parse_megabytes(amount)?.to_string().parse()?));
         } else {
             size.custom.insert(name.to_owned(), amount.parse()?);
         }

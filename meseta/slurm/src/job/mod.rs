@@ -53,7 +53,7 @@ impl SlurmJob {
         let text = |key| options.text(key).map(str::to_owned);
         let spec = &mut job.spec;
         spec.kind = Some(JobKind::Batch);
-        *spec.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
+        spec.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
         spec.cwd = text(OptionKey::Directory);
         spec.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
         spec.queue.comment = text(OptionKey::Comment);

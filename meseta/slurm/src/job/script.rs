@@ -53,7 +53,7 @@ impl BatchScript<'_> {
         spec.array = options.read(OptionKey::Array, parse_array)?;
         let file =
             |key| options.read(key, |name| if name == "none" { "/dev/null".parse() } else { name.parse() });
-        *spec.streams = Some(Box::new(StreamFiles {
+        spec.streams = Some(Box::new(StreamFiles {
             stdin: file(OptionKey::Input)?,
             stdout: file(OptionKey::Output)?,
             stderr: file(OptionKey::ErrorOutput)?,

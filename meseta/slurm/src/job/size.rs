@@ -91,7 +91,7 @@ impl SlurmJob {
         // If the scheduler spreads the tasks, it multiplies the resources of one task.
         let tasks_per_node = if self.spread.is_some() { 1 } else { steps.tasks_on(0, nodes.min) };
         self.spec.nodes = Some(nodes.min);
-        *self.spec.steps = Some(Box::new(steps));
+        self.spec.steps = Some(Box::new(steps));
         if let Some(gpus) = gpus {
             self.set_gpus(gpus, nodes.min, tasks_per_node);
         }

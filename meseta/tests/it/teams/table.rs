@@ -154,14 +154,12 @@ impl Trial {
         (if is_revealing { status + "+" } else { status }, text)
     }
 
-    /// Returns the routes that a daemon lists, except those that only name their successor or are a second name.
+    /// Returns the routes that a daemon lists, except those that are a second name.
     fn routes(&self, daemon: &str) -> BTreeSet<String> {
         let help = send(self.address(daemon), "", "GET", "/help", "").text();
-        let lines: Vec<&str> = help.lines().collect();
         let mut routes = BTreeSet::new();
-        for pair in lines.windows(2).filter(|pair| pair[0].starts_with('/') && !pair[1].contains("moved to"))
-        {
-            let route = pair[0].replacen("/master/", "/", 1).replacen("/slave(1)/", "/", 1);
+        for line in help.lines().filter(|line| line.starts_with('/')) {
+            let route = line.replacen("/master/", "/", 1).replacen("/slave(1)/", "/", 1);
             routes.insert(route.trim_end_matches(".json").trim_end_matches('/').to_owned());
         }
         assert!(routes.contains("/state"), "{help}");

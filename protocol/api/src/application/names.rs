@@ -94,7 +94,7 @@ impl Application {
             problem: format!("is invalid: {error}"),
         };
         job.name = self.whole_name(&job.name).into();
-        *job.application = Some(self.name.clone());
+        job.application = Some(self.name.clone());
         job.kind.get_or_insert(if job.schedule.is_some() { JobKind::Scheduled } else { JobKind::Service });
         choose_network(&mut job);
         self.qualify_siblings(&mut job).map_err(invalid)?;

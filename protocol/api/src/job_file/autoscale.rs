@@ -120,7 +120,7 @@ impl JobSpec {
         require(!self.single || rules.max == 1, "autoscale.max", "must be 1 for a single job")?;
         rules.validate_targets()?;
         require(
-            !*self.every_agent,
+            !self.every_agent,
             "autoscale",
             "and 'every_agent' both choose the number of instances: remove one",
         )?;

@@ -86,7 +86,7 @@ fn can_happen(event: EventKind, spec: &JobSpec) -> bool {
         EventKind::Submitted => job != JobKind::Batch,
         EventKind::Started => job != JobKind::Service,
         EventKind::Succeeded => {
-            job != JobKind::Service || *spec.restart.on == super::RestartCondition::Failure
+            job != JobKind::Service || spec.restart.on == super::RestartCondition::Failure
         }
         EventKind::Failed => job != JobKind::Service || spec.restart.attempts.is_some(),
         EventKind::Ready | EventKind::Degraded | EventKind::Recovered | EventKind::UpdateFailed => {

@@ -171,9 +171,9 @@ impl JobSpec {
     pub(super) fn clear_live_configuration(&mut self) {
         self.discovery = Default::default();
         for port in &mut self.ports {
-            *port.loopback = false;
+            port.loopback = false;
         }
-        if std::mem::take(&mut *self.on_change).rewrites() {
+        if std::mem::take(&mut self.on_change).rewrites() {
             for file in self.files.iter_mut() {
                 file.content = None;
                 file.variables.clear();
@@ -183,7 +183,7 @@ impl JobSpec {
 
     pub(super) fn validate_files(&self) -> Validity {
         require(
-            *self.on_change == ChangeReaction::Update || self.kind() == JobKind::Service,
+            self.on_change == ChangeReaction::Update || self.kind() == JobKind::Service,
             "on_change",
             "is only for services: remove it",
         )?;

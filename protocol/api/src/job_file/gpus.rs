@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use protocol::Scalar;
 use protocol::gpus::{GpuModel, MAX_MODEL_BYTES, WHOLE_GPU, is_part};
-use protocol::version::Since;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::validate::{Validity, require};
@@ -74,12 +73,11 @@ impl fmt::Display for GpuCount {
     }
 }
 
-/// A whole number has the form that older releases read. A part keeps the job away from them.
+/// A whole number is written as an integer.
 impl Serialize for GpuCount {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.is_part() {
-            let part: Since<30, f64> = self.amount().as_f64().into();
-            part.serialize(serializer)
+            serializer.serialize_f64(self.amount().as_f64())
         } else {
             serializer.serialize_u32(self.devices())
         }
@@ -206,7 +204,7 @@ impl TaskSize {
     pub fn request_gpus(&mut self, request: GpuRequest) {
         self.gpus = request.count;
         if let Some(gpu_type) = request.gpu_type {
-            *self.gpu_type = Some(Box::new(gpu_type));
+            self.gpu_type = Some(Box::new(gpu_type));
         }
     }
 
@@ -255,7 +253,6 @@ impl JobSpec {
 
 #[cfg(test)]
 mod tests {
-    use protocol::version::{BASELINE_PROTOCOL, required_protocol};
 
     use super::*;
 
@@ -297,10 +294,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_part_needs_a_newer_release() {
-        assert_eq!(required_protocol(&size(r#"{"gpus": 2.0}"#)), BASELINE_PROTOCOL);
+    fn whole_numbers_and_parts_are_written_as_numbers() {
+        assert_eq!(serde_json::to_string(&size(r#"{"gpus": 2.0}"#).gpus).unwrap(), "2");
         let part = size(r#"{"gpus": 0.25}"#);
-        assert!(required_protocol(&part) > BASELINE_PROTOCOL);
         assert_eq!(size(&serde_json::to_string(&part).unwrap()), part);
     }
 

@@ -105,7 +105,7 @@ impl JobId {
         self.in_team(&TeamName::default()).replace(['/', RUN_SEPARATOR], "-")
     }
 
-    /// Returns `shop_web`, which starts the IDs of volumes, of Marathon's tasks, and of all tasks of release 0.2.0.
+    /// Returns `shop_web`, which starts the IDs of volumes and of Marathon's tasks.
     pub fn with_underscores(&self) -> String {
         self.in_team(&TeamName::default()).replace('/', "_").replace(RUN_SEPARATOR, "-")
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use protocol::JobClass;
 use protocol::notation::Span;
-use protocol::version::Since;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIMITED_INSTANCES, MAX_RESTART_ATTEMPTS};
@@ -45,10 +44,10 @@ impl BeforeUpdate {
             health: None,
             ready: None,
             readiness: None,
-            before_update: Since::default(),
-            every_agent: Since::default(),
-            autoscale: Since::default(),
-            ingress: Since::default(),
+            before_update: None,
+            every_agent: false,
+            autoscale: None,
+            ingress: None,
             files: service.files.clone(),
             ..service.task_fields()
         };
@@ -103,13 +102,13 @@ impl JobSpec {
         )?;
         let is_service = self.kind() == JobKind::Service;
         for (field, is_set) in
-            [("every_agent", *self.every_agent), ("before_update", self.before_update.is_some())]
+            [("every_agent", self.every_agent), ("before_update", self.before_update.is_some())]
         {
             require(is_service || !is_set, field, "is only for services: remove it, or change the type")?;
         }
         for (field, is_set) in [
             ("restart.attempts", self.restart.attempts.is_some()),
-            ("restart.on", *self.restart.on != RestartCondition::default()),
+            ("restart.on", self.restart.on != RestartCondition::default()),
         ] {
             require(is_service || !is_set, field, "is only for services: use 'retries' for other jobs")?;
             require(
@@ -119,12 +118,12 @@ impl JobSpec {
             )?;
         }
         require(
-            *self.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),
+            self.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),
             "restart.attempts",
             &format!("can be at most {MAX_RESTART_ATTEMPTS}: remove it to restart without a limit"),
         )?;
         require(
-            self.restart.window.is_none() || *self.restart.attempts > Some(0),
+            self.restart.window.is_none() || self.restart.attempts > Some(0),
             "restart.window",
             "has no effect without attempts: remove it, or set 'restart.attempts'",
         )?;
@@ -133,7 +132,7 @@ impl JobSpec {
     }
 
     fn validate_every_agent(&self) -> Validity {
-        if !*self.every_agent {
+        if !self.every_agent {
             return Ok(());
         }
         for (field, is_set) in [

@@ -25,6 +25,7 @@ mod habits;
 mod id;
 mod lifecycle;
 pub mod limits;
+mod mesos_agents;
 mod mounts;
 pub(crate) mod outline;
 mod parse;
@@ -54,7 +55,6 @@ use std::time::Duration;
 use protocol::notation::{ByteSize, Span};
 use protocol::time_limit::WarningSignal;
 use protocol::upload::ChunkHash;
-use protocol::version::Since;
 use protocol::{JobClass, Resource, Resources, Role, Scalar, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -73,9 +73,9 @@ pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
-pub use reach::{ALL_TEAMS, CLUSTER_NETWORK_PROTOCOL, DiscoverySpec, VipHost, VipLabel};
+pub use reach::{ALL_TEAMS, DiscoverySpec, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
-pub use runtime::{RUNTIME_PROTOCOL, RuntimeSpec, UlimitBounds, ulimit_type};
+pub use runtime::{RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
 pub use steps::StepsSpec;
@@ -94,8 +94,7 @@ const BATCH_KILL_GRACE: Duration = Duration::from_secs(30);
 /// Default time between SIGTERM and SIGKILL for services. Source: Mesos.
 const SERVICE_KILL_GRACE: Duration = Duration::from_secs(3);
 
-/// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they
-/// do not know, and must be able to lead during an upgrade.
+/// Omits an unused field from the stored form of a job.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -110,17 +109,15 @@ pub struct JobSpec {
     pub name: JobId,
     /// A free text that several jobs may share. If a job has a title and no name, each submission creates a new job
     /// with a generated name.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub title: Since<24, Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub title: Option<String>,
     /// The team that owns the job. Default: your personal team.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub team: Option<TeamName>,
     /// The application that the job belongs to. 'meseta up' sets it.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub application: Since<40, Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub application: Option<String>,
     /// The job type (required). A service runs until it is stopped, a batch job runs to completion, and a
     /// scheduled job starts batch runs on a schedule.
     #[serde(rename = "type")]
@@ -137,22 +134,19 @@ pub struct JobSpec {
     /// Where the job works: "shared" (your directory and environment, on a shared file system), "upload" (a
     /// copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting for batch jobs
     /// from the command line, and otherwise "sandbox".
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<Workplace>"))]
-    pub workplace: Since<12, Option<Workplace>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub workplace: Option<Workplace>,
     /// The hash of the uploaded project. The command line sets it; remove it to upload the current directory again.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub project: Since<16, Option<Box<ChunkHash>>>,
+    pub project: Option<Box<ChunkHash>>,
     /// Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
     /// 'meseta run', 'meseta submit --wait' and 'meseta results' copy them into the current directory.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub results: Since<17, Vec<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub results: Vec<String>,
     /// Batch jobs: files for the command's input and output. 'meseta logs' still shows the output.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<StreamFiles>"))]
-    pub streams: Since<13, Option<Box<StreamFiles>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub streams: Option<Box<StreamFiles>>,
     /// A container image, such as "nginx:1.27".
     pub image: Option<String>,
     /// Check the tag for a newer build at each update and restart, even if the agent has the image.
@@ -164,16 +158,16 @@ pub struct JobSpec {
     /// Run the image with the Docker daemon instead of the built-in container runtime.
     pub docker: Option<DockerSpec>,
     /// Capabilities, kernel parameters, devices and other settings for the container of an image.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
-    pub runtime: Since<51, Sparse<RuntimeSpec>>,
+    pub runtime: Sparse<RuntimeSpec>,
     /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
     /// network. Default: the host network.
     pub network: Option<String>,
     /// Services in the network "cluster": further names, and other teams that may connect.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
-    pub discovery: Since<61, Sparse<DiscoverySpec>>,
+    pub discovery: Sparse<DiscoverySpec>,
     /// Additional CNI networks to join. Port mappings apply only to the first network.
     #[serde(skip_serializing_if = "is_default")]
     pub extra_networks: Vec<String>,
@@ -185,9 +179,8 @@ pub struct JobSpec {
     #[serde(skip_serializing_if = "is_default")]
     pub tty: bool,
     /// Marks an interactive job, which needs a lease. 'meseta run -it', 'srun' and 'salloc' set this table.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<SessionSpec>"))]
-    pub session: Since<18, Option<Box<SessionSpec>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub session: Option<Box<SessionSpec>>,
     /// User to run the tasks as. Jobs with an image also accept "UID:GID". Default: the image's user if it
     /// sets one, otherwise your own account.
     pub user: String,
@@ -202,9 +195,9 @@ pub struct JobSpec {
     /// Priority among your own jobs. Jobs with higher values start first.
     pub priority: i32,
     /// Partitions, whole agents, the earliest start, and other options for the queue.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "QueueOptions"))]
-    pub queue: Since<25, Sparse<QueueOptions>>,
+    pub queue: Sparse<QueueOptions>,
     /// Resources to allocate to each task.
     pub resources: TaskSize,
     /// Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
@@ -224,13 +217,12 @@ pub struct JobSpec {
     /// Secrets to expose as environment variables. Maps each variable name to a secret name.
     pub secrets: BTreeMap<String, String>,
     /// Configuration files for each task. Their templates can use secrets, variables and addresses.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Vec<JobFileEntry>"))]
-    pub files: Since<64, Sparse<Vec<JobFileEntry>>>,
+    pub files: Sparse<Vec<JobFileEntry>>,
     /// Services: what to do when a file, a secret or an address in a template changes. Default: "update".
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "ChangeReaction"))]
-    pub on_change: Since<65, ChangeReaction>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_change: ChangeReaction,
     /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
     pub labels: BTreeMap<String, String>,
     /// Files to download into the sandbox.
@@ -275,28 +267,24 @@ pub struct JobSpec {
     /// Services: a check that a task must pass to receive traffic. Failing it never kills the task.
     pub readiness: Option<Box<CheckSpec>>,
     /// Services: let the load decide the number of tasks. Use this instead of `instances`.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<AutoscaleSpec>"))]
-    pub autoscale: Since<70, Option<Box<AutoscaleSpec>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub autoscale: Option<Box<AutoscaleSpec>>,
     /// Services: how to roll out a new version.
     #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
     pub update: Sparse<UpdatePolicy>,
     /// Services: a task that must succeed before the first start and before each update, such as a migration.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<BeforeUpdate>"))]
-    pub before_update: Since<42, Option<Box<BeforeUpdate>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub before_update: Option<Box<BeforeUpdate>>,
     /// Services: run one task on every agent that meets the constraints, including agents that join later. These
     /// tasks stay on an agent that is drained.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub every_agent: Since<41, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub every_agent: bool,
     /// Services: how long to wait after removing a task from DNS and load balancers before sending it
     /// SIGTERM. Default: 2s if the service has ports, or is in the network "cluster".
     pub shutdown_delay: Option<Written<Span>>,
     /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<IngressSpec>"))]
-    pub ingress: Since<69, Option<Box<IngressSpec>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub ingress: Option<Box<IngressSpec>>,
     /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
     /// task gets its index in MESETA_INDEX.
     pub array: Option<Written<Array>>,
@@ -305,14 +293,12 @@ pub struct JobSpec {
     pub nodes: Option<u32>,
     /// Jobs with `nodes`: succeed as soon as the first task (rank 0) succeeds, and stop the other tasks. Use
     /// this if the other tasks are workers that never exit.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub end_with_rank_0: Since<8, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub end_with_rank_0: bool,
     /// Jobs with `nodes`: run the command only on the first node, and let it start tasks on all nodes with
     /// 'meseta step', 'srun' or 'mpirun'. The job ends with the command.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<StepsSpec>"))]
-    pub steps: Since<20, Option<Box<StepsSpec>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub steps: Option<Box<StepsSpec>>,
     /// Batch jobs: how many times to retry a failed task.
     pub retries: u32,
     /// Batch jobs: retry only on these exit statuses. Default: retry on any failure.
@@ -370,13 +356,11 @@ pub struct TaskSize {
     #[cfg_attr(test, schemars(with = "f64"))]
     pub gpus: GpuCount,
     /// The model of the GPUs, such as "a100", or "a100|h100" for either. Default: any model.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<Written<GpuType>>"))]
-    pub gpu_type: Since<31, Option<Box<Written<GpuType>>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub gpu_type: Option<Box<Written<GpuType>>>,
     /// The minimum memory of each GPU, or of the requested part of a GPU, such as "40GB".
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<Written<ByteSize>>"))]
-    pub gpu_mem: Since<32, Option<Box<Written<ByteSize>>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub gpu_mem: Option<Box<Written<ByteSize>>>,
     /// Custom resources to request. Maps each resource name to an amount.
     pub custom: BTreeMap<String, Written<Scalar>>,
 }
@@ -388,8 +372,8 @@ impl Default for TaskSize {
             mem: Written::of("128"),
             disk: Written::of("0"),
             gpus: GpuCount::default(),
-            gpu_type: Since::default(),
-            gpu_mem: Since::default(),
+            gpu_type: None,
+            gpu_mem: None,
             custom: BTreeMap::new(),
         }
     }
@@ -470,17 +454,14 @@ pub struct PortSpec {
     /// port that you set here. Default: a free port from 10000 to 20000.
     pub service_port: Option<u16>,
     /// In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub loopback: Since<62, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub loopback: bool,
     /// In the network "cluster": also take any free port of the agent, as all ports in other networks do.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub on_host: Since<63, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_host: bool,
     /// Services: the host names and paths under which the ingress serves this port over HTTPS.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<RouteSpec>"))]
-    pub route: Since<68, Option<Box<RouteSpec>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub route: Option<Box<RouteSpec>>,
     /// "tcp" (the default), "udp" or "udp,tcp".
     pub protocol: Option<String>,
     /// Labels for service discovery.
@@ -512,9 +493,8 @@ pub struct VolumeSpec {
     pub size: Option<Written<ByteSize>>,
     /// Create the volume as a network disk that follows its instance to other agents. The operator defines the
     /// available profiles with `--disk_profiles`.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub profile: Since<9, Option<String>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub profile: Option<String>,
     /// Batch jobs: mount a persistent volume from another job in the same team, even while that job is
     /// running. The task runs on the agent that holds the volume.
     #[serde(skip_serializing_if = "is_default")]
@@ -531,30 +511,25 @@ pub struct VolumeSpec {
     pub read_only: bool,
     /// Mount the persistent volume with this name, which all jobs of the application or group share. It is created
     /// on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your team.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub name: Since<52, Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Option<String>,
     /// Mount only this directory of the named volume.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub subpath: Since<53, Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub subpath: Option<String>,
     /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
     /// is the first content of that volume.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub local: Since<54, Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub local: Option<String>,
     /// The hash of the uploaded `local` files. The command line sets it; remove it to upload them again.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
+    #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub upload: Since<55, Option<Box<ChunkHash>>>,
+    pub upload: Option<Box<ChunkHash>>,
     /// Mount a directory on the disk that lasts as long as the task.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub scratch: Since<56, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub scratch: bool,
     /// Do not fill an empty named volume or scratch directory with the image's files at `path`.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub no_copy: Since<57, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_copy: bool,
 }
 
 /// The fields of a volume that is a network disk.
@@ -734,7 +709,7 @@ impl JobSpec {
             instances: None,
             priority: 0,
             class: None,
-            autoscale: self.autoscale_of_tasks().into(),
+            autoscale: self.autoscale_of_tasks(),
             prefer: Vec::new(),
             time_limit: None,
             update: Sparse::default(),
@@ -745,15 +720,15 @@ impl JobSpec {
             shutdown_delay: None,
             retries: 0,
             retry_on: Vec::new(),
-            results: Since::default(),
+            results: Vec::new(),
             array: self.array.as_ref().and_then(|array| array.with_limit(None).ok()),
             ..self.clone()
         };
-        *spec.ingress = self.ingress.is_some().then(Box::default);
+        spec.ingress = self.ingress.is_some().then(Box::default);
         for (index, port) in spec.ports.iter_mut().enumerate() {
             // In the network of the cluster, only a routed port takes a port of its host.
             let is_mapped = self.joins_cluster_network() && self.is_routed(index);
-            *port.route = is_mapped.then(Box::default);
+            port.route = is_mapped.then(Box::default);
             port.service_port = None;
         }
         spec.clear_live_configuration();

@@ -37,7 +37,7 @@ impl VolumeSpec {
             self.shared.is_some(),
             self.tmpfs,
             is_named,
-            *self.scratch || (is_local && !is_named),
+            self.scratch || (is_local && !is_named),
         ];
         require(
             sources.into_iter().filter(|is_set| *is_set).count() == 1 && !self.path.is_empty(),
@@ -72,7 +72,7 @@ impl VolumeSpec {
             "must be a relative path in a volume with a name",
         )?;
         require(
-            !*self.no_copy || ((is_named || *self.scratch) && !is_local),
+            !self.no_copy || ((is_named || self.scratch) && !is_local),
             &within("no_copy"),
             "needs 'name' or 'scratch', and excludes 'local'",
         )?;
@@ -82,7 +82,7 @@ impl VolumeSpec {
             "must be a path",
         )?;
         require(
-            !is_local || is_named || *self.scratch || self.read_only,
+            !is_local || is_named || self.scratch || self.read_only,
             &within("local"),
             "is a copy, so changes never reach your files: add read_only = true, or a name to retain the changes \
              in a volume, or scratch = true to discard them",
@@ -122,7 +122,7 @@ impl JobSpec {
     }
 
     pub(super) fn validate_mounts(&self) -> Validity {
-        let is_prepared = |volume: &VolumeSpec| volume.name.is_some() || *volume.scratch;
+        let is_prepared = |volume: &VolumeSpec| volume.name.is_some() || volume.scratch;
         let mut all = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
         require(
             !all.any(is_prepared) || (self.sidecars.is_empty() && self.docker.is_none()),
@@ -133,7 +133,7 @@ impl JobSpec {
             return Ok(());
         }
         require(
-            self.nodes.is_none() && !*self.every_agent,
+            self.nodes.is_none() && !self.every_agent,
             "volumes.name",
             "is on one agent, so it excludes 'nodes' and 'every_agent': use 'host_path' or 'scratch'",
         )?;

@@ -47,17 +47,7 @@ impl JobSpec {
     /// # Errors
     /// The serializer fails.
     pub fn serialize_briefly<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut job = self.to_json();
-        // Release 0.2.0 would run an array of gangs as one gang. A field that it does not know freezes the job instead.
-        if self.array.is_some()
-            && self.nodes.is_some()
-            && let Value::Object(fields) = &mut job
-            && !fields.contains_key("queue")
-            && self.validate().is_ok()
-        {
-            fields.insert("queue".to_owned(), serde_json::Map::new().into());
-        }
-        job.serialize(serializer)
+        self.to_json().serialize(serializer)
     }
 
     pub(super) fn to_complete_json(&self) -> Value {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use protocol::check::ReadinessPolicy;
 use protocol::notation::Span;
-use protocol::version::Since;
 use protocol::{Scalar, UnixTime};
 use serde::{Deserialize, Serialize};
 
@@ -29,9 +28,8 @@ pub struct CheckSpec {
     /// A shell command that must exit with 0.
     pub command: Option<String>,
     /// Like `command`, but a program and its arguments as a list, for images that have no shell.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub program: Since<48, Vec<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub program: Vec<String>,
     /// The name of one of the job's ports, or a number. Default: the first port.
     pub port: Option<Written<String>>,
     /// Time before the first probe.
@@ -47,32 +45,29 @@ pub struct CheckSpec {
     /// Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399.
     pub statuses: Vec<u32>,
     /// Readiness checks: time between probes while the task is not ready. Default: the same as `interval`.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
-    pub unready_interval: Since<49, Option<Written<Span>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub unready_interval: Option<Written<Span>>,
     /// Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "u32"))]
-    pub tolerated_failures: Since<50, u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tolerated_failures: u32,
     /// Readiness checks: run the command of the image's HEALTHCHECK, with the timing of this check. The task fails
     /// if its image has none.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "bool"))]
-    pub from_image: Since<72, bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub from_image: bool,
 }
 
 impl CheckSpec {
     /// Reports whether the check starts a process, instead of connecting to a port.
     pub fn starts_process(&self) -> bool {
-        self.command.is_some() || !self.program.is_empty() || *self.from_image
+        self.command.is_some() || !self.program.is_empty() || self.from_image
     }
 
     /// Returns the settings of a readiness check that Mesos's checks lack.
     pub fn readiness_policy(&self) -> ReadinessPolicy {
         ReadinessPolicy {
             unready_interval: self.unready_interval.as_ref().map(|interval| interval.0),
-            tolerated_failures: *self.tolerated_failures,
-            from_image: *self.from_image,
+            tolerated_failures: self.tolerated_failures,
+            from_image: self.from_image,
         }
     }
 }
@@ -84,7 +79,7 @@ impl Default for CheckSpec {
             https: None,
             grpc: None,
             command: None,
-            program: Since::default(),
+            program: Vec::new(),
             port: None,
             delay: Written::of("0s"),
             interval: Written::of("2s"),
@@ -92,9 +87,9 @@ impl Default for CheckSpec {
             grace: Written::of("1m"),
             failures: 3,
             statuses: Vec::new(),
-            unready_interval: Since::default(),
-            tolerated_failures: Since::default(),
-            from_image: Since::default(),
+            unready_interval: None,
+            tolerated_failures: 0,
+            from_image: false,
         }
     }
 }
@@ -150,17 +145,14 @@ pub struct RestartPolicy {
     /// Maximum delay. An instance that ran at least this long before failing is restarted immediately.
     pub max_delay: Written<Span>,
     /// Services: give up on an instance that fails again after this many restarts. Default: no limit.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<u32>"))]
-    pub attempts: Since<43, Option<u32>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempts: Option<u32>,
     /// Services: the period in which the attempts are counted, from the first failure on. Default: until the next update.
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "Option<Written<Span>>"))]
-    pub window: Since<44, Option<Written<Span>>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub window: Option<Written<Span>>,
     /// Services: restart after every "exit" (the default), or only after a "failure".
-    #[serde(skip_serializing_if = "Since::is_omitted")]
-    #[cfg_attr(test, schemars(with = "RestartCondition"))]
-    pub on: Since<45, RestartCondition>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub on: RestartCondition,
 }
 
 impl Default for RestartPolicy {
@@ -169,9 +161,9 @@ impl Default for RestartPolicy {
             delay: Written::of("1s"),
             factor: Written::of("2"),
             max_delay: Written::of("5m"),
-            attempts: Since::default(),
-            window: Since::default(),
-            on: Since::default(),
+            attempts: None,
+            window: None,
+            on: RestartCondition::default(),
         }
     }
 }

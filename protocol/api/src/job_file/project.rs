@@ -16,7 +16,7 @@ fn stays_inside(path: &str) -> bool {
 impl JobSpec {
     /// Reports whether the job works in a copy of its submitter's project.
     pub fn works_in_upload(&self) -> bool {
-        *self.workplace == Some(Workplace::Upload)
+        self.workplace == Some(Workplace::Upload)
     }
 
     /// Returns the project, and the uploads that the job's containers fetch, mount or run.

@@ -4,12 +4,11 @@
 //! node, and the members of an element have adjacent positions.
 
 use protocol::UnixTime;
-use protocol::version::required_protocol;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_ARRAY_TASKS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NOTE_BYTES, MAX_TITLE_BYTES};
 use super::validate::{Validity, require};
-use super::{Array, JobKind, JobSpec, Notation, Rule, ValueError, Written, is_default, parse_time};
+use super::{Array, JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
 
 /// The attribute of an agent that lists its partitions, separated by commas.
 pub const PARTITION_ATTRIBUTE: &str = "partition";
@@ -17,8 +16,6 @@ pub const PARTITION_ATTRIBUTE: &str = "partition";
 pub const FEATURES_ATTRIBUTE: &str = "features";
 /// The partition that contains every agent.
 pub const ALL_AGENTS: &str = "all";
-/// The protocol version that has added arrays of gangs, the operator `HAS`, and dependencies on starts and array tasks.
-const NOTATION_PROTOCOL: u32 = 25;
 
 crate::share_defaults!(QueueOptions);
 
@@ -94,23 +91,7 @@ impl JobSpec {
 
     /// Reports whether a gang succeeds as soon as its first member does.
     pub fn ends_with_rank_0(&self) -> bool {
-        *self.end_with_rank_0 || self.steps.is_some()
-    }
-
-    /// Returns the oldest protocol version whose masters understand the fields of the job, and their notations.
-    pub fn masters_protocol(&self) -> u32 {
-        if self.joins_cluster_network() {
-            return required_protocol(self).max(super::CLUSTER_NETWORK_PROTOCOL);
-        }
-        let has_new_notation = (self.array.is_some() && self.nodes.is_some())
-            || self.constraints.iter().chain(&self.prefer).any(|one| matches!(one.rule, Rule::Has(_)))
-            || self.after.iter().any(|dependency| dependency.follows_tasks());
-        let mut volumes =
-            self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
-        if volumes.any(|volume| volume.tmpfs && volume.size.is_some()) || self.has_uploaded_image() {
-            return required_protocol(self).max(super::RUNTIME_PROTOCOL);
-        }
-        required_protocol(self).max(if has_new_notation { NOTATION_PROTOCOL } else { 0 })
+        self.end_with_rank_0 || self.steps.is_some()
     }
 
     pub(super) fn validate_queue_options(&self) -> Validity {

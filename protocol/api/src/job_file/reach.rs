@@ -11,8 +11,6 @@ use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
 use super::validate::{Validity, require};
 use super::{JobKind, JobSpec, PortSpec};
 
-/// The first protocol version whose masters manage the network `cluster`.
-pub const CLUSTER_NETWORK_PROTOCOL: u32 = 61;
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
 /// Maximum length of one part of a name in DNS, in bytes.
@@ -105,14 +103,14 @@ impl JobSpec {
         let port = &self.ports[index];
         !self.joins_cluster_network()
             || port.host_port.is_some()
-            || *port.on_host
+            || port.on_host
             || port.metrics_path().is_some()
             || self.is_routed(index)
     }
 
     pub(super) fn validate_reach(&self) -> Validity {
         let is_member = self.joins_cluster_network();
-        let DiscoverySpec { aliases, open_to } = &**self.discovery;
+        let DiscoverySpec { aliases, open_to } = &*self.discovery;
         require(
             (aliases.is_empty() && open_to.is_empty()) || (is_member && self.kind() == JobKind::Service),
             "discovery",
@@ -146,12 +144,12 @@ impl JobSpec {
                 "is needed in the network \"cluster\": name the port that the program listens on, such as 8080",
             )?;
             require(
-                !*port.on_host || is_member,
+                !port.on_host || is_member,
                 "ports.on_host",
                 "has no effect outside of the network \"cluster\": remove it",
             )?;
             require(
-                !*port.loopback || (is_member && port.service_port.is_some()),
+                !port.loopback || (is_member && port.service_port.is_some()),
                 "ports.loopback",
                 "needs a service_port, and network = \"cluster\"",
             )?;

@@ -12,9 +12,6 @@ use super::validate::{Validity, require};
 use super::{JobSpec, Notation, SpecError, ValueError, Written, is_default};
 use crate::jobs::TaskSignal;
 
-/// The protocol version that has added uploaded images and the size of a tmpfs.
-pub const RUNTIME_PROTOCOL: u32 = 51;
-
 crate::share_defaults!(RuntimeSpec);
 
 /// Settings for the container of a job with an image.

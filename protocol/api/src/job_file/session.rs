@@ -25,7 +25,7 @@ impl JobSpec {
     /// Makes the job hold its resources until its client closes the input, as `salloc` needs.
     pub fn hold_for_client(&mut self) {
         self.command = Some(CommandLine::Words(vec![HOLDER_PROGRAM.to_owned()]));
-        *self.session = Some(Box::new(SessionSpec { input: true, ..SessionSpec::default() }));
+        self.session = Some(Box::new(SessionSpec { input: true, ..SessionSpec::default() }));
     }
 
     /// Reports whether the job has no work of its own, after [`Self::hold_for_client`].

@@ -113,7 +113,7 @@ fn fields_without_an_effect_are_refused() {
     }
 }
 
-/// Stored jobs have their values as they were written, so no notation of an earlier release may be dropped.
+/// Stored jobs have their values as they were written, so no notation may be dropped.
 #[test]
 fn durations_and_sizes_of_stored_jobs_stay_readable() {
     for (text, millis) in [

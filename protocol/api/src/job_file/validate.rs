@@ -208,7 +208,7 @@ impl JobSpec {
             "cannot be set for a gang, whose tasks use the addresses of their hosts",
         )?;
         require(
-            self.nodes.is_some() || !*self.end_with_rank_0,
+            self.nodes.is_some() || !self.end_with_rank_0,
             "end_with_rank_0",
             "has no effect without nodes: remove it, or set 'nodes'",
         )?;
@@ -410,7 +410,7 @@ impl JobSpec {
                 check.grpc.is_some(),
                 check.command.is_some(),
                 !check.program.is_empty(),
-                *check.from_image,
+                check.from_image,
             ]) <= 1,
             field,
             "can have only one of http, https, grpc, command, program and from_image",
@@ -420,7 +420,7 @@ impl JobSpec {
             && self.sidecars.is_empty()
             && self.docker.is_none();
         require(
-            !*check.from_image || can_use_image,
+            !check.from_image || can_use_image,
             &within("from_image"),
             "is only for the readiness check of a job with an image, and without sidecars or 'docker': use 'command'",
         )?;

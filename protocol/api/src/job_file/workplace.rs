@@ -58,13 +58,13 @@ pub struct StreamFiles {
 impl JobSpec {
     /// Reports whether the job works in its submitter's directory.
     pub fn is_shared(&self) -> bool {
-        *self.workplace == Some(Workplace::Shared)
+        self.workplace == Some(Workplace::Shared)
     }
 
     /// Reports whether the scheduler replaces the defaults of CPUs and memory by a part of an agent.
     pub fn takes_fair_size(&self) -> bool {
         let is_batch = matches!(self.kind, Some(JobKind::Batch | JobKind::Scheduled));
-        let has_workplace = matches!(*self.workplace, Some(Workplace::Shared | Workplace::Upload));
+        let has_workplace = matches!(self.workplace, Some(Workplace::Shared | Workplace::Upload));
         is_batch
             && self.sidecars.is_empty()
             && (has_workplace || self.steps.is_some() || !self.resources.gpus.is_zero())

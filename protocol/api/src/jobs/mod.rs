@@ -720,7 +720,7 @@ pub struct TaskReport {
     /// The agent that runs the task.
     #[schema(value_type = String)]
     pub agent_id: AgentId,
-    /// The agent's address at launch time, as `ip:port`. Absent for tasks launched by an older release.
+    /// The agent's address at launch time, as `ip:port`.
     pub agent_address: Option<String>,
     /// The agent's host name.
     pub host: String,

@@ -91,7 +91,6 @@ pub mod operation {
         ReplaceMaster(super::ReplaceMaster),
         #[prost(message, tag = "26")]
         IdentifyMaster(super::IdentifyMaster),
-        /// Since version 2.
         #[prost(message, tag = "27")]
         CreateToken(super::Token),
         #[prost(message, tag = "28")]
@@ -108,13 +107,13 @@ pub mod operation {
         RemoveSecret(super::SecretRef),
         #[prost(message, tag = "34")]
         WriteStore(super::StoreWrite),
-        /// Since version 4. A `PolicyChange` in JSON.
+        /// A `PolicyChange` in JSON.
         #[prost(string, tag = "35")]
         ChangePolicy(::prost::alloc::string::String),
-        /// Since version 4. A `HostChange` in JSON.
+        /// A `HostChange` in JSON.
         #[prost(string, tag = "36")]
         ChangeHosts(::prost::alloc::string::String),
-        /// Since version 5. A `KeyChange` in JSON.
+        /// A `KeyChange` in JSON.
         #[prost(string, tag = "37")]
         ChangeKeys(::prost::alloc::string::String),
     }
@@ -311,7 +310,7 @@ pub struct State {
     pub maintenance: ::prost::alloc::vec::Vec<MaintenanceWindow>,
     #[prost(message, repeated, tag = "14")]
     pub machines_down: ::prost::alloc::vec::Vec<MachineId>,
-    /// Since version 2. Absent if there are none.
+    /// Absent if there are none.
     #[prost(message, repeated, tag = "15")]
     pub tokens: ::prost::alloc::vec::Vec<Token>,
     #[prost(message, repeated, tag = "16")]
@@ -322,13 +321,13 @@ pub struct State {
     pub secrets: ::prost::alloc::vec::Vec<Secret>,
     #[prost(message, repeated, tag = "19")]
     pub keyspaces: ::prost::alloc::vec::Vec<Keyspace>,
-    /// Since version 4. An `AccessPolicy` in JSON; absent for the default.
+    /// An `AccessPolicy` in JSON; absent for the default.
     #[prost(string, optional, tag = "20")]
     pub policy: ::core::option::Option<::prost::alloc::string::String>,
     /// `AgentHosts` in JSON; absent if there are none.
     #[prost(string, optional, tag = "21")]
     pub hosts: ::core::option::Option<::prost::alloc::string::String>,
-    /// Since version 5. `ClusterKeys` in JSON; absent before the first rotation.
+    /// `ClusterKeys` in JSON; absent before the first rotation.
     #[prost(string, optional, tag = "22")]
     pub keys: ::core::option::Option<::prost::alloc::string::String>,
 }

@@ -46,7 +46,6 @@ pub(crate) struct Heritage {
     /// Whether the command is a child of the first process.
     pub(crate) has_init: bool,
     /// Whether the first process is process 1 of a PID namespace.
-    #[serde(default)]
     pub(crate) has_pid_namespace: bool,
     pub(crate) terminal: Option<TerminalSize>,
     /// Whether it may use more than its resources.

@@ -31,7 +31,7 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
     if first != record.pid && Stat::read(first)?.parent != record.pid {
         return None;
     }
-    command_of(first, record.heritage.as_ref()?.has_init)
+    command_of(first, record.heritage.has_init)
 }
 
 /// Returns the process whose namespaces the children of a container join. The command may have moved into namespaces of its
@@ -39,17 +39,17 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
 /// command is process 1, only it has the right `/proc`, and the launcher's check of the mounts' owner is the protection.
 pub(super) fn namespace_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
     let entry = entry_process(inner, record)?;
-    if record.heritage.as_ref()?.plan.tuning.command_is_init
+    if record.heritage.plan.tuning.command_is_init
         && let Some(command) = inner_init(entry)
     {
         return Some(command);
     }
-    Some(if record.heritage.as_ref()?.has_pid_namespace { record.first_process() } else { entry })
+    Some(if record.heritage.has_pid_namespace { record.first_process() } else { entry })
 }
 
 /// Returns the process whose user and variables the sessions of a container get.
 fn entry_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
-    match record.heritage.as_ref()?.root {
+    match record.heritage.root {
         RootKind::Docker => inner.provisioner.docker_pid(&record.container_id),
         RootKind::Host | RootKind::Image { .. } => command_process(record),
     }
@@ -67,9 +67,7 @@ pub(super) fn check_parent(
     parent: &ContainerRecord,
     request: &ContainerRequest,
 ) -> Result<i32, ContainerCallError> {
-    let older =
-        Conflict("An older version of the agent has launched the parent container: launch its task again");
-    let heritage = parent.heritage.as_ref().ok_or(older)?;
+    let heritage = &parent.heritage;
     match request.kind {
         ContainerKind::Session => {}
         // Other containers would lead from the image to the host.
@@ -92,7 +90,7 @@ pub(crate) fn share_cgroups(inner: &Inner, spec: &ContainerSpec, plan: &mut Laun
     let parent =
         spec.container_id.parent().filter(|_| inner.family.kind(&spec.container_id).shares_cgroups());
     let parent = parent.and_then(|parent| inner.family.find(&parent)?.record());
-    if let Some(Heritage { plan: parent, .. }) = parent.as_ref().and_then(|parent| parent.heritage.as_ref()) {
+    if let Some(Heritage { plan: parent, .. }) = parent.as_ref().map(|parent| &parent.heritage) {
         plan.cgroups = parent.cgroups.clone();
         plan.oom_score_adjustment = parent.oom_score_adjustment;
     }
@@ -122,7 +120,7 @@ pub(crate) fn inherit(
     if let Some(parent) = spec.container_id.parent() {
         let parent =
             inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(InheritError::Ended)?;
-        let heritage = parent.heritage.as_ref().ok_or(InheritError::Ended)?;
+        let heritage = &parent.heritage;
         if origin.kind == ContainerKind::Session {
             root = session::plan(
                 heritage,

@@ -50,7 +50,7 @@ pub(super) fn status_link(inner: &Inner, record: &ContainerRecord) -> PathBuf {
 
 /// Returns the status link of a container whose monitor serves a terminal.
 pub(super) fn terminal_link(inner: &Inner, record: &ContainerRecord) -> Option<PathBuf> {
-    record.heritage.as_ref()?.terminal.map(|_| status_link(inner, record))
+    record.heritage.terminal.map(|_| status_link(inner, record))
 }
 
 fn parent_of(inner: &Inner, id: &ContainerId) -> Option<Arc<Relative>> {
@@ -135,21 +135,21 @@ pub(crate) fn instruct_monitor(
         .transpose()?;
     let streams =
         inner.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
-    let size = record.heritage.as_ref().and_then(|heritage| heritage.terminal).filter(|_| streams.is_empty());
+    let size = record.heritage.terminal.filter(|_| streams.is_empty());
     let awaits_client = size.is_some()
         && record
             .heritage
+            .environment
             .iter()
-            .flat_map(|heritage| &heritage.environment)
             .any(|(name, _)| name == protocol::interactive::TERMINAL_VARIABLE);
     let spec = MonitorSpec {
         flags: clone_flags(&launch.plan) & !CLONE_PARENT,
         parent,
         status_link: status_link(inner, record),
         stops_with_agent: stops_with_agent(inner, id),
-        has_init: record.heritage.as_ref().is_some_and(|heritage| heritage.has_init),
+        has_init: record.heritage.has_init,
         terminal: size,
-        awaits_client: awaits_client.into(),
+        awaits_client,
     };
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;
@@ -165,16 +165,14 @@ pub(crate) fn instruct_monitor(
     if pid <= 0 {
         return Err(io::Error::from_raw_os_error(-pid));
     }
-    if let Some(heritage) = &mut record.heritage {
-        heritage.first_process = Some(pid);
-    }
+    record.heritage.first_process = Some(pid);
     Ok(())
 }
 
 /// Returns whether a container is nested in that of an executor which shuts down when the agent exits.
 fn stops_with_agent(inner: &Inner, id: &ContainerId) -> bool {
     let outermost = id.parent().and_then(|_| inner.family.find(&id.root())?.record());
-    outermost.as_ref().and_then(|record| record.heritage.as_ref()).is_some_and(|heritage| {
+    outermost.as_ref().map(|record| &record.heritage).is_some_and(|heritage| {
         heritage.origin.kind == ContainerKind::Executor && !outlives_agent(&heritage.environment)
     })
 }
@@ -253,10 +251,8 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
     lock(&inner.family.default_executors).remove(&record.first_process());
     let stored = record.has_monitor().then(|| fs::read_link(status_link(inner, &record)).ok()).flatten();
     let stored = stored.as_deref().and_then(Path::to_str);
-    // The exit status of an init process is 128 + the signal that has ended its child. Monitors of older agents,
-    // which recorded no PID namespace, have stored only that.
-    let is_of_init =
-        record.heritage.as_ref().is_some_and(|heritage| heritage.has_init && !heritage.has_pid_namespace);
+    // The exit status of an init process is 128 + the signal that has ended its child.
+    let is_of_init = record.heritage.has_init && !record.heritage.has_pid_namespace;
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
     let wait_status = match stored.and_then(|text| text.parse().ok()) {
         Some(status) if is_of_init => Some(to_wait_status(identity::exit_status(status))),
@@ -278,9 +274,7 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
         forget(inner, &relative);
     } else {
         record.result = Some(result.clone());
-        if let Some(heritage) = &mut record.heritage {
-            heritage.environment.clear();
-        }
+        record.heritage.environment.clear();
         if relative.origin.kind == ContainerKind::Session {
             inner.records.remove(&relative.id);
         } else if let Err(error) = inner.records.write(&record) {

@@ -32,12 +32,10 @@ pub struct ContainerOrigin {
     /// The executor of the outermost container. Absent if that is standalone.
     pub executor: Option<(FrameworkId, ExecutorId)>,
     /// The team of the outermost container.
-    #[serde(default)]
     pub team: TeamName,
     /// Absent for the agent's own user.
     pub user: Option<String>,
     /// Whether an operator has given this container, or one above it, another user or privileges.
-    #[serde(default)]
     pub is_elevated: bool,
 }
 

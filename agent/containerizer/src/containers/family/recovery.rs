@@ -10,7 +10,7 @@ use protocol::ContainerId;
 use protocol::wire::v1::ContainerInfo;
 
 use super::lifecycle::{MONITORS, finish, retain_result, return_share, share_isolation, status_link};
-use super::origin::{ContainerKind, ContainerOrigin};
+use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use crate::containers::leftover::tear_down_leftover;
 use crate::containers::records::ContainerRecord;
@@ -39,14 +39,7 @@ pub(crate) async fn restore(
     let mut ended = Vec::new();
     for record in &records {
         let id = &record.container_id;
-        let older = ContainerOrigin {
-            kind: ContainerKind::Executor,
-            executor: None,
-            team: Default::default(),
-            user: None,
-            is_elevated: false,
-        };
-        let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
+        let origin = record.heritage.origin.clone();
         let kind = origin.kind;
         let same_boot = record.boot_id == inner.records.boot_id;
         let is_wanted = match kind {

@@ -81,7 +81,7 @@ impl Family {
     }
 
     pub(crate) fn set_running(&self, record: &ContainerRecord) {
-        if record.heritage.as_ref().is_some_and(|heritage| heritage.is_default_executor) {
+        if record.heritage.is_default_executor {
             lock(&self.default_executors).insert(record.first_process(), record.container_id.clone());
         }
         if let Some(relative) = self.find(&record.container_id) {

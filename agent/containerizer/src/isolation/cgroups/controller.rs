@@ -22,7 +22,7 @@ pub(crate) struct LimitState {
     pub(super) limit: Option<Limit>,
 }
 
-/// Returns the task's own limit from the state of an isolator. Older versions of the agent stored none.
+/// Returns the task's own limit from the state of an isolator.
 pub(super) fn recovered_limit(state: &Value) -> Result<Option<Limit>, IsolationError> {
     Ok(LimitState::deserialize(state).during("the record of its limits is damaged")?.limit)
 }

@@ -21,7 +21,6 @@ type Cpus = BTreeSet<u32>;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CpusetState {
     /// Whether the container started with exclusive CPUs.
-    #[serde(rename = "own")]
     is_exclusive: bool,
 }
 
@@ -251,7 +250,7 @@ mod tests {
             }
             for name in order {
                 let container_id = ContainerId::from(name);
-                let state = json!({ "own": name == "own" });
+                let state = json!({ "is_exclusive": name == "own" });
                 let container = RecoveredContainer {
                     container_id: &container_id,
                     pid: 1,

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
 use protocol::gpus::{GpuPlan, GpuStock, WHOLE_GPU, is_part};
 use protocol::resources::Resource;
-use protocol::version::HintSince;
 use protocol::{ContainerId, Reason, Resources, Scalar};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -144,7 +143,7 @@ impl Inner {
             devices = selected.unwrap_or_default();
         } else if self.access.is_enforced() {
             // Without the cgroup, a group such as `video` would open other devices too.
-            *plan.device_groups = device_files::groups(&self.settings, assigned)?;
+            plan.device_groups = device_files::groups(&self.settings, assigned)?;
         }
         plan.environment.extend(variables::of_devices(
             &self.settings,
@@ -192,8 +191,8 @@ impl Inner {
 pub(crate) struct Assignment {
     #[serde(default)]
     gpus: Vec<String>,
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    order: HintSince<39, Option<OrderedGpus>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    order: Option<OrderedGpus>,
 }
 
 /// The stored order of a container, with its amount of GPUs.
@@ -208,7 +207,7 @@ impl Assignment {
         let gpus = pool.owned_by(container_id).into_iter().map(|device| device.uuid).collect();
         let amount = pool.amount(container_id);
         let order = pool.order(container_id).map(|order| OrderedGpus { order: order.clone(), amount });
-        Self { gpus, order: order.into() }
+        Self { gpus, order }
     }
 }
 
@@ -242,7 +241,7 @@ impl Isolator for GpuIsolator {
         let assignment = self.inner.read_assignment(container)?;
         let mut pool = self.inner.pool();
         let mut amount = Scalar::from_units(assignment.gpus.len() as u64);
-        if let Some(stored) = assignment.order.0 {
+        if let Some(stored) = assignment.order {
             pool.set_order(container.container_id, stored.order);
             amount = stored.amount;
         }

@@ -5,7 +5,6 @@ use std::io;
 
 use nix::sys::signal::Signal;
 use oci_spec::image::{self as oci, Arch, Os, Platform};
-use protocol::version::HintSince;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -109,8 +108,8 @@ pub(crate) struct RuntimeDefaults {
     pub(crate) user: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, Value>>,
     pub(crate) stop_signal: Option<String>,
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) healthcheck: HintSince<74, Option<ImageHealthcheck>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) healthcheck: Option<ImageHealthcheck>,
 }
 
 /// The `HEALTHCHECK` of an image, without its timing. Source: Docker's image specification.

@@ -312,13 +312,9 @@ pub(super) fn remove(
     interface: &str,
     added: Option<&NetworkInfo>,
 ) -> io::Result<()> {
-    // Older agents have mapped the ports before they recorded the address.
-    replace_table(IpVersion::V4, &table(container_id), &[])?;
     if let Some(added) = added {
         for version in assigned_addresses(added).map(IpVersion::of) {
-            if version == IpVersion::V6 {
-                replace_table(version, &table(container_id), &[])?;
-            }
+            replace_table(version, &table(container_id), &[])?;
             redirect_udp_clients(container_id, version, &mapped_ports(added, &Resources::new()));
         }
     }

@@ -1,4 +1,4 @@
-//! Data written by earlier versions stays readable. The files in `recorded/` are never regenerated.
+//! Recorded data stays readable. The files in `recorded/` must not change once their version is released.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::{
 
 const OPERATIONS: &[u8] = include_bytes!("../recorded/operations-1.bin");
 const STATE: &[u8] = include_bytes!("../recorded/state-1.bin");
-const OPERATIONS_2: &[u8] = include_bytes!("../recorded/operations-2.bin");
-const STATE_2: &[u8] = include_bytes!("../recorded/state-2.bin");
-const AGENT_KEYS_2: &[u8] = include_bytes!("../recorded/agent-keys-2.bin");
-const SECRETS_2: &[u8] = include_bytes!("../recorded/secrets-2.bin");
-const SECRETS_STATE_2: &[u8] = include_bytes!("../recorded/secrets-state-2.bin");
+const TOKENS: &[u8] = include_bytes!("../recorded/tokens-1.bin");
+const TOKENS_STATE: &[u8] = include_bytes!("../recorded/tokens-state-1.bin");
+const AGENT_KEYS: &[u8] = include_bytes!("../recorded/agent-keys-1.bin");
+const SECRETS: &[u8] = include_bytes!("../recorded/secrets-1.bin");
+const SECRETS_STATE: &[u8] = include_bytes!("../recorded/secrets-state-1.bin");
 
 fn agent(id: &str) -> Arc<AgentInfo> {
     Arc::new(AgentInfo {
@@ -51,7 +51,7 @@ fn framework(id: &str) -> Arc<FrameworkInfo> {
     })
 }
 
-/// Returns one operation of each kind that version 1 has.
+/// Returns one operation of each kind, apart from changes of access and of the store.
 fn operations() -> Vec<Operation> {
     let time = UnixTime;
     let drain = Drain { max_grace_period: Some(Duration::from_secs(60)), mark_gone: true, drained: false };
@@ -113,8 +113,8 @@ fn operations() -> Vec<Operation> {
     ]
 }
 
-/// Returns one operation of each kind that version 2 has added.
-fn operations_of_version_2() -> Vec<Operation> {
+/// Returns one operation of each kind for tokens and nodes.
+fn operations_with_tokens() -> Vec<Operation> {
     let token = |expires, remaining_uses| AccessToken {
         hash: TokenHash(std::array::from_fn(|index| index as u8)),
         principal: "alice".into(),
@@ -168,30 +168,30 @@ fn operations_with_agent_keys() -> Vec<Operation> {
 #[test]
 fn keys_of_agents_are_readable() {
     let operations = operations_with_agent_keys();
-    assert_eq!(decode_operations(AGENT_KEYS_2), Ok(operations.clone()));
+    assert_eq!(decode_operations(AGENT_KEYS), Ok(operations.clone()));
     let state = strategies::applied(&operations);
     assert_eq!(state.node(&"S1".into()).unwrap().ip, "2001:db8::1".parse().ok());
     assert_eq!(decode_state(&encode_state(&state)), Ok(state));
 }
 
 #[test]
-fn secrets_of_version_2_are_readable() {
+fn secrets_are_readable() {
     let operations = operations_with_secrets();
-    assert_eq!(decode_operations(SECRETS_2), Ok(operations.clone()));
-    let state = decode_state(SECRETS_STATE_2).unwrap();
+    assert_eq!(decode_operations(SECRETS), Ok(operations.clone()));
+    let state = decode_state(SECRETS_STATE).unwrap();
     assert_eq!(state, strategies::applied(&operations));
-    assert_eq!(encode_state(&state), SECRETS_STATE_2);
+    assert_eq!(encode_state(&state), SECRETS_STATE);
     let json = crate::json(&state);
     assert!(!json.contains("alice") && !json.contains("db"), "secrets are not shown: {json}");
 }
 
 #[test]
-fn data_of_version_2_is_readable() {
-    let operations = operations_of_version_2();
-    assert_eq!(decode_operations(OPERATIONS_2), Ok(operations.clone()));
-    let state = decode_state(STATE_2).unwrap();
+fn tokens_are_readable() {
+    let operations = operations_with_tokens();
+    assert_eq!(decode_operations(TOKENS), Ok(operations.clone()));
+    let state = decode_state(TOKENS_STATE).unwrap();
     assert_eq!(state, strategies::applied(&operations));
-    assert_eq!(encode_state(&state), STATE_2);
+    assert_eq!(encode_state(&state), TOKENS_STATE);
     let json = crate::json(&state);
     assert!(!json.contains("alice") && !json.contains("aaaaaaaa"), "tokens are not shown: {json}");
 }
@@ -201,7 +201,7 @@ fn data_of_version_1_is_readable() {
     assert_eq!(decode_operations(OPERATIONS), Ok(operations()));
     let state = decode_state(STATE).unwrap();
     let mut applied = strategies::applied(&operations());
-    // Version 1 did not store the hosts of unreachable agents at first.
+    // The host of an unreachable agent is optional, and the recorded state has none.
     applied.unreachable.values_mut().for_each(|agent| agent.host = None);
     assert_eq!(state, applied);
     // Until a newer feature is used, the encoding stays the same, so that masters of both versions hold the

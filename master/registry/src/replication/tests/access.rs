@@ -10,7 +10,7 @@ use protocol::UnixTime;
 use super::group::{Group, disk_id};
 use super::host::{address, config};
 use crate::replication::{MembersRequest, Recovered, ReplicaResponse};
-use crate::{AccessChange, Member, MemberId};
+use crate::{AccessChange, Member, MemberId, Operation};
 
 const PACE: Duration = Duration::from_millis(200);
 
@@ -65,7 +65,7 @@ fn disconnected_leader_answers_requests_for_tokens() {
 }
 
 #[test]
-fn older_masters_reject_tokens_and_the_leader_continues() {
+fn operation_that_a_master_lacks_is_rejected_and_the_leader_continues() {
     let founders = BTreeMap::from([(MemberId(1), address(1))]);
     let mut recovered = Recovered::founders(MemberId(1), disk_id(1, 1), &founders);
     let old = Member { address: address(2), disk: None, version: 1 };
@@ -73,7 +73,7 @@ fn older_masters_reject_tokens_and_the_leader_continues() {
     let mut group = Group::new(5, 0, 0, PACE);
     group.insert(1, recovered, config(1), PACE);
     group.await_leader(&[]);
-    assert_rejected(&group.response(1, create("t")), "upgrade all masters first");
+    assert_rejected(&group.response(1, create(Operation::NEWER_TOKEN)), "upgrade all masters first");
     group.run(5);
     assert_eq!(group.leader(), Some(1));
 }

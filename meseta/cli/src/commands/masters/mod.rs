@@ -23,7 +23,6 @@ use crate::output::{print, print_progress};
 #[derive(Debug, Subcommand)]
 pub enum MastersVerb {
     /// List the masters; this is the default
-    #[command(alias = "status")]
     List(ViewArgs),
     /// Add a master that was started with --join
     Add {

@@ -83,8 +83,8 @@ impl AgentGpuTest<'_> {
             time_limit: Some("3m".parse()?),
             ..JobSpec::default()
         };
-        *job.title = Some("doctor-gpus".to_owned());
-        *job.workplace = Some(Workplace::Sandbox);
+        job.title = Some("doctor-gpus".to_owned());
+        job.workplace = Some(Workplace::Sandbox);
         job.queue.partitions = vec![ALL_AGENTS.to_owned()];
         job.resources.gpus = gpus.into();
         job.resources.cpus = "0.25".parse()?;

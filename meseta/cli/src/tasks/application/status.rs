@@ -39,7 +39,7 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
     for (index, port) in job.spec.ports.iter().enumerate() {
         if let Some(number) = port.service_port.filter(|_| job.spec.joins_cluster_network()) {
             let Some(task) = serving().next() else { continue };
-            let host = if *port.loopback { "127.0.0.1" } else { &task.host };
+            let host = if port.loopback { "127.0.0.1" } else { &task.host };
             let remark =
                 if port.protocols().any(|name| name == "tcp") && is_closed_low_port(&task.host, number) {
                     "refuses connections; a cluster without root needs a port from 1024 on"

@@ -62,7 +62,7 @@ pub(super) struct TaskFlags {
     #[arg(long, value_name = "FILE", help_heading = TASK)]
     task_group: Option<String>,
     /// Set one environment variable; may be repeated
-    #[arg(short, long, alias = "environment", value_name = "NAME=VALUE", help_heading = TASK)]
+    #[arg(short, long, value_name = "NAME=VALUE", help_heading = TASK)]
     env: Vec<Assignments>,
     /// Set one environment variable to the value of a secret; may be repeated
     #[arg(long, value_name = "NAME=SECRET", help_heading = TASK)]
@@ -81,7 +81,7 @@ pub(super) struct TaskFlags {
     #[arg(long, help_heading = TASK)]
     user: Option<String>,
     /// Time between SIGTERM and SIGKILL when a task is killed (default: 30s; for services 3s)
-    #[arg(long, alias = "kill_grace", value_name = "DURATION", help_heading = TASK)]
+    #[arg(long, value_name = "DURATION", help_heading = TASK)]
     kill_grace_period: Option<Written<Span>>,
     #[command(flatten)]
     place: WorkplaceFlags,
@@ -395,7 +395,7 @@ impl TaskFlags {
             spec.resources.request_gpus(request.clone());
         }
         if let Some(size) = &self.gpu_mem {
-            *spec.resources.gpu_mem = Some(Box::new(size.clone()));
+            spec.resources.gpu_mem = Some(Box::new(size.clone()));
         }
         set_optional(&mut spec.role, &self.role);
         set(&mut spec.priority, &self.priority);

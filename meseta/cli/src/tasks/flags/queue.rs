@@ -57,13 +57,13 @@ impl QueueFlags {
             options.partitions.clone_from(&self.partition);
         }
         // A file that describes a gang also decides how that gang ends.
-        *spec.end_with_rank_0 |= spec.nodes.is_none() && nodes > Some(1);
+        spec.end_with_rank_0 |= spec.nodes.is_none() && nodes > Some(1);
         set_optional(&mut spec.nodes, &nodes);
         if self.wait_all_ranks {
             if spec.nodes.is_none() || spec.steps.is_some() {
                 return Err(usage("--wait_all_ranks needs --nodes, and a command that runs on every node"));
             }
-            *spec.end_with_rank_0 = false;
+            spec.end_with_rank_0 = false;
         }
         Ok(())
     }

@@ -75,7 +75,7 @@ impl TaskFlags {
                 "the job uses an earlier upload; remove 'project' from its file to upload your changes",
             );
         } else if spec.works_in_upload() {
-            *spec.project = Some(Box::new(uploader.send_project(spec)?));
+            spec.project = Some(Box::new(uploader.send_project(spec)?));
             add_output_files(spec);
         }
         // Only flags can name any local file. A job file from somebody else must not be able to collect them.
@@ -137,7 +137,7 @@ impl<'a> Uploader<'a> {
             }
             let tree = scan_mount(directory, volume, &all, self.limit)?;
             let hash = self.send_tree(&format!("'{local}'"), &tree, Path::new(&volume.upload_path()))?;
-            *volume.upload = Some(Box::new(hash));
+            volume.upload = Some(Box::new(hash));
         }
         Ok(())
     }

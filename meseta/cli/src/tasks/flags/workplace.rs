@@ -56,13 +56,13 @@ pub(super) struct WorkplaceFlags {
 
 impl WorkplaceFlags {
     pub(super) fn apply(&self, spec: &mut JobSpec) {
-        set_optional(&mut *spec.workplace, &self.workplace);
+        set_optional(&mut spec.workplace, &self.workplace);
         let mut streams = spec.streams.take().unwrap_or_default();
         set_optional(&mut streams.stdin, &self.input);
         set_optional(&mut streams.stdout, &self.stdout);
         set_optional(&mut streams.stderr, &self.stderr);
         streams.append |= self.append;
-        *spec.streams = (*streams != StreamFiles::default()).then_some(streams);
+        spec.streams = (*streams != StreamFiles::default()).then_some(streams);
     }
 }
 
@@ -80,7 +80,7 @@ impl TaskFlags {
     ) -> anyhow::Result<()> {
         self.set_default_cpus(&mut request.job, client);
         let in_place = files::with_program_in_place(&request.job, program);
-        let workplace = match *in_place.workplace {
+        let workplace = match in_place.workplace {
             Some(chosen) => chosen,
             None if self.needs_sandbox(&in_place) => Workplace::Sandbox,
             None => default_workplace(&in_place, client, attendance)?,
@@ -103,7 +103,7 @@ impl TaskFlags {
             }
             Workplace::Upload => {
                 request.job = in_place;
-                *request.job.workplace = Some(Workplace::Upload);
+                request.job.workplace = Some(Workplace::Upload);
             }
         }
         self.complete_script(request, client, workplace);

@@ -211,7 +211,7 @@ fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
         if !is_member && (port.route.is_none() || port.service_port.is_some()) {
             lines.push(format!("service port: {number}"));
         } else if port.service_port.is_some() {
-            let place = if *port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
+            let place = if port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
             lines.push(format!("service port: {number} on {place}"));
         }
     }

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     fn archive(directory: &Path, local: &str) -> anyhow::Result<Vec<u8>> {
-        let volume = VolumeSpec { local: Some(local.to_owned()).into(), ..VolumeSpec::default() };
+        let volume = VolumeSpec { local: Some(local.to_owned()), ..VolumeSpec::default() };
         let mut bytes = Vec::new();
         scan_mount(directory, &volume, &[], ByteSize(1000))?.write_archive(Path::new("x"), &mut bytes)?;
         Ok(bytes)

@@ -58,7 +58,7 @@ impl ResultsArgs {
             return Err(usage(format!("the job '{name}' writes its results directly into {directory}")));
         }
         if !self.patterns.is_empty() {
-            *job.spec.results = self.patterns;
+            job.spec.results = self.patterns;
             job.spec.validate().map_err(usage)?;
         }
         if job.spec.results.is_empty() {

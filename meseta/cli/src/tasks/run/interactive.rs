@@ -59,7 +59,7 @@ impl InteractiveFlags {
         }
         if !is_detached {
             let size = window_size().filter(|_| spec.tty);
-            *spec.session = Some(Box::new(SessionSpec {
+            spec.session = Some(Box::new(SessionSpec {
                 input: self.interactive,
                 rows: size.and_then(|size| size.rows.try_into().ok()),
                 columns: size.and_then(|size| size.columns.try_into().ok()),

@@ -82,7 +82,7 @@ pub struct RunArgs {
     quiet: bool,
     /// Stop the job if this command stays out of contact with the master for this long, for example because it was
     /// killed (default: 10m; 30s with -t)
-    #[arg(long, alias = "failover_timeout", value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION")]
     lease: Option<Span>,
     #[command(flatten)]
     interactive: InteractiveFlags,

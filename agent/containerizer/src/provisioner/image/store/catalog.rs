@@ -21,7 +21,7 @@ pub(crate) struct StoredImage {
     pub(crate) name: String,
     /// Digest of its configuration.
     pub(crate) id: Digest,
-    /// Digest by which its registry serves it. Absent for archives, and in records of older agents.
+    /// Digest by which its registry serves it. Absent for archives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) digest: Option<Digest>,
     /// Names in the directory `layers`, the lowest first.

@@ -173,11 +173,9 @@ impl StoreDirectory {
         needed: &BTreeSet<String>,
         download_lifetime: Duration,
     ) -> io::Result<()> {
-        // Containers of older agents use a top layer without a lease.
-        let is_permanent = |name: &str| name.starts_with('_') && !name.starts_with(TOP_LAYER_PREFIX);
         for kind in ["layers", "sizes", "downloads"] {
             for name in files::names(&self.path(kind))? {
-                if is_permanent(&name) || needed.contains(&name) {
+                if name == EMPTY_LAYER || needed.contains(&name) {
                     continue;
                 }
                 let path = self.path(kind).join(&name);

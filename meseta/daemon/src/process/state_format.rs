@@ -1,0 +1,173 @@
+//! The file that names the format of a directory's state, such as `master.format`.
+//!
+//! Opening a database changes its files, and an agent removes containers whose records it cannot read. So a process
+//! reads this file first, and leaves state in any other format untouched. Builds before the first release wrote no such
+//! file, and the version numbers within their records have other meanings.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+/// The format that this program reads and writes. Raise it only for a change that makes all existing state unusable;
+/// compatible additions raise the protocol version instead.
+pub const STATE_FORMAT: u32 = 1;
+
+/// The kind of state in a directory. Several kinds can share one directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateKind {
+    Master,
+    Agent,
+    /// The `--runtime_dir` of an agent.
+    Runtime,
+    /// The directory of `meseta local`.
+    Local,
+}
+
+/// The reason why the state in a directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StateFormatError {
+    #[error(
+        "{path} contains the state of an earlier build of Meseta, which this program cannot read and has not changed. \
+         To keep that state, run the earlier build. To start over, {}",
+        .kind.remedy()
+    )]
+    Earlier { path: PathBuf, kind: StateKind },
+    #[error(
+        "{path} contains state in format {format}, which a newer release of Meseta has written; run that release"
+    )]
+    Newer { path: PathBuf, format: u32 },
+    #[error(
+        "{file} is damaged; if this release has written the directory, write the number {STATE_FORMAT} into that file"
+    )]
+    Damaged { file: PathBuf },
+    #[error("cannot read {file}: {error}; choose another directory or fix its permissions")]
+    Unreadable { file: PathBuf, error: io::Error },
+}
+
+impl StateKind {
+    /// Returns the name for files and messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Master => "master",
+            Self::Agent => "agent",
+            Self::Runtime => "runtime",
+            Self::Local => "local",
+        }
+    }
+
+    /// Returns the path of the file with the format.
+    pub fn format_file(self, directory: &Path) -> PathBuf {
+        directory.join(format!("{}.format", self.name()))
+    }
+
+    /// Returns the entries in which the builds without a format file stored their state.
+    fn unmarked_entries(self) -> &'static [&'static str] {
+        match self {
+            Self::Master => &["replica", "accounting.db", "recovery.ready"],
+            Self::Agent => &["checkpoint", "run/containers"],
+            Self::Runtime => &["containers"],
+            Self::Local => &["local-master", "agent-0"],
+        }
+    }
+
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Master => "move the directory away or choose another --work_dir",
+            Self::Agent => {
+                "end its tasks with the earlier build (--recover=cleanup) or a reboot, and then move the directory away \
+                 or choose another --work_dir"
+            }
+            Self::Runtime => {
+                "end its tasks with the earlier build (--recover=cleanup) or a reboot, and then move the directory away \
+                 or choose another --runtime_dir"
+            }
+            Self::Local => {
+                "choose another --work_dir, or delete the state with 'meseta local stop --delete' and the same --work_dir"
+            }
+        }
+    }
+
+    /// Checks that a directory has no state of this kind, or state in the format of this program. Changes nothing.
+    ///
+    /// # Errors
+    /// See [`StateFormatError`].
+    pub fn check(self, directory: &Path) -> Result<(), StateFormatError> {
+        let path = directory.to_owned();
+        match self.read_format(directory)? {
+            Some(STATE_FORMAT) => Ok(()),
+            Some(format) if format > STATE_FORMAT => Err(StateFormatError::Newer { path, format }),
+            None if !self.has_entries(directory)? => Ok(()),
+            Some(_) | None => Err(StateFormatError::Earlier { path, kind: self }),
+        }
+    }
+
+    fn read_format(self, directory: &Path) -> Result<Option<u32>, StateFormatError> {
+        let file = self.format_file(directory);
+        match fs::read(&file) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes)
+                .trim()
+                .parse()
+                .map(Some)
+                .map_err(|_| StateFormatError::Damaged { file }),
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(StateFormatError::Unreadable { file, error }),
+        }
+    }
+
+    fn has_entries(self, directory: &Path) -> Result<bool, StateFormatError> {
+        for name in self.unmarked_entries() {
+            let file = directory.join(name);
+            match fs::symlink_metadata(&file) {
+                Ok(_) => return Ok(true),
+                Err(error) if is_missing(&error) => {}
+                Err(error) => return Err(StateFormatError::Unreadable { file, error }),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Records the format durably in a directory that has passed [`Self::check`], before it gets any state. A later
+    /// call writes nothing, so that a daemon can restart with a full disk.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn record(self, directory: &Path) -> io::Result<()> {
+        let path = self.format_file(directory);
+        if path.try_exists()? {
+            return Ok(());
+        }
+        let mut file = tempfile::NamedTempFile::new_in(directory)?;
+        writeln!(file, "{STATE_FORMAT}")?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        journal::sync_directory(directory)
+    }
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_is_accepted_only_with_the_format_of_this_program() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let kind = StateKind::Master;
+        kind.check(path).unwrap();
+        fs::create_dir(registry::disk::directory(path)).unwrap();
+        StateKind::Agent.record(path).unwrap();
+        assert!(matches!(kind.check(path), Err(StateFormatError::Earlier { .. })));
+        kind.record(path).unwrap();
+        kind.check(path).unwrap();
+        for (content, expected) in [("0\n", "earlier build"), ("999\n", "newer release"), ("", "is damaged")]
+        {
+            fs::write(kind.format_file(path), content).unwrap();
+            let error = kind.check(path).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

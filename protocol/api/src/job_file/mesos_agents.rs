@@ -1,0 +1,115 @@
+//! The fields that keep a job away from agents of Apache Mesos, which would run the job without their effects.
+
+use super::{CheckSpec, JobSpec, PortSpec, RestartPolicy, Sidecar, TaskSize, VolumeSpec, is_default};
+
+impl JobSpec {
+    /// Reports whether the job uses a feature that is supported only on agents of Meseta.
+    pub fn needs_meseta_agent(&self) -> bool {
+        let mut checks = [&self.ready, &self.health, &self.readiness].into_iter().flatten();
+        self.extends_execution()
+            || self.extends_scheduling()
+            || self.resources.needs_meseta_agent()
+            || self.restart.needs_meseta_agent()
+            || self.ports.iter().any(PortSpec::needs_meseta_agent)
+            || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
+            || self.sidecars.iter().any(Sidecar::needs_meseta_agent)
+            || checks.any(|check| check.needs_meseta_agent())
+    }
+
+    fn extends_execution(&self) -> bool {
+        self.workplace.is_some()
+            || self.project.is_some()
+            || !self.results.is_empty()
+            || self.streams.is_some()
+            || self.session.is_some()
+            || self.steps.is_some()
+            || self.ingress.is_some()
+            || self.has_uploaded_image()
+            || !self.files.is_empty()
+            || !is_default(&self.on_change)
+            || !is_default(&self.runtime)
+            || !is_default(&self.discovery)
+    }
+
+    fn extends_scheduling(&self) -> bool {
+        self.title.is_some()
+            || self.application.is_some()
+            || self.autoscale.is_some()
+            || self.before_update.is_some()
+            || self.every_agent
+            || self.end_with_rank_0
+            || !is_default(&self.queue)
+    }
+}
+
+impl Sidecar {
+    fn needs_meseta_agent(&self) -> bool {
+        self.resources.needs_meseta_agent()
+            || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
+            || self.ready.iter().chain(&self.health).any(|check| check.needs_meseta_agent())
+    }
+}
+
+impl TaskSize {
+    fn needs_meseta_agent(&self) -> bool {
+        self.gpus.is_part() || self.gpu_type.is_some() || self.gpu_mem.is_some()
+    }
+}
+
+impl RestartPolicy {
+    fn needs_meseta_agent(&self) -> bool {
+        self.attempts.is_some() || self.window.is_some() || !is_default(&self.on)
+    }
+}
+
+impl PortSpec {
+    fn needs_meseta_agent(&self) -> bool {
+        self.loopback || self.on_host || self.route.is_some()
+    }
+}
+
+impl VolumeSpec {
+    fn needs_meseta_agent(&self) -> bool {
+        self.profile.is_some()
+            || self.name.is_some()
+            || self.subpath.is_some()
+            || self.local.is_some()
+            || self.upload.is_some()
+            || self.scratch
+            || self.no_copy
+    }
+}
+
+impl CheckSpec {
+    fn needs_meseta_agent(&self) -> bool {
+        !self.program.is_empty()
+            || self.unready_interval.is_some()
+            || self.tolerated_failures > 0
+            || self.from_image
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_extensions_need_an_agent_of_meseta() {
+        for (json, expected) in [
+            (r#"{"command": "x", "image": "nginx", "resources": {"gpus": 2}}"#, false),
+            (r#"{"volumes": [{"path": "data", "size": 1}], "health": {"command": "x"}}"#, false),
+            (r#"{"workplace": "shared"}"#, true),
+            (r#"{"image": "upload://abc"}"#, true),
+            (r#"{"resources": {"gpus": 0.5}}"#, true),
+            (r#"{"ports": [{"loopback": true}]}"#, true),
+            (r#"{"readiness": {"from_image": true}}"#, true),
+            (r#"{"sidecars": [{"name": "s", "volumes": [{"path": "a", "subpath": "b"}]}]}"#, true),
+        ] {
+            assert_eq!(
+                serde_json::from_str::<JobSpec>(json).unwrap().needs_meseta_agent(),
+                expected,
+                "{json}"
+            );
+        }
+    }
+}
