@@ -7,10 +7,10 @@ use crate::wire::v1;
 use crate::{AgentId, FrameworkId, Offer, Operation, Resources, TaskState};
 use v1::scheduler::event::Type;
 
-const EVENTS: &str = include_str!("../../tests/recorded/scheduler-events.jsonl");
-const CALLS: &str = include_str!("../../tests/recorded/scheduler-calls.jsonl");
-const MASTER: &str = include_str!("../../tests/recorded/master-responses.jsonl");
-const AGENT: &str = include_str!("../../tests/recorded/agent-responses.jsonl");
+const EVENTS: &str = include_str!("../../../../wire/src/tests/recorded/scheduler-events.jsonl");
+const CALLS: &str = include_str!("../../../../wire/src/tests/recorded/scheduler-calls.jsonl");
+const MASTER: &str = include_str!("../../../../wire/src/tests/recorded/master-responses.jsonl");
+const AGENT: &str = include_str!("../../../../wire/src/tests/recorded/agent-responses.jsonl");
 
 fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.is_empty())
