@@ -23,8 +23,8 @@ done
 export XDG_CONFIG_HOME=/proc/no-settings XDG_STATE_HOME=/proc/no-settings
 
 # Many tests wait for other processes, so a small machine is idle unless it runs more tests than it has processors.
-if [ "$(nproc)" -lt 4 ]; then
-    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"
+if [ "$(nproc)" -lt 6 ]; then
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-6}"
 fi
 
 # `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT for its background jobs. A shell cannot undo this itself.

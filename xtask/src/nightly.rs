@@ -24,11 +24,20 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "benchmarks", run: benchmarks },
 ];
 
-/// Number of seeds of each simulation.
+/// Number of seeds of each simulation, and of cases of each property.
 const SEEDS: u64 = 5_000;
 
 /// Filters for the tests that read `MESETA_SIM_SEEDS`.
 const SIMULATIONS: &[&str] = &["simulation::", "replication::tests::random::", "core::chaos::"];
+
+/// Filters for the slow property tests, of which `cargo test` runs only a few cases.
+const PROPERTIES: &[&str] = &[
+    "allocator_matches_its_model",
+    "removing_the_named_causes",
+    "random_gangs::",
+    "random_offers::",
+    "random_plans::",
+];
 
 /// Time for each fuzz target, in seconds.
 const FUZZ_SECONDS: &str = "600";
@@ -53,6 +62,7 @@ const DRILLS: &[FaultDrill] = &[
     FaultDrill { filter: "::tests::crash::", variable: "DISK_TRIALS", rounds: 500 },
     FaultDrill { filter: "mutations::", variable: "LIBACTOR_MUTATED_FRAMES", rounds: 500_000 },
     FaultDrill { filter: "subscribers_that_do_not_read", variable: "MESETA_SUBSCRIBERS", rounds: 60 },
+    FaultDrill { filter: "no_sequence_of_requests", variable: "MESETA_RANDOM_REQUESTS", rounds: 6000 },
 ];
 
 /// Runs the parts with these names, or all of them. A part that fails does not stop the others.
@@ -86,7 +96,9 @@ fn matching<'a>(catalog: &'a Catalog, filters: &[&str]) -> Result<Vec<&'a str>, 
 
 fn seeds() -> Result<(), TaskError> {
     let catalog = Catalog::load()?;
-    let mut command = test_command(RunMode::Simulation, &matching(&catalog, SIMULATIONS)?)?;
+    let tests = matching(&catalog, &[SIMULATIONS, PROPERTIES].concat())?;
+    let mut command = test_command(RunMode::Simulation, &tests)?;
+    set_default(&mut command, "PROPTEST_CASES", SEEDS);
     set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
     process::run(&mut command)
 }

@@ -278,7 +278,10 @@ async fn concurrent_requests_share_one_download() {
 async fn files_that_exceed_the_cache_are_fetched_directly() {
     let server =
         Server::start(vec![("/large", page(&[7; 1000])), ("/broken", bytes("HTTP/1.1 500 No\r\n\r\n"))]);
-    let test = TestFetcher::new(|settings| settings.cache_bytes = 10);
+    let test = TestFetcher::new(|settings| {
+        settings.cache_bytes = 10;
+        settings.retry_time = Duration::ZERO;
+    });
     test.fetch(cached(server.uri("/large"))).await.unwrap();
     assert_eq!(fs::metadata(test.sandbox().join("large")).unwrap().len(), 1000);
     assert_eq!(test.metric("cache_size_used_bytes"), 0.0);

@@ -114,7 +114,7 @@ impl Scene {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 30, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn removing_the_named_causes_places_the_task(causes in prop::sample::subsequence(CAUSES.to_vec(), 0..=CAUSES.len())) {

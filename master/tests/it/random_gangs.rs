@@ -97,7 +97,7 @@ impl Competition {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 20, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn gangs_are_offered_whole_and_never_deadlock(steps in prop::collection::vec((0..16_u8, 0..4_usize, 0..6_u64), 1..40)) {

@@ -415,13 +415,14 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     );
     let mut client = ApiClient::new();
     let mut random = Random::new(1);
-    for _ in 0..6000 {
+    let count = std::env::var("MESETA_RANDOM_REQUESTS").map_or(1500, |text| text.parse().unwrap());
+    for _ in 0..count {
         let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
         (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));
         client.send(&line, if body.get("type").is_some() { json!({ "job": body }) } else { body });
         client.cluster.run(random.below(2));
     }
-    assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
+    assert!(client.cluster.launched.len() > count / 20, "{}", client.cluster.launched.len());
 }
 
 /// Submits a job, and returns the user with which its first task replaces that of the image.
