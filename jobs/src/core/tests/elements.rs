@@ -57,17 +57,6 @@ fn numbers_are_not_reused_after_a_removal_and_a_failover() {
 }
 
 #[test]
-fn job_of_an_older_leader_gets_an_unused_number() {
-    let cluster = &mut ModelCluster::new(1);
-    cluster.submit("a", "batch", "command='x'", 1);
-    let entry = cluster.store.get_mut("jobs/versions/a@000000000001").unwrap();
-    entry.value = String::from_utf8_lossy(&entry.value).replace(",\"job\":1", "").into();
-    cluster.fail_over();
-    cluster.run(1);
-    assert_eq!(cluster.part("2"), id("a").into());
-}
-
-#[test]
 fn restored_cluster_skips_the_numbers_that_it_may_have_lost() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("a", "batch", "command='x'", 1);

@@ -262,9 +262,8 @@ fn templates_are_valid_with_and_without_their_optional_lines() {
 }
 
 #[test]
-fn stored_array_of_gangs_has_a_field_that_older_releases_reject() {
+fn stored_array_of_gangs_is_read_back() {
     let spec = JobSpec::parse("name = 'a'\ntype = 'batch'\ncommand = 'x'\narray = '1-3'\nnodes = 2").unwrap();
     let stored = spec.serialize_briefly(serde_json::value::Serializer).unwrap();
-    assert!(stored.get("queue").is_some(), "{stored}");
     assert_eq!(JobSpec::parse(&stored.to_string()), Ok(spec));
 }

@@ -160,7 +160,7 @@ mod tests {
         assert!(matches!(verb("transfer"), MastersVerb::Transfer { id: None, .. }));
         assert!(matches!(verb("transfer 4"), MastersVerb::Transfer { id: Some(MemberId(4)), .. }));
         assert!(matches!(verb(""), MastersVerb::List(_)));
-        assert!(matches!(verb("status"), MastersVerb::List(_)));
+        assert!(matches!(verb("list"), MastersVerb::List(_)));
     }
 
     #[test]
