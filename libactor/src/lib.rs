@@ -31,7 +31,7 @@
 //! A [`Node`] is a listening socket with its actors, and a [`Pid`] (`name@ip:port`) is the address of an actor. Actors
 //! [`tell`](Context::tell), [`send`](Context::send) and [`ask`](Context::ask) one another with the same calls within one
 //! process or between several. They [`link`](Context::link) to one another, and get one `exited` when the other is gone.
-//! They serve HTTP on the node's port.
+//! With the feature `http`, they serve HTTP on the node's port.
 //!
 //! The [`guide`] explains all of this in five short chapters. `SEMANTICS.md` lists the guarantees, with the tests that check
 //! them.
@@ -57,6 +57,7 @@
 //! | names of the program's settings in errors | [`Advice`] |
 //! | metrics and logs | [`Metrics`], [`Timing`], [`log_to_stderr`] |
 //! | observing and dropping messages in tests | [`Filter`] |
+//! | tasks beside actors | [`task`] |
 //! | all limits | [`limits`] |
 //! | simulation of whole clusters (feature `sim`) | `sim` |
 //!

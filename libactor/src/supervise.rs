@@ -65,7 +65,7 @@ where
     let (result, ended) = oneshot::channel();
     let pid: Pid = spawn(result)?;
     let supervision = Supervision { node: node.clone(), backoff, parent: None, pid: pid.clone() };
-    tokio::task::spawn_local(supervision.run(ended, spawn));
+    crate::task::spawn_local(supervision.run(ended, spawn));
     Ok(pid)
 }
 
@@ -122,7 +122,7 @@ impl Node {
         if self.config().workers > 0 {
             self.spawn_task(supervision.run(ended, spawn));
         } else {
-            tokio::task::spawn_local(supervision.run(ended, spawn));
+            crate::task::spawn_local(supervision.run(ended, spawn));
         }
         Ok(pid)
     }

@@ -85,8 +85,7 @@ pub(crate) fn build(reference: &str) -> Result<PathBuf, TaskError> {
     process::run(Command::new("git").args(["init", "--quiet"]).arg(&source))?;
     in_source(&["fetch", "--quiet", "--depth=1", &workspace().to_string_lossy(), &commit])?;
     in_source(&["checkout", "--quiet", "--force", "--detach", &commit])?;
-    let mut build =
-        cargo(&["build", "--locked", "--package", "meseta", "--profile", "quick", "--target-dir"]);
+    let mut build = cargo(&["build", "--locked", "--package", "meseta", "--target-dir"]);
     process::run(build.arg(directory.join("build")).current_dir(&source))?;
-    Ok(directory.join("build/quick/meseta"))
+    Ok(directory.join("build/debug/meseta"))
 }

@@ -79,7 +79,7 @@ impl Containerizer for InProcessContainerizer {
     /// Reports all containers as terminated, since executors do not outlive the agent here.
     fn recover(&mut self, containers: Vec<ContainerId>, _rebooted: bool) {
         let events = self.events.clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             report(&events, ContainerEvent::Recovered { containers: all_ended(containers) }).await;
         });
     }
@@ -96,7 +96,7 @@ impl Containerizer for InProcessContainerizer {
         };
         let events = self.events.clone();
         let containers = self.containers.clone();
-        tokio::task::spawn_local(async move {
+        libactor::task::spawn_local(async move {
             let container_id = launch.spec.container_id.clone();
             let started = launch.start().await;
             let (result, running) = match started {
@@ -171,7 +171,7 @@ impl Launch {
             let config = CommandConfig { session, environment, sandbox: self.sandbox.clone(), output };
             let executor = command::start(&node, config);
             let ended = executor.clone();
-            tokio::task::spawn_local(async move {
+            libactor::task::spawn_local(async move {
                 ended.ended().await;
                 node.shutdown().await;
             });

@@ -201,7 +201,9 @@ impl ClusterThread {
                 }
                 ThreadRequest::Leader { reply } => {
                     let running = self.running();
-                    tokio::task::spawn_local(async move { drop(reply.send(wait_for_leader(running).await)) });
+                    libactor::task::spawn_local(
+                        async move { drop(reply.send(wait_for_leader(running).await)) },
+                    );
                 }
                 ThreadRequest::End => return,
             }

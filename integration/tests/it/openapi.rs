@@ -1,6 +1,6 @@
 //! Generates `docs/openapi.json` from the handlers of the master and of the scheduler of jobs.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p meseta-integration openapi` rewrites the document.
+//! `UPDATE_GOLDEN=1 cargo test-part meseta-integration openapi` rewrites the document.
 
 use std::fs;
 

@@ -80,7 +80,7 @@ impl MasterEdge {
     fn deliver(&self, notification: Notification) {
         let shell = self.shell.clone().expect("outputs must follow the start");
         let courier = self.courier.clone();
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let key = notification.receiver.clone();
             let result = courier.deliver(notification).await;
             // An error means that the term has ended. The next one repeats the delivery.

@@ -7,7 +7,7 @@ use std::path::Path;
 use toml::Table;
 
 /// The packages of the workspace that the client may import, directly or through others.
-const PORTABLE_PACKAGES: [&str; 11] = [
+const PORTABLE_PACKAGES: [&str; 12] = [
     "libactor",
     "libactor-codec",
     "libactor-macros",
@@ -18,6 +18,7 @@ const PORTABLE_PACKAGES: [&str; 11] = [
     "meseta-net-client",
     "meseta-protocol",
     "meseta-scheduler-driver",
+    "meseta-wire",
     "meseta-zookeeper",
 ];
 

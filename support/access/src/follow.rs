@@ -25,7 +25,7 @@ pub fn follow(
 ) {
     let security = node.security().clone();
     let clock = node.clock().clone();
-    tokio::task::spawn_local(async move {
+    libactor::task::spawn_local(async move {
         let mut complete = std::pin::pin!(complete);
         let mut is_complete = false;
         loop {

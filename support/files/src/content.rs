@@ -128,7 +128,7 @@ impl Download {
     /// Outside of a tokio runtime.
     pub fn chunks(self) -> mpsc::Receiver<Bytes> {
         let (sender, chunks) = mpsc::channel(1);
-        tokio::spawn(self.send(sender));
+        libactor::task::spawn(self.send(sender));
         chunks
     }
 

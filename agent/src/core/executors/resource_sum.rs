@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(*executor.task_resources.total(), "cpus:0.1".parse().unwrap());
     }
 
-    /// `cargo test -p meseta-agent resource_sum -- --ignored --nocapture`
+    /// `cargo test-part meseta-agent resource_sum -- --ignored --nocapture`
     #[test]
     #[ignore = "benchmark: launches and terminations in the core"]
     fn launch_and_termination_rates() {

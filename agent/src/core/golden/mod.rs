@@ -1,4 +1,4 @@
-//! Golden scripts of the agent machine. `UPDATE_GOLDEN=1 cargo test -p meseta-agent golden` rewrites the traces; review the
+//! Golden scripts of the agent machine. `UPDATE_GOLDEN=1 cargo test-part meseta-agent golden` rewrites the traces; review the
 //! diff before committing it.
 //!
 //! Short names replace ids: `M` and `N` are masters, `e1`, `e2` ... actors of executors, `h1`, `h2` ... streams of

@@ -77,7 +77,7 @@ fn check_seed(target: &str, name: &str, expected: &[u8]) {
     let is_current = fs::read(&path).is_ok_and(|seed| seed == expected);
     assert!(
         is_current,
-        "{target}/{name} is out of date: run UPDATE_GOLDEN=1 cargo test -p meseta-fuzz-harness binary_seeds"
+        "{target}/{name} is out of date: run UPDATE_GOLDEN=1 cargo test-part meseta-fuzz-harness binary_seeds"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Tables of the messages, from which the JSON mapping and the checks work (`src/wire/tables.rs` describes them).
+//! Tables of the messages, from which the JSON mapping and the checks work (`src/tables.rs` describes them).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -155,7 +155,7 @@ impl<'a> Tables<'a> {
             Label::Required => "Required",
             Label::Repeated if target.is_some_and(|target| target.rust.is_none()) => "Map",
             Label::Repeated => "Repeated",
-            // A map entry without a value gets an empty message, whose required fields are then missing (`src/wire/maps.rs`).
+            // A map entry without a value gets an empty message, whose required fields are then missing (`src/maps.rs`).
             Label::Optional
                 if entry.rust.is_none()
                     && target.is_some_and(|target| {

@@ -103,7 +103,7 @@ fn acknowledged_operations_survive_random_faults() {
         .collect();
     assert!(
         failed.is_empty(),
-        "MESETA_SIM_SEED={} cargo test -p meseta-master --lib replication::tests::random -- --nocapture replays the first of {}: \
+        "MESETA_SIM_SEED={} cargo test-part meseta-registry replication::tests::random -- --nocapture replays the first of {}: \
          {failed:#?}",
         failed[0].0,
         failed.len()
