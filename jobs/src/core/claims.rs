@@ -105,10 +105,11 @@ impl ClaimIndex {
 }
 
 /// Returns the claims that a job file names. Automatic ports are not among them.
-fn requested_claims(spec: &JobSpec) -> BTreeSet<TrafficClaim> {
+fn requested_claims(version: &JobVersion) -> BTreeSet<TrafficClaim> {
+    let spec = &version.spec;
     let mut claims = BTreeSet::new();
     if spec.name.team().is_default() && !spec.name.is_run() {
-        claims.extend(dns_labels(spec).map(TrafficClaim::DnsLabel));
+        claims.extend(dns_labels(spec, &version.origin).map(TrafficClaim::DnsLabel));
     }
     if spec.kind() == JobKind::Service {
         let routed =
@@ -136,7 +137,7 @@ impl Jobs {
     /// Replaces the claims of a job by those of its current version.
     pub(super) fn update_claims(&mut self, name: &JobId) {
         let version = self.current(name);
-        let mut claims = requested_claims(&version.spec);
+        let mut claims = requested_claims(version);
         claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
         let holding = Holding { claimant: self.claimant(version), claims: claims.into_iter().collect() };
         self.claims.release(name);
@@ -153,7 +154,7 @@ impl Jobs {
     pub(super) fn settle_claims(&self, team: &TeamName, versions: &mut [JobVersion]) -> Result<(), Refusal> {
         self.check_claim_count(team, versions)?;
         for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
-            for claim in requested_claims(&version.spec) {
+            for claim in requested_claims(version) {
                 self.check_grant(version, &claim)?;
                 self.check_holders(version, &claim)?;
             }
@@ -170,11 +171,10 @@ impl Jobs {
         }
         let before = self.claims.counts.get(team).copied().unwrap_or(0);
         let mut after = before;
-        for JobVersion { spec, .. } in
-            versions.iter().filter(|version| version.spec.kind() == JobKind::Service)
-        {
+        for version in versions.iter().filter(|version| version.spec.kind() == JobKind::Service) {
+            let spec = &version.spec;
             let automatic = spec.ports.iter().filter(|port| port.service_port.is_none()).count();
-            after += (requested_claims(spec).len() + automatic) as u64;
+            after += (requested_claims(version).len() + automatic) as u64;
             after -= self.claims.holdings.get(&spec.name).map_or(0, |holding| holding.claims.len() as u64);
         }
         let limit = MAX_TEAM_ROUTES + self.policy.directory.team(team).ports.count();

@@ -15,6 +15,7 @@ use simple_dns::rdata::{RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
 use super::state::{ClusterState, DiscoveryPort, StateFramework, StateNetwork, StateTask};
+use crate::core::JobOrigin;
 use crate::launch::{API_LABEL, JOB_LABEL, sidecar_discovery_name};
 
 /// Maximum number of ports of a task without discovery data that get records.
@@ -57,10 +58,11 @@ pub(crate) fn job_label(job: &JobId) -> String {
 }
 
 /// Returns the first labels of the DNS names of a job and its sidecars. Different jobs can share one.
-pub(crate) fn dns_labels(spec: &JobSpec) -> impl Iterator<Item = String> {
+pub(crate) fn dns_labels(spec: &JobSpec, origin: &JobOrigin) -> impl Iterator<Item = String> {
     let job = &spec.name;
     let sidecars = spec.sidecars.iter().map(move |sidecar| label(&sidecar_discovery_name(job, sidecar), 0));
-    sidecars.chain([job_label(job), label(&job.discovery_name(), 0)])
+    let own = if *origin == JobOrigin::Native { job_label(job) } else { label(&job.discovery_name(), 0) };
+    sidecars.chain([own])
 }
 
 /// Returns the label of a team's domain. A name that is no label gets `--`, which no plain name has, and a hash.
@@ -107,6 +109,11 @@ impl StateTask {
         let job = JobId::from(self.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()?);
         let is_native = self.labels.iter().all(|label| label.key != API_LABEL);
         (is_native && job.discovery_name() == self.announced_name()).then(|| job.without_slashes())
+    }
+
+    /// Returns the API through which the task's job was submitted, unless it is Meseta's own.
+    fn api(&self) -> Option<&str> {
+        self.labels.iter().find(|label| label.key == API_LABEL)?.value.as_deref()
     }
 
     fn is_healthy(&self) -> bool {
@@ -191,7 +198,9 @@ impl DnsZone {
         if let Some(name) = scope_in_team(&framework.name, &state.team_of(&info, &[])) {
             self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
         }
-        let claim = |task: &StateTask, name: &str| (state.team_of(&info, &task.labels), label(name, 0));
+        let claim = |task: &StateTask, name: &str| {
+            (state.team_of(&info, &task.labels), task.api().map(str::to_owned), label(name, 0))
+        };
         let mut claimants: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
         for task in &framework.tasks {
             let announced = task.announced_name();
@@ -199,8 +208,8 @@ impl DnsZone {
             claimants.entry(claim(task, job.as_deref().unwrap_or(announced))).or_default().insert(announced);
         }
         for task in framework.tasks.iter().filter(|task| task.state == TaskState::Running) {
-            let api = task.labels.iter().find(|label| label.key == API_LABEL);
-            let given = api.and_then(|label| label.value.as_deref()).unwrap_or(&framework.name);
+            let api = task.api();
+            let given = api.unwrap_or(&framework.name);
             if serving.get(&task.id).copied().unwrap_or_else(|| task.is_healthy())
                 && let Some(agent) = agents.get(task.agent_id.as_str())
                 && let Some(name) = scope_in_team(given, &state.team_of(&info, &task.labels))

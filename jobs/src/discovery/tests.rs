@@ -129,3 +129,19 @@ fn name_of_marathon_leads_to_the_leader_unless_a_framework_has_it() {
     assert_eq!(address(json!([])), "10.0.0.1");
     assert_eq!(address(json!([{ "name": "marathon", "pid": "s@10.0.0.2:1" }])), "10.0.0.2");
 }
+
+#[test]
+fn app_of_marathon_leaves_a_native_job_its_dns_name() {
+    let task = |agent: &str, name: &str, key: &str, value: &str| {
+        let labels = json!([{ "key": key, "value": value }]);
+        json!({ "id": agent, "name": name, "state": "TASK_RUNNING", "slave_id": agent, "labels": labels })
+    };
+    let tasks =
+        [task("S1", "api.shop", "meseta.job", "shop/api"), task("S2", "shop.api", "meseta.api", "marathon")];
+    let agents = [1, 2].map(|n| json!({ "id": format!("S{n}"), "pid": format!("s@10.0.0.{n}:1") }));
+    let state = json!({ "slaves": agents, "frameworks": [{ "name": "jobs", "tasks": tasks }] });
+    let zone = DnsZone::new("mesos", 1, &serde_json::from_value(state).unwrap(), &[], &[].into());
+    for (name, ip) in [("shop-api.jobs.mesos", "10.0.0.1"), ("shop-api.marathon.mesos", "10.0.0.2")] {
+        assert_eq!(zone.ips(name).map(ToString::to_string).collect::<Vec<_>>(), [ip], "{name}");
+    }
+}

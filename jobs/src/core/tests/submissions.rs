@@ -49,6 +49,20 @@ fn sidecar_cannot_take_the_dns_name_of_another_principal() {
 }
 
 #[test]
+fn native_job_does_not_claim_its_reversed_dns_name() {
+    let service = |name: &str, principal: &str| Submission {
+        principal: Some(principal.into()),
+        ..submission(name, "service", "command='x'")
+    };
+    for (name, is_free) in [("api-shop", true), ("api/shop", true), ("shop-api", false)] {
+        let mut cluster = ModelCluster::new(1);
+        let jobs = cluster.jobs.at(cluster.now);
+        jobs.submit(vec![service("shop/api", "ann")]).unwrap();
+        assert_eq!(jobs.submit(vec![service(name, "bob")]).is_ok(), is_free, "{name}");
+    }
+}
+
+#[test]
 fn grouped_job_cannot_take_the_dns_name_of_a_service() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("a/b-c", "service", "command='x'", 1);
