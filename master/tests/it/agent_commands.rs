@@ -27,6 +27,10 @@ impl Script {
             ["register", host, resources] => {
                 AgentCall::Register { agent: self.agent_info(None, host, resources)?, version }
             }
+            ["register_mesos", host, resources] => {
+                let version = protocol::version::NodeVersion::of_mesos("1.11.0".to_owned());
+                AgentCall::Register { agent: self.agent_info(None, host, resources)?, version }
+            }
             ["register", host, resources, place] => {
                 let mut agent = self.agent_info(None, host, resources)?;
                 match place.strip_prefix("domain=") {

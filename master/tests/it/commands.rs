@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use master::core::OperatorRequest;
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
+use protocol::task_files::TaskFiles;
 use protocol::{
     AgentId, Capability, CommandInfo, ExecutorInfo, FaultDomain, Filters, FrameworkInfo, Label,
     OfferConstraints, Operation, OperationKind, Resource, ResourceChange, Resources, Role, Scalar, TaskInfo,
@@ -180,7 +181,7 @@ impl Script {
     }
 
     /// Parses tasks. They are launched separately until `group+e1{cpus:0.1}` starts a task group on an executor, which
-    /// `launch` ends. `role=r`, `owner=team`, `grace=5s` and `problem=reason` apply to the following tasks. `create_disk=id` is an
+    /// `launch` ends. `role=r`, `owner=team`, `grace=5s`, `files` and `problem=reason` apply to the following tasks. `create_disk=id` is an
     /// operation that the master does not support, and `reserve/id{cpus(r,DYNAMIC):1}` one that it does.
     fn operations(&self, words: &[&str]) -> Result<(Vec<Operation>, Filters), String> {
         let mut filters = Filters::default();
@@ -189,6 +190,7 @@ impl Script {
         let mut problem = None;
         let mut labels = Vec::new();
         let mut kill_policy = None;
+        let mut files: Option<Box<TaskFiles>> = None;
         for word in words {
             match word.split_once('=') {
                 Some(("refuse", time)) => filters.refuse = duration(time)?,
@@ -212,6 +214,7 @@ impl Script {
                     let operation_id = operation_id.map(Into::into);
                     operations.push(Operation::Change { change, allocated_to: None, operation_id });
                 }
+                _ if *word == "files" => files = Some(Box::default()),
                 _ if *word == "launch" => operations.push(Operation::Launch { tasks: Vec::new() }),
                 _ => match (word.strip_prefix("group+"), operations.last_mut()) {
                     (Some(executor), _) => {
@@ -225,6 +228,7 @@ impl Script {
                             allocated_to,
                             problem,
                             labels: labels.clone(),
+                            files: files.clone(),
                             kill_policy,
                             ..self.task_info(word)?
                         });

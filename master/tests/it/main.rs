@@ -13,6 +13,7 @@ mod group;
 mod http_offers;
 mod limits;
 mod maintenance;
+mod mesos_agents;
 mod output_lines;
 mod pace;
 mod random_gangs;

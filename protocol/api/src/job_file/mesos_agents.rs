@@ -1,15 +1,14 @@
 //! The fields that keep a job away from agents of Apache Mesos, which would run the job without their effects.
 
-use super::{CheckSpec, JobSpec, PortSpec, RestartPolicy, Sidecar, TaskSize, VolumeSpec, is_default};
+use super::{CheckSpec, JobSpec, PortSpec, Sidecar, TaskSize, VolumeSpec, is_default};
 
 impl JobSpec {
     /// Reports whether the job uses a feature that is supported only on agents of Meseta.
     pub fn needs_meseta_agent(&self) -> bool {
         let mut checks = [&self.ready, &self.health, &self.readiness].into_iter().flatten();
         self.extends_execution()
-            || self.extends_scheduling()
+            || self.extends_image()
             || self.resources.needs_meseta_agent()
-            || self.restart.needs_meseta_agent()
             || self.ports.iter().any(PortSpec::needs_meseta_agent)
             || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
             || self.sidecars.iter().any(Sidecar::needs_meseta_agent)
@@ -24,6 +23,8 @@ impl JobSpec {
             || self.session.is_some()
             || self.steps.is_some()
             || self.ingress.is_some()
+            || self.autoscale.is_some()
+            || self.every_agent
             || self.has_uploaded_image()
             || !self.files.is_empty()
             || !is_default(&self.on_change)
@@ -31,14 +32,13 @@ impl JobSpec {
             || !is_default(&self.discovery)
     }
 
-    fn extends_scheduling(&self) -> bool {
-        self.title.is_some()
-            || self.application.is_some()
-            || self.autoscale.is_some()
-            || self.before_update.is_some()
-            || self.every_agent
-            || self.end_with_rank_0
-            || !is_default(&self.queue)
+    /// Reports whether the job sets a field that Meseta has added to `ContainerInfo.MesosInfo`.
+    fn extends_image(&self) -> bool {
+        let has_any_image =
+            self.image.is_some() || self.sidecars.iter().any(|sidecar| sidecar.image.is_some());
+        let protects_root = self.read_only && has_any_image;
+        let sets_directory = self.cwd.is_some() && self.image.is_some();
+        self.docker.is_none() && (protects_root || sets_directory)
     }
 }
 
@@ -56,12 +56,6 @@ impl TaskSize {
     }
 }
 
-impl RestartPolicy {
-    fn needs_meseta_agent(&self) -> bool {
-        self.attempts.is_some() || self.window.is_some() || !is_default(&self.on)
-    }
-}
-
 impl PortSpec {
     fn needs_meseta_agent(&self) -> bool {
         self.loopback || self.on_host || self.route.is_some()
@@ -76,6 +70,7 @@ impl VolumeSpec {
             || self.local.is_some()
             || self.upload.is_some()
             || self.scratch
+            || self.tmpfs
             || self.no_copy
     }
 }
@@ -86,6 +81,7 @@ impl CheckSpec {
             || self.unready_interval.is_some()
             || self.tolerated_failures > 0
             || self.from_image
+            || self.grpc.is_some()
     }
 }
 
@@ -98,6 +94,15 @@ mod tests {
         for (json, expected) in [
             (r#"{"command": "x", "image": "nginx", "resources": {"gpus": 2}}"#, false),
             (r#"{"volumes": [{"path": "data", "size": 1}], "health": {"command": "x"}}"#, false),
+            (r#"{"title": "t", "restart": {"attempts": 3}, "end_with_rank_0": true}"#, false),
+            (r#"{"queue": {"exclusive": true, "partitions": ["a"]}}"#, false),
+            (r#"{"cwd": "/a"}"#, false),
+            (r#"{"image": "nginx", "docker": {}, "cwd": "/a"}"#, false),
+            (r#"{"image": "nginx", "cwd": "/a"}"#, true),
+            (r#"{"image": "nginx", "read_only": true}"#, true),
+            (r#"{"volumes": [{"path": "/a", "tmpfs": true}]}"#, true),
+            (r#"{"health": {"grpc": ""}}"#, true),
+            (r#"{"every_agent": true}"#, true),
             (r#"{"workplace": "shared"}"#, true),
             (r#"{"image": "upload://abc"}"#, true),
             (r#"{"resources": {"gpus": 0.5}}"#, true),
