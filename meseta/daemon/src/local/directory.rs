@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::containerizer::host::rootless;
-use agent::containerizer::{ProcessConfig, await_containers};
+use agent::containerizer::{ProcessConfig, await_containers, kill_containers};
 use anyhow::{Result, anyhow};
 use client::contexts::LOCAL_ADDRESS_FILE;
 use linux::task_dir::TaskDir;
@@ -76,7 +76,12 @@ fn await_tasks(cluster: &Path) -> io::Result<()> {
 
 /// Deletes the state of a stopped cluster. Other files stay, because the user may have named any directory.
 pub(super) fn delete(cluster: &Path) -> Result<()> {
-    let _locked = ClusterDirectory::of_stopped_cluster(cluster)?;
+    let locked = ClusterDirectory::of_stopped_cluster(cluster)?;
+    // The records of another build may be unreadable, so its tasks may still run.
+    for agent in existing_agents(locked.path()) {
+        kill_containers(&agent)
+            .map_err(|error| anyhow!("cannot end the tasks in {}: {error}", agent.display()))?;
+    }
     // The files of images belong to further users, which only exist in the namespace.
     let obstacle = if nix::unistd::geteuid().is_root() { None } else { rootless::enter().err() };
     let obstacle = obstacle.map(|error| format!("; {error}")).unwrap_or_default();
@@ -114,7 +119,12 @@ impl ClusterDirectory {
             Some(path) => path,
             None => std::env::temp_dir().join(format!("meseta-local-{:016x}", random_seed()?)),
         };
-        let work_dir = WorkDir::lock(&path, StateKind::Local)?;
+        // No later process reads a temporary directory, and recording its format would wait for the disk.
+        let work_dir = if is_temporary {
+            WorkDir::lock_any_format(&path, StateKind::Local)?
+        } else {
+            WorkDir::lock(&path, StateKind::Local)?
+        };
         Self::clean_up(work_dir, is_temporary.then(|| TemporaryDirectory(path)))
     }
 

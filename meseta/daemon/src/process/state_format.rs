@@ -32,6 +32,8 @@ pub enum StateFormatError {
         .kind.remedy()
     )]
     Earlier { path: PathBuf, kind: StateKind },
+    #[error("{path} belongs to an agent of Apache Mesos; choose another --runtime_dir")]
+    Mesos { path: PathBuf },
     #[error(
         "{path} contains state in format {format}, which a newer release of Meseta has written; run that release"
     )]
@@ -96,6 +98,10 @@ impl StateKind {
         match self.read_format(directory)? {
             Some(STATE_FORMAT) => Ok(()),
             Some(format) if format > STATE_FORMAT => Err(StateFormatError::Newer { path, format }),
+            // In a runtime directory of Meseta, this entry is a file.
+            None if self == Self::Runtime && directory.join("containers").is_dir() => {
+                Err(StateFormatError::Mesos { path })
+            }
             None if !self.has_entries(directory)? => Ok(()),
             Some(_) | None => Err(StateFormatError::Earlier { path, kind: self }),
         }
@@ -118,6 +124,7 @@ impl StateKind {
         for name in self.unmarked_entries() {
             let file = directory.join(name);
             match fs::symlink_metadata(&file) {
+                Ok(_) if is_empty_directory(&file) => {}
                 Ok(_) => return Ok(true),
                 Err(error) if is_missing(&error) => {}
                 Err(error) => return Err(StateFormatError::Unreadable { file, error }),
@@ -144,6 +151,12 @@ impl StateKind {
     }
 }
 
+/// Reports whether a path leads to a directory without state, such as a prepared mount point.
+fn is_empty_directory(path: &Path) -> bool {
+    let Ok(mut entries) = fs::read_dir(path) else { return false };
+    entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+}
+
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
@@ -158,7 +171,7 @@ mod tests {
         let path = directory.path();
         let kind = StateKind::Master;
         kind.check(path).unwrap();
-        fs::create_dir(registry::disk::directory(path)).unwrap();
+        fs::create_dir_all(registry::disk::directory(path).join("journal")).unwrap();
         StateKind::Agent.record(path).unwrap();
         assert!(matches!(kind.check(path), Err(StateFormatError::Earlier { .. })));
         kind.record(path).unwrap();
@@ -169,5 +182,21 @@ mod tests {
             let error = kind.check(path).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn prepared_mount_point_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["replica", "replica/lost+found"] {
+            fs::create_dir(directory.path().join(name)).unwrap();
+            StateKind::Master.check(directory.path()).unwrap();
+        }
+    }
+
+    #[test]
+    fn runtime_directory_of_mesos_is_recognized() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("containers")).unwrap();
+        assert!(matches!(StateKind::Runtime.check(directory.path()), Err(StateFormatError::Mesos { .. })));
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat};
@@ -26,6 +27,15 @@ pub(crate) struct Orphans {
     pub(crate) killed: BTreeSet<i32>,
     /// How often all processes of the host were read.
     pub(crate) scans: usize,
+}
+
+/// Kills the containers of a stopped agent without reading its records. `work_dir` must be canonical. May block.
+///
+/// # Errors
+/// The directory cannot be inspected.
+pub fn kill_containers(work_dir: &Path) -> io::Result<()> {
+    kill(Owner::of(work_dir)?, |_| true);
+    Ok(())
 }
 
 /// Kills the processes of all containers of this owner that are `unwanted`. May block.
@@ -136,5 +146,13 @@ mod tests {
         for child in short_lived.borrow_mut().iter_mut().chain([&mut first]) {
             child.wait().unwrap();
         }
+    }
+
+    #[test]
+    fn containers_without_records_are_killed() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut child = start(Owner::of(directory.path()).unwrap(), "unrecorded");
+        kill_containers(directory.path()).unwrap();
+        assert_eq!(child.wait().unwrap().code(), None);
     }
 }
