@@ -16,6 +16,8 @@ pub struct ReplicaConfig {
     pub hostname: String,
     /// Version of the program.
     pub version: String,
+    /// Newest version of operations that this replica proposes. Tests raise it to simulate a later release.
+    pub protocol: u32,
     /// Duration of a Raft tick.
     pub tick: Duration,
     /// A follower starts an election after this many to twice as many ticks without a message from a leader.
@@ -38,6 +40,7 @@ impl ReplicaConfig {
             master,
             hostname: "localhost".to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            protocol: crate::VERSION,
             tick: Duration::from_millis(25),
             election_ticks: 10,
             heartbeat_ticks: 2,

@@ -109,11 +109,11 @@ impl Replica {
     }
 
     /// Returns the newest version of operations that all known members understand.
-    pub(super) fn common_version(&self) -> u32 {
+    pub(in crate::replication) fn common_version(&self) -> u32 {
         // The registry may not show yet that this master was upgraded.
         let others = self.state.masters.iter().filter(|(id, _)| **id != self.identity.id);
         let versions = others.map(|(_, member)| member.version).filter(|version| *version > 0);
-        versions.min().unwrap_or(VERSION).min(VERSION)
+        versions.fold(self.config.protocol, u32::min)
     }
 
     /// Proposes the waiting operations in as few entries as possible.

@@ -9,8 +9,8 @@ use protocol::UnixTime;
 
 use super::group::{Group, disk_id};
 use super::host::{address, config};
-use crate::replication::{MembersRequest, Recovered, ReplicaResponse};
-use crate::{AccessChange, Member, MemberId, Operation};
+use crate::replication::{MembersRequest, Recovered, ReplicaConfig, ReplicaResponse};
+use crate::{AccessChange, Member, MemberId, Operation, VERSION};
 
 const PACE: Duration = Duration::from_millis(200);
 
@@ -64,15 +64,28 @@ fn disconnected_leader_answers_requests_for_tokens() {
     group.assert_settled(&[1, 2, 3]);
 }
 
-#[test]
-fn operation_that_a_master_lacks_is_rejected_and_the_leader_continues() {
+/// Returns a leader of the next release, whose registry lists another master with this version.
+fn upgraded_leader_beside(version: u32) -> Group {
     let founders = BTreeMap::from([(MemberId(1), address(1))]);
     let mut recovered = Recovered::founders(MemberId(1), disk_id(1, 1), &founders);
-    let old = Member { address: address(2), disk: None, version: 1 };
-    Arc::make_mut(&mut recovered.snapshot.state).masters.insert(MemberId(2), old);
+    let other = Member { address: address(2), disk: None, version };
+    Arc::make_mut(&mut recovered.snapshot.state).masters.insert(MemberId(2), other);
     let mut group = Group::new(5, 0, 0, PACE);
-    group.insert(1, recovered, config(1), PACE);
+    group.insert(1, recovered, ReplicaConfig { protocol: VERSION + 1, ..config(1) }, PACE);
     group.await_leader(&[]);
+    group
+}
+
+#[test]
+fn common_version_is_that_of_the_oldest_master() {
+    for version in [VERSION, VERSION + 1] {
+        assert_eq!(upgraded_leader_beside(version).replica(1).common_version(), version);
+    }
+}
+
+#[test]
+fn operation_that_a_master_lacks_is_rejected_and_the_leader_continues() {
+    let mut group = upgraded_leader_beside(VERSION);
     assert_rejected(&group.response(1, create(Operation::NEWER_TOKEN)), "upgrade all masters first");
     group.run(5);
     assert_eq!(group.leader(), Some(1));
