@@ -11,11 +11,7 @@ pub(crate) fn run(flags: &[&str]) -> Result<(), TaskError> {
     let mut test = cargo(&["run", "--package", "meseta-chaos", "--"]);
     test.args(flags);
     if !flags.iter().any(|flag| flag.starts_with("--other_program")) {
-        if upgrades::has_release() {
-            test.arg("--other_program").arg(upgrades::build(&upgrades::baseline()?)?);
-        } else {
-            println!("no release is recorded yet, so the faults include no upgrades");
-        }
+        test.arg("--other_program").arg(upgrades::build(&upgrades::baseline()?)?);
     }
     process::run(&mut test)
 }

@@ -12,13 +12,7 @@ const RELEASES: &str = "formats/releases";
 /// Upgrades a cluster from an earlier program to the present one, and back.
 pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {
     let program = match earlier {
-        [] if has_release() => build(&baseline()?)?,
-        [] => {
-            println!(
-                "no release is recorded yet: this run tests the steps of an upgrade from HEAD, but no compatibility"
-            );
-            build("HEAD")?
-        }
+        [] => build(&baseline()?)?,
         ["--program", path] => {
             Path::new(path).canonicalize().map_err(|error| TaskError::File { path: path.into(), error })?
         }
@@ -61,13 +55,15 @@ fn git(arguments: &[&str]) -> Result<String, TaskError> {
     Ok(process::read(Command::new("git").args(arguments).current_dir(workspace()))?.trim().to_owned())
 }
 
-/// Reports whether any release is recorded.
-pub(crate) fn has_release() -> bool {
-    workspace().join(RELEASES).exists()
-}
-
 /// Returns the last commit that has written a release's file. Unlike a tag or a hash, this survives a rebase.
+/// Before the first release, returns `HEAD`.
 pub(crate) fn baseline() -> Result<String, TaskError> {
+    if !workspace().join(RELEASES).exists() {
+        println!(
+            "no release is recorded yet: this run tests the steps of an upgrade from HEAD, but no compatibility"
+        );
+        return Ok("HEAD".to_owned());
+    }
     let found = git(&["log", "-1", "--no-renames", "--diff-filter=AM", "--format=%H %P", "--", RELEASES])?;
     // The oldest commit of a shallow clone has no parent, and seems to add every file.
     let (commit, _parents) = found.split_once(' ').ok_or(TaskError::NoBaseline)?;
