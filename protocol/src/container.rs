@@ -154,10 +154,8 @@ pub struct ImageCommand {
     /// Whether the container is of type DOCKER, whose arguments never include the name of the program.
     pub docker: bool,
     /// Number of the `STOPSIGNAL` of the image, which a kill sends in place of SIGTERM.
-    #[serde(default)]
     pub stop_signal: Option<i32>,
     /// The program and the arguments of the image's `HEALTHCHECK`. Empty if the image has none.
-    #[serde(default)]
     pub health_check: Vec<String>,
 }
 

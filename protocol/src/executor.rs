@@ -32,7 +32,6 @@ pub struct ExecutorInfo {
     /// Labels for other tools. Meseta does not interpret them.
     pub labels: Vec<Label>,
     /// The type, container, discovery and source of the executor. [`ExecutorInfo::set_details`] sets fields with secrets.
-    // Checkpoints of agents store the name of the field.
     pub details: Option<Carried<wire::v1::ExecutorInfo>>,
     /// The values of the secrets in `details`.
     pub details_secrets: CarriedSecrets,

@@ -42,7 +42,6 @@ pub struct TaskStatus {
     /// The exit status of the task's process, or 128 + the signal that killed it. Mesos has it only in `message`.
     pub exit_status: Option<i32>,
     /// The result of the task's check, the status of its container, and the resource limit that it exceeded.
-    // Checkpoints of agents store the name of the field.
     pub details: Option<Carried<wire::v1::TaskStatus>>,
 }
 

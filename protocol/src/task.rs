@@ -41,7 +41,6 @@ pub struct TaskInfo {
     /// The role in the allocation info of the task's resources. If it is set, it must be the role of the offer.
     pub allocated_to: Option<Role>,
     /// The container, checks, discovery and limits of the task. [`TaskInfo::set_details`] sets fields with secrets.
-    // Checkpoints of agents store the name of the field.
     pub details: Option<Carried<wire::v1::TaskInfo>>,
     /// The values of the secrets in `details`.
     pub details_secrets: CarriedSecrets,
@@ -206,7 +205,6 @@ pub struct Task {
     /// How to kill the task.
     pub kill_policy: Option<KillPolicy>,
     /// The container, health check, discovery and limits of the task.
-    // Checkpoints of agents store the name of the field.
     pub details: Option<Carried<wire::v1::Task>>,
 }
 

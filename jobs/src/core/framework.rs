@@ -69,8 +69,6 @@ impl Jobs {
         use Capability::{GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState};
         FrameworkInfo {
             id: Some(id.clone()),
-            user: String::new(),
-            principal: None,
             roles: self.subscription.roles.keys().cloned().collect(),
             failover_timeout: FAILOVER_TIMEOUT,
             checkpoint: true,

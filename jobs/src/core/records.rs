@@ -587,7 +587,6 @@ pub struct Instance {
     /// Whether the task has ended by a fault of its own.
     pub failed: bool,
     /// Whether the task has ended before it ran, or was lost right afterwards.
-    #[serde(default)]
     pub launch_failed: bool,
     /// The message of the last status update.
     pub message: String,
@@ -601,11 +600,9 @@ pub struct Instance {
     #[serde(skip)]
     pub(super) confirmed_limit: u64,
     /// The reason of the last status update.
-    #[serde(default)]
     pub reason: Option<Reason>,
     /// The address of the agent at the launch, as `ip:port`.
-    #[serde(default)]
-    pub agent_address: Option<String>,
+    pub agent_address: String,
     /// Batch jobs: the further containers, in the order of the job file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<SidecarTask>,
@@ -723,7 +720,7 @@ impl Instance {
             awaits_disk: false,
             confirmed_limit: 0,
             reason: None,
-            agent_address: None,
+            agent_address: String::new(),
             final_report: None,
             element: Sparse::default(),
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),

@@ -151,7 +151,7 @@ fn watch_lists_the_tasks_that_have_changed() {
     cluster.run(1);
     let first: JobUpdate = cluster.get(jobs::WATCH, "name=a&tasks=true");
     assert_eq!(first.tasks.len(), 2, "the task of the earlier job must be missing");
-    assert_eq!(first.tasks[0].agent_address.as_deref(), Some("10.0.0.0:5051"));
+    assert_eq!(first.tasks[0].agent_address, "10.0.0.0:5051");
     assert_eq!(cluster.changes_since(&first.revision).tasks, []);
 
     cluster.report(&first.tasks[1].id, TaskState::Failed, |status| status.exit_status = Some(3));

@@ -88,7 +88,8 @@ pub(crate) fn sidecar_discovery_name(job: &JobId, sidecar: &Sidecar) -> String {
     format!("{}.{}", sidecar.name, job.discovery_name())
 }
 
-/// Returns the same text for `shop-web` and `shop_web`. A job can have tasks with both kinds of IDs after an upgrade.
+/// Returns the same text for `shop-web` and `shop_web`. The task IDs of native jobs have hyphens, and those of the
+/// other APIs have underscores.
 pub(crate) fn comparable_id(text: &str) -> String {
     text.replace('_', "-")
 }

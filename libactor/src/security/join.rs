@@ -150,9 +150,7 @@ pub(crate) enum JoinReply {
         certificate: Vec<u8>,
         authority: Vec<u8>,
         authority_key: Option<Vec<u8>>,
-        #[serde(default)]
         refused: Vec<RefusedName>,
-        #[serde(default)]
         ancestry: Ancestry,
     },
     Elsewhere(String),

@@ -115,7 +115,7 @@ pub struct Unreachable {
     pub since: UnixTime,
     /// Takes effect again when the agent returns.
     pub settings: OperatorSettings,
-    /// The host of the agent, if the record names it.
+    /// The host of the agent. Masters always set it, but the stored format does not require it.
     pub host: Option<Host>,
     /// As in [`Admitted`].
     pub node: Option<AgentNode>,

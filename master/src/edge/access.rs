@@ -57,7 +57,7 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
         STORE => Requirement::Level(Level::Framework),
         // The built-in scheduler decides about each job.
         router::ACTOR if request.identity.role() == access::login::JOB_ROLE => Requirement::Nothing,
-        router::ACTOR | "jobs" | "v0" | "v1" | "v2" | "ping" | "teams" => Requirement::Level(Level::Viewer),
+        router::ACTOR | "v0" | "v1" | "v2" | "ping" | "teams" => Requirement::Level(Level::Viewer),
         _ => Requirement::all(ActionKind::ManageMasters),
     }
 }

@@ -471,7 +471,7 @@ impl SchedulerFlags {
             ))
         });
         let service = install(&node, &self.disks, self.cluster_network, config, |_| {})?;
-        tracing::info!("listening on {}", node.pid("jobs"));
+        tracing::info!("scheduler listening on {}", node.address());
         let mut has_failed = false;
         let changes = async |query| {
             let result = changes_over_http(client.clone(), query).await;

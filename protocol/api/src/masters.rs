@@ -54,9 +54,9 @@ pub struct MasterStatus {
     /// The number of this master.
     pub id: MemberId,
     /// The release that this master runs.
-    pub version: Option<String>,
+    pub version: String,
     /// The newest protocol version that this master understands.
-    pub protocol: Option<u32>,
+    pub protocol: u32,
     /// The ID of the cluster. Absent until the master belongs to one.
     #[serde(with = "crate::text::optional_uuid")]
     pub cluster: Option<Uuid>,
@@ -205,7 +205,7 @@ mod tests {
         let page = r#"{
             "cluster": "0123abcd-0000-4000-8000-00000000ffff", "id": 2, "leader": 1, "term": 3, "commit": 9,
             "applied": 8, "log": { "first": 1, "last": 9 }, "snapshot": { "index": 0, "bytes": 0 },
-            "change": null,
+            "change": null, "version": "0.2.0", "protocol": 1,
             "masters": [{ "id": 1, "address": "a:5050", "role": "leader", "matched": null, "active": null }]
         }"#;
         let status: MasterStatus = serde_json::from_str(page).unwrap();

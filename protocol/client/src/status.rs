@@ -87,8 +87,8 @@ pub(crate) mod tests {
         masters: Vec<Member>,
     ) -> MasterStatus {
         MasterStatus {
-            version: None,
-            protocol: None,
+            version: "0.2.0".to_owned(),
+            protocol: 1,
             answered_at: format!("host{id}:5050"),
             id: MemberId(id),
             cluster: None,

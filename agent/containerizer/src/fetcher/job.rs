@@ -67,7 +67,6 @@ pub(super) struct Limits {
     /// Maximum time without progress.
     pub(super) stall_timeout: Duration,
     /// Maximum sum of the pauses after passing errors.
-    #[serde(default)]
     pub(super) retry_time: Duration,
 }
 

@@ -198,7 +198,6 @@ impl Mount {
 pub struct RootFilesystem {
     pub overlay: Overlay,
     /// A mount namespace without the mounts of the host.
-    #[serde(default)]
     pub empty_mounts: Option<PathBuf>,
     pub read_only: bool,
     /// Directories that are writable in any case.
@@ -289,19 +288,14 @@ pub(crate) struct LaunchSpec {
     pub(crate) plan: LaunchPlan,
     /// Protocol version of the messages that the agent exchanges with a command executor over the socket.
     /// Absent if the agent does not use the socket for that.
-    #[serde(default)]
     pub(crate) pipe: Option<u16>,
     /// Whether the container must adopt and kill its own orphans, because it has no cgroup by which the agent finds them.
-    #[serde(default)]
     pub(crate) adopts_orphans: bool,
     /// Set for a session, which runs in the mounts of its parent: its working directory there.
-    #[serde(default)]
     pub(crate) session_directory: Option<PathBuf>,
     /// ID on the host of user 0 of an image.
-    #[serde(default)]
     pub(crate) first_id: u32,
     /// Set for the default executor: the directory with the agent's socket.
-    #[serde(default)]
     pub(crate) agent_directory: Option<PathBuf>,
 }
 
@@ -327,12 +321,10 @@ pub struct Overlay {
     /// The mount point. Has the temporary files of overlayfs, and by default the changes in `upper`.
     pub directory: PathBuf,
     /// Directory for the changes outside `directory`, on the same mount. Overlayfs then needs one directory less.
-    #[serde(default)]
     pub changes: Option<PathBuf>,
     /// ID on the host of the image's user 0.
     pub first_id: u32,
     /// ID of that user in the stored layers, if their owners must be mapped.
-    #[serde(default)]
     pub stored_first_id: Option<u32>,
 }
 

@@ -151,10 +151,8 @@ pub struct TaskRecord {
     /// As sent by the framework. Present as long as the task may have to be delivered to its executor.
     pub info: Option<TaskInfo>,
     /// All tasks of its task group, itself included; empty if it was not launched in a group.
-    #[serde(default)]
     pub group: Vec<TaskId>,
     /// Tasks are delivered to executors in this order.
-    #[serde(default)]
     pub order: u64,
 }
 

@@ -143,7 +143,7 @@ impl Jobs {
         let mut task = Instance {
             host: agent.info.hostname.clone(),
             ip: ip_of(&agent.address),
-            agent_address: Some(agent.address.clone()),
+            agent_address: agent.address.clone(),
             ports,
             position,
             launched_at: self.now,

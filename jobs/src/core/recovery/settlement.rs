@@ -231,7 +231,7 @@ impl Jobs {
             fingerprint: (!is_identified).then_some(work.fingerprint),
             host: agent.info.hostname.clone(),
             ip: ip_of(&agent.address),
-            agent_address: Some(agent.address.clone()),
+            agent_address: agent.address.clone(),
             ports: task.origin.ports.clone(),
             position: task.origin.position,
             launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),

@@ -204,8 +204,8 @@ fn describe(status: Status) -> wire::MasterStatus {
     };
     wire::MasterStatus {
         answered_at: String::new(),
-        version: Some(protocol::version::RELEASE.to_owned()),
-        protocol: Some(protocol::version::PROTOCOL),
+        version: protocol::version::RELEASE.to_owned(),
+        protocol: protocol::version::PROTOCOL,
         cluster: status.cluster.map(|cluster| cluster.0),
         id: wire::MemberId(status.id.0),
         leader: status.leader.map(|leader| wire::MemberId(leader.0)),

@@ -180,7 +180,7 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
     for instances in 1..=2 {
         let mut user = JobsUser::of(&address);
         let mut scheduler = user.start(&["jobs", "--port=0"]);
-        user.0.push(format!("--scheduler={}", scheduler.wait_for("listening on jobs@")));
+        user.0.push(format!("--scheduler={}", scheduler.wait_for("scheduler listening on ")));
         user.expect(
             &["submit", "--name=nap", &format!("--instances={instances}"), "--wait", "--", "sleep", "600"],
             0,

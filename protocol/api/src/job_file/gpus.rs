@@ -253,7 +253,6 @@ impl JobSpec {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     fn model(name: &str, memory_gb: u32) -> GpuModel {

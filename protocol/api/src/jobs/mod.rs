@@ -721,7 +721,7 @@ pub struct TaskReport {
     #[schema(value_type = String)]
     pub agent_id: AgentId,
     /// The agent's address at launch time, as `ip:port`.
-    pub agent_address: Option<String>,
+    pub agent_address: String,
     /// The agent's host name.
     pub host: String,
     /// The host port for each port of the job.

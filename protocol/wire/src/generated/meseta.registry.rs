@@ -448,7 +448,7 @@ pub struct Unreachable {
     pub since: u64,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<OperatorSettings>,
-    /// Absent if the agent became unreachable under a program that did not store it.
+    /// Masters always write it.
     #[prost(message, optional, tag = "4")]
     pub host: ::core::option::Option<Host>,
     /// As in `AgentInfo`.
@@ -542,7 +542,7 @@ pub struct AgentInfo {
     pub resources: ::prost::alloc::vec::Vec<Resource>,
     #[prost(message, repeated, tag = "5")]
     pub attributes: ::prost::alloc::vec::Vec<Attribute>,
-    /// Absent in open clusters, and if the agent registered under a program that did not store it.
+    /// Absent in open clusters.
     #[prost(message, optional, tag = "6")]
     pub node: ::core::option::Option<AgentNode>,
     #[prost(message, optional, tag = "7")]

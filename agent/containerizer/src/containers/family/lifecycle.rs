@@ -251,13 +251,9 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
     lock(&inner.family.default_executors).remove(&record.first_process());
     let stored = record.has_monitor().then(|| fs::read_link(status_link(inner, &record)).ok()).flatten();
     let stored = stored.as_deref().and_then(Path::to_str);
-    // The exit status of an init process is 128 + the signal that has ended its child.
-    let is_of_init = record.heritage.has_init && !record.heritage.has_pid_namespace;
+    // The exit status of a process that a signal has ended is 128 + that signal.
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
-    let wait_status = match stored.and_then(|text| text.parse().ok()) {
-        Some(status) if is_of_init => Some(to_wait_status(identity::exit_status(status))),
-        exact => exact.or(end.status.map(to_wait_status)),
-    };
+    let wait_status = stored.and_then(|text| text.parse().ok()).or(end.status.map(to_wait_status));
     let shared = || (wait_status != Some(0)).then(|| shared_limitation(inner, &relative)).flatten();
     let result = match end.limitation.clone().or_else(shared) {
         Some(Limitation { reason, message, resources }) => {

@@ -238,7 +238,7 @@ impl<'a> ResultTransfer<'a> {
             framework_id: task.framework_id.clone(),
             task_id: task.id.clone(),
             agent_id: task.agent_id.clone(),
-            agent: task.agent_address.clone(),
+            agent: Some(task.agent_address.clone()),
             path: sandbox_path(&task.framework_id, &task.id, (!task.sidecars.is_empty()).then_some(&task.id)),
         };
         let list = |path: &str| Ok(across_failover(self.client, || self.sandboxes.browse(&sandbox, path))?);

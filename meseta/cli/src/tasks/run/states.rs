@@ -34,7 +34,7 @@ impl ContainerChange {
                 framework_id: report.framework_id.clone(),
                 task_id: id.clone(),
                 agent_id: report.agent_id.clone(),
-                agent: report.agent_address.clone(),
+                agent: Some(report.agent_address.clone()),
                 path: sandbox_path(&report.framework_id, &report.id, is_pod.then_some(id)),
             },
             state,
@@ -208,7 +208,7 @@ mod tests {
         let report = json!({
             "id": "t", "index": 0, "version": 1, "state": state.name(), "framework_id": "F", "agent_id": "A",
             "host": "h", "ports": [], "failed": false, "earlier": false, "message": "",
-            "sidecars": Vec::from_iter(sidecars),
+            "agent_address": "10.0.0.1:5051", "sidecars": Vec::from_iter(sidecars),
         });
         serde_json::from_value(report).unwrap()
     }
