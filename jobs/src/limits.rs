@@ -312,9 +312,7 @@ pub(crate) const INPUTS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of a service's tasks that get new files at the same time.
 pub(crate) const MAX_FILE_ORDERS: usize = 16;
 
-/// Time for which a panic of the scheduler counts against the submitter of its job.
+/// Time for which the scheduler refuses a version that has caused a panic.
 pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
-/// Number of panics within [`PANIC_MEMORY`] that suspend a submitter.
-pub(crate) const MAX_SUBMITTER_PANICS: usize = 3;
-/// Maximum number of panics that count against all submitters together.
+/// Maximum number of such versions.
 pub(crate) const MAX_RECENT_PANICS: usize = 256;

@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    libactor::panics::abort_unless_contained();
     agent::fetcher::process::main()
 }

@@ -114,7 +114,7 @@ impl Jobs {
         tasks.flat_map(past_times).for_each(correct);
         self.tables.volumes.edit_all_in_memory().flat_map(|claim| &mut claim.released_at).for_each(correct);
         for name in self.tables.jobs.keys_where(|job| job.timetable.next.is_some()) {
-            self.check_timetable(&name, tolerance);
+            self.work_on(&name, |jobs| jobs.check_timetable(&name, tolerance));
         }
     }
 

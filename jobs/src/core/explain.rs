@@ -39,7 +39,6 @@ impl Jobs {
         let _focus = self.focus_on(name);
         if let Some(wait) = self
             .explain_unreadable(name)
-            .or_else(|| self.explain_suspension(name))
             .or_else(|| self.explain_recovery(name))
             .or_else(|| self.explain_unreachable(name))
         {

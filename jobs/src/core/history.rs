@@ -83,7 +83,7 @@ impl Instance {
 impl Jobs {
     pub(super) fn index_history(&mut self) {
         for name in self.tables.jobs.keys_where(|_| true) {
-            self.index_job(&name);
+            self.work_on(&name, |jobs| jobs.index_job(&name));
         }
     }
 
@@ -168,8 +168,8 @@ impl Jobs {
         for run in self.runs(name) {
             self.forget(&run);
         }
+        self.work_on(name, |jobs| jobs.unindex_job(name));
         self.discard_unreadable(name);
-        self.unindex_job(name);
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);

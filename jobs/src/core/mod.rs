@@ -387,8 +387,7 @@ impl Jobs {
     /// Builds the indexes, the queue and the alarms.
     fn derive_from_records(&mut self) {
         for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            let _focus = self.focus_on(&name);
-            self.update_claims(&name);
+            self.work_on(&name, |jobs| jobs.update_claims(&name));
         }
         self.finish_disk_releases();
         self.index_events();
@@ -399,14 +398,12 @@ impl Jobs {
         self.rebuild_queue();
         self.extend_deadlines();
         for name in self.tables.jobs.keys_where(JobRecord::is_active) {
-            let _focus = self.focus_on(&name);
-            self.grant_lease(&name);
-            self.start_autoscaler(&name);
+            self.work_on(&name, |jobs| jobs.grant_lease(&name));
+            self.work_on(&name, |jobs| jobs.start_autoscaler(&name));
         }
         for name in self.stale.clone() {
-            let _focus = self.focus_on(&name);
-            self.panic_if_planted(&name, PanicSite::Load);
-            self.update_catalog(&name);
+            self.work_on(&name, |jobs| jobs.panic_if_planted(&name, PanicSite::Load));
+            self.work_on(&name, |jobs| jobs.update_catalog(&name));
         }
         for id in self.tables.quarantines.keys_where(|_| true) {
             self.apply_quarantine(&id);
@@ -419,6 +416,7 @@ impl Jobs {
         self.read_clock(now);
         self.expire_forecast();
         self.is_due = true;
+        // A request that has panicked has not reset these fields.
         self.grants_exception = false;
         self.leaving.clear();
         self.serves_admin = false;
@@ -551,8 +549,12 @@ impl Machine for Jobs {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
                 }
-                Alarm::Shortage(name) => self.track_shortage(&name),
-                Alarm::Autoscale(name) => self.autoscale(&name),
+                Alarm::Shortage(name) => {
+                    self.work_on(&name, |jobs| jobs.track_shortage(&name));
+                }
+                Alarm::Autoscale(name) => {
+                    self.work_on(&name, |jobs| jobs.autoscale(&name));
+                }
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),

@@ -64,12 +64,12 @@ impl Jobs {
                 continue;
             }
             let _focus = self.focus_on(&name);
-            self.wake_disks(&name);
-            let suspended_until = self.suspended_until(&name);
-            if let Some(time) = suspended_until {
-                self.timers.set(Alarm::Review(name.clone()), time);
+            if self.is_marked(&name) {
+                self.review_marked(&name);
+                continue;
             }
-            if self.is_frozen(&name) || self.waits_for_recovery(&name) || suspended_until.is_some() {
+            self.wake_disks(&name);
+            if self.is_frozen(&name) || self.waits_for_recovery(&name) {
                 self.rosters.remove(&name);
                 self.set_demand(&name, None);
                 self.update_listing(&name);
@@ -163,14 +163,17 @@ impl Jobs {
     /// Sets the result of a job, unless it has one.
     pub(super) fn decide(&mut self, name: &JobId, result: JobResult, reason: String) {
         let _focus = self.focus_on(name);
-        self.panic_if_planted(name, PanicSite::Stop);
         if result == JobResult::Stopped {
             self.thaw_for_stop(name);
+        } else if self.is_marked(name) {
+            return;
         }
         self.stale.insert(name.clone());
         if !self.is_active(name) {
             return;
         }
+        // After this edit, a panic in a request marks the job, so that the repeated request succeeds.
+        self.tables.jobs.persist(name);
         let event = match result {
             JobResult::Succeeded => "succeeded".to_owned(),
             JobResult::Failed => format!("failed: {reason}"),
@@ -182,8 +185,8 @@ impl Jobs {
             JobResult::Failed => EventKind::Failed,
             JobResult::Stopped => EventKind::Stopped,
         };
-        self.record_event_as(name, kind, &event);
-        self.end_open_elements(name, result, &reason);
+        self.work_on(name, |jobs| jobs.record_event_as(name, kind, &event));
+        self.work_on(name, |jobs| jobs.end_open_elements(name, result, &reason));
         let job = self.tables.jobs.edit(name);
         job.outcome = Some(Outcome { result, reason });
         job.rollout = None;
@@ -192,11 +195,14 @@ impl Jobs {
         job.timetable.queued = None;
         job.lease_ends_at = None;
         job.clear_delays();
-        self.stop_tasks(name);
+        self.work_on(name, |jobs| {
+            jobs.panic_if_planted(name, PanicSite::Stop);
+            jobs.stop_tasks(name);
+        });
         self.stop_runs(name);
     }
 
-    fn wind_down(&mut self, name: &JobId) {
+    pub(super) fn wind_down(&mut self, name: &JobId) {
         self.stop_tasks(name);
         if self.tables.jobs[name].ended_at.is_none()
             && self.tasks(name).next().is_none()

@@ -118,8 +118,11 @@ impl Jobs {
     /// shutdown delays too, because load balancers could not ask for changes.
     pub(super) fn extend_deadlines(&mut self) {
         for key in self.tables.tasks.keys_where(|task| task.kill_at.is_some()) {
-            self.tables.tasks.edit_in_memory(&key).kill_at = None;
-            self.stop_task(&key);
+            if !self.is_marked(&key.job) {
+                let _focus = self.focus_on(&key.job);
+                self.tables.tasks.edit_in_memory(&key).kill_at = None;
+                self.stop_task(&key);
+            }
         }
         for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
             rollout.progress_at = self.now;

@@ -157,6 +157,9 @@ impl Jobs {
             return;
         }
         let Some(mut job) = self.tables.unreadable.jobs.remove(name) else { return };
+        if self.is_marked(name) {
+            self.reconcile_job(name);
+        }
         let is_version = |key: &String| matches!(JobRecordKey::parse(key), Some(JobRecordKey::Version(_)));
         let (keys, others) = job.keys.into_iter().partition(is_version);
         job.keys = others;
@@ -174,7 +177,7 @@ impl Jobs {
 
     /// Lets a job that gets a new description continue, with its active runs.
     pub(super) fn replace_unreadable(&mut self, name: &JobId) {
-        self.tables.panics.remove(name);
+        self.remove_mark(name);
         if !self.is_unreadable(name) {
             return;
         }
@@ -186,7 +189,7 @@ impl Jobs {
 
     /// Replaces the unreadable records of a job by their substitutes, and removes those that have none.
     pub(super) fn discard_unreadable(&mut self, name: &JobId) {
-        self.tables.panics.remove(name);
+        self.remove_mark(name);
         if let Some(job) = self.tables.unreadable.jobs.remove(name) {
             self.store_substitutes(name, job);
         }

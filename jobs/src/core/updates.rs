@@ -34,7 +34,7 @@ pub(super) fn message_of(status: &TaskStatus) -> String {
 }
 
 impl Instance {
-    fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
+    pub(super) fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
         let is_running = status.state == TaskState::Running;
         self.state = status.state;
@@ -88,10 +88,8 @@ impl Jobs {
             && *agent_id != self.tables.tasks[key].agent_id
         {
             tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
-        } else if let Some(key) = key.as_ref().filter(|key| self.avoids_updates(&key.job)) {
-            if sidecar.is_none() || self.tables.tasks[key].awaits_sidecars() {
-                self.update_task_minimally(key, &status);
-            }
+        } else if let Some(key) = key.as_ref().filter(|key| self.is_marked(&key.job)) {
+            self.update_marked_task(key, sidecar, &status);
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
@@ -108,7 +106,7 @@ impl Jobs {
             self.read_probe(&status);
             self.update_unknown_task(&status);
         }
-        // The end is not stored, so the agent must repeat it for the release that can read the job.
+        // The end is not stored, so the agent must repeat it until the job is no longer frozen.
         if is_frozen && has_ended(status.state) {
             return;
         }
@@ -221,9 +219,12 @@ impl Jobs {
     /// Moves a task into the history, and counts its end.
     pub(super) fn end_task(&mut self, key: &TaskKey) {
         let _focus = self.focus_on(&key.job);
-        self.panic_if_planted(&key.job, PanicSite::End);
         let Some(mut task) = self.remove_task(key) else { return };
         let name = &key.job;
+        if self.is_marked(name) {
+            return self.end_marked_task(key, task);
+        }
+        self.panic_if_planted(name, PanicSite::End);
         let version = self.version(name, task.version).clone();
         let is_service = version.spec.kind() == JobKind::Service;
         if task.preempted_at.is_some() && task.state == TaskState::Killed {

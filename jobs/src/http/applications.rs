@@ -123,7 +123,7 @@ impl Caller<'_> {
         for job in self.jobs.application_jobs(&name).iter().filter(|job| self.is_visible(job)) {
             let depth =
                 if jobs.len() < MAX_APPLICATION_JOBS { Depth::InspectAgents } else { Depth::RecordsOnly };
-            jobs.push(views::summary(self.jobs, job, depth));
+            jobs.push(views::list_entry(self.jobs, job, depth));
         }
         let volumes = self.visible_volumes(&name);
         if jobs.is_empty() && volumes.is_empty() {

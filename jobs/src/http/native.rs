@@ -116,7 +116,7 @@ impl Caller<'_> {
             let is_listed = self.jobs.tables().jobs[name].ended_at.is_none()
                 && self.jobs.current(name).spec.kind() == JobKind::Service
                 && self.is_visible(name);
-            is_listed.then(|| views::endpoints(self.jobs, name))
+            if is_listed { self.jobs.try_view(|| views::endpoints(self.jobs, name)) } else { None }
         };
         if let Some(name) = &query.name {
             return Ok(self.find(name)?.iter().filter_map(describe).collect());

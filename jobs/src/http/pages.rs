@@ -57,7 +57,7 @@ impl Caller<'_> {
                 waiting += usize::from(self.jobs.waits_for_resources(name));
                 let depth =
                     if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
-                page.jobs.push(views::summary(self.jobs, name, depth));
+                page.jobs.push(views::list_entry(self.jobs, name, depth));
             }
         }
         Ok(page)

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use api::job_file::{Array, JobId, JobKind};
 use api::jobs::{
-    EventReport, JobDetails, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
+    EventReport, JobDetails, JobState, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
 };
 use api::scaling::IngressScaling;
@@ -23,8 +23,44 @@ pub(crate) enum Depth {
     RecordsOnly,
 }
 
+/// Returns the summary of a job, or a placeholder if that panics, so that one job cannot break a list.
+pub(crate) fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+    if let Some(entry) = jobs.try_view(|| summary(jobs, name, depth)) {
+        return entry;
+    }
+    let job = &jobs.tables().jobs[name];
+    let version = jobs.current(name);
+    JobSummary {
+        name: name.clone(),
+        number: version.job_number,
+        title: None,
+        team: name.team(),
+        submitter: version.principal.clone(),
+        kind: version.spec.kind(),
+        state: jobs.try_view(|| jobs.state(name)).unwrap_or(JobState::Paused),
+        user: version.spec.user.clone(),
+        version: job.version,
+        desired: 0,
+        running: 0,
+        healthy: 0,
+        pending: 0,
+        succeeded: job.tally.succeeded,
+        failed: job.tally.failed,
+        failed_indices: String::new(),
+        exit_status: job.tally.exit_status,
+        update_failure: None,
+        overdue: false,
+        attached: version.lease.is_some(),
+        submitted_at: seconds(job.submitted_at),
+        ended_at: job.ended_at.map(seconds),
+        waiting: None,
+        queue: None,
+        held: job.hold.is_some(),
+        message: "cannot be shown because of an internal error of the scheduler".to_owned(),
+    }
+}
+
 pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
-    let _focus = jobs.focus_on(name);
     jobs.panic_if_planted(name, PanicSite::View);
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
@@ -41,7 +77,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     JobSummary {
         name: name.clone(),
         number: version.job_number,
-        title: Option::clone(&spec.title),
+        title: spec.title.clone(),
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
@@ -138,7 +174,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let runs = jobs.runs(name);
     let run_summary = |run| {
         let depth = if Some(run) == runs.last() { Depth::InspectAgents } else { Depth::RecordsOnly };
-        summary(jobs, run, depth)
+        list_entry(jobs, run, depth)
     };
     let events = jobs.tables().jobs[name].events.iter();
     JobDetails {
@@ -172,7 +208,6 @@ fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> O
 }
 
 pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
-    let _focus = jobs.focus_on(name);
     let version = jobs.current(name);
     let spec = &version.spec;
     let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());

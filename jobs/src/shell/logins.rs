@@ -93,7 +93,7 @@ impl HolderIndex {
         let holder = TokenHolder {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
-            may_submit: jobs.may_submit_jobs(version),
+            may_submit: jobs.try_view(|| jobs.may_submit_jobs(version)).unwrap_or(false),
             is_ingress: version.spec.ingress.is_some(),
         };
         self.by_hash.insert(*hash, holder);

@@ -89,7 +89,11 @@ impl JobsServer {
     /// Runs an errand, or lets it wait for a change of its job.
     fn attend(&mut self, mut errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
-        if let Some(remaining) = errand.remaining_wait(&self.jobs, waited) {
+        let remaining = match contain(|| errand.remaining_wait(&self.jobs, waited)) {
+            Ok(remaining) => remaining,
+            Err(panic) => return report_panic(errand.on_panic.take(), &panic.message),
+        };
+        if let Some(remaining) = remaining {
             self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
@@ -100,13 +104,7 @@ impl JobsServer {
         };
         let delivery = match self.contain_request(now, run) {
             Ok(delivery) => delivery,
-            Err(panic) => {
-                if let Some(client) = on_panic {
-                    // An error means that the client has left.
-                    drop(client.send(client_error(&panic.message)));
-                }
-                return;
-            }
+            Err(panic) => return report_panic(on_panic, &panic.message),
         };
         if responds_at_once {
             delivery();
@@ -115,22 +113,17 @@ impl JobsServer {
         }
     }
 
-    /// Runs a request. The machine survives its panic if no record has changed and no job must be set aside, so that
+    /// Runs a request. The machine survives its panic if the request has changed nothing, so that
     /// a client cannot restart the scheduler again and again with a query or with an invalid job.
     fn contain_request<T>(
         &mut self,
         now: Time,
         request: impl FnOnce(&mut Self) -> T,
     ) -> Result<T, SchedulerPanic> {
-        let edits = self.jobs.at(now).tables().edits();
+        let edits = self.jobs.at(now).edits();
         contain(|| request(self)).map_err(|panic| {
             let panic = self.jobs.describe_panic(&panic, now);
-            let tables = self.jobs.tables();
-            let has_culprit = panic
-                .job
-                .as_ref()
-                .is_some_and(|name| tables.jobs.contains_key(name) && tables.can_set_aside(name));
-            if has_culprit || tables.edits() != edits {
+            if self.jobs.edits() != edits {
                 self.panic = Some(panic.clone());
             }
             panic
@@ -149,7 +142,7 @@ impl JobsServer {
         for output in out {
             if let Output::Notify(event) = output {
                 for adapter in &mut self.adapters {
-                    adapter.publish(&self.jobs, &self.policy.current(), event);
+                    self.jobs.try_view(|| adapter.publish(&self.jobs, &self.policy.current(), event));
                 }
             } else if let Output::Persist(changes) = output {
                 lock(&self.holders).apply(&self.jobs, changes);
@@ -159,6 +152,13 @@ impl JobsServer {
                 delivery();
             }
         }
+    }
+}
+
+fn report_panic(client: Option<oneshot::Sender<String>>, message: &str) {
+    if let Some(client) = client {
+        // An error means that the client has left.
+        drop(client.send(client_error(message)));
     }
 }
 
@@ -182,8 +182,11 @@ impl Machine for JobsServer {
                 self.jobs.ingress.authority = authority;
             }
             ServerInput::Native(mut errand) => {
-                errand.resolve_watch(self.jobs.at(now), &self.policy.current());
-                self.attend(errand, now, now, out);
+                let policy = self.policy.current();
+                match self.contain_request(now, |server| errand.resolve_watch(&mut server.jobs, &policy)) {
+                    Ok(()) => self.attend(errand, now, now, out),
+                    Err(panic) => report_panic(errand.on_panic.take(), &panic.message),
+                }
             }
             ServerInput::Adapted { adapter, request, client } => {
                 let respond = |server: &mut Self| {

@@ -57,7 +57,8 @@ impl TermSupervisor {
         Self { focus: JobFocus::new(variable), ..Self::default() }
     }
 
-    /// Records a panic, and returns the delay of the next term. The delay doubles until a job is set aside.
+    /// Records a panic, and returns the delay of the next term. A mark does not reset the delay, because a fault in
+    /// shared state would mark one job after another at full speed.
     pub(super) fn record(&mut self, panic: SchedulerPanic) -> Duration {
         let backoff = Backoff::default();
         if panic.at.since(self.last_panic_at) >= self.delay + backoff.reset_after {
@@ -72,12 +73,7 @@ impl TermSupervisor {
     /// Marks the job of the last panic in freshly loaded tables, and returns the records to store.
     pub(super) fn mark_job(&mut self, tables: &mut Tables) -> Vec<RecordChange> {
         let Some(panic) = &self.unmarked else { return Vec::new() };
-        self.recent.record(panic, tables);
-        let marks = tables.mark_job(panic);
-        if !marks.is_empty() {
-            self.delay = Duration::ZERO;
-        }
-        marks
+        self.recent.record(panic, tables)
     }
 
     /// Records that the result of [`Self::mark_job`] is durable.

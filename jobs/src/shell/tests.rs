@@ -11,8 +11,8 @@ use libactor::http::{HttpRequest, HttpResponse, Method};
 use libactor::{Identity, Machine, Node, NodeConfig, Time};
 
 use super::server::{JobsServer, ServerInput};
-use super::supervisor::{SupervisedServer, TermSupervisor};
-use super::{JobsConfig, JobsService};
+use super::supervisor::{SupervisedServer, TermSupervisor, contain_future};
+use super::{JobsConfig, JobsService, TermError};
 use crate::core::{Input, Jobs, Output, SchedulerPanic, Submission, Tables};
 use crate::http::{self, Caller, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
 use crate::limits::WATCH_COALESCING;
@@ -179,6 +179,43 @@ fn panics_without_a_job_delay_the_next_term_more_and_more() {
     assert_eq!([1, 2, 3].map(&mut delay_at), [100, 200, 400]);
     assert_eq!((1..20).map(|round| delay_at(31 * round)).max(), Some(30_000));
     assert_eq!(delay_at(1000), 100);
+}
+
+#[test]
+fn panic_while_a_request_reads_a_job_does_not_end_the_term() {
+    let fixture = Fixture::new();
+    let (on_panic, mut panicked) = tokio::sync::oneshot::channel();
+    let mut server = SupervisedServer::new(fixture.server, on_panic);
+    let status = panic_in_request(&mut server, fixture.now, |caller| {
+        let _focus = caller.jobs.focus_on(&"sim".into());
+        panic!("planted")
+    });
+    assert_eq!(status, 500);
+    assert!(panicked.try_recv().is_err());
+}
+
+#[libactor::test]
+async fn panic_during_loading_marks_its_job_without_resetting_the_delay() {
+    let mut supervisor = TermSupervisor::default();
+    let now = Time::from_nanos(1_000_000_000);
+    let focus = supervisor.focus.clone();
+    let load = move || {
+        let jobs = Jobs::recover_with(Tables::default(), Duration::ZERO, 1, now, focus);
+        let _focus = jobs.focus_on(&"sim".into());
+        jobs.current(&"sim".into()).number
+    };
+    let Err(TermError::Panic(panic)) = supervisor.prepare(now, load).await else { panic!("no panic") };
+    let delay = supervisor.record(panic.clone());
+    let mut tables = Tables::default();
+    assert!(tables.restore("jobs/sim", crate::core::StoredRecord::Job(Default::default())));
+    assert_eq!(supervisor.mark_job(&mut tables).len(), 1);
+    assert_eq!(supervisor.record(panic), 2 * delay);
+}
+
+#[libactor::test]
+async fn panic_of_a_handler_is_contained() {
+    let result: Result<(), _> = contain_future(async { panic!("planted") }).await;
+    assert_eq!(result.unwrap_err().message, "planted");
 }
 
 async fn standby() -> (Node, Arc<JobsService>) {

@@ -164,6 +164,7 @@ pub fn catch_panic<T>(
     result.map_err(|panic| panic_message(&*panic))
 }
 
+/// The hook of [`catch_panic`] bypasses that of the program, and this crate does not depend on libactor.
 static ABORTS: AtomicBool = AtomicBool::new(cfg!(panic = "abort"));
 
 /// Makes a panic within [`catch_panic`] abort the process. After unwinding, the threads of sled can wait for each other.

@@ -333,6 +333,7 @@ impl Jobs {
 
     /// Records the result of a call.
     pub(in crate::core) fn finish_disk_call(&mut self, call: &DiskCall, reply: DiskReply) {
+        let _focus = self.users_of(&call.key).first().map(|job| self.focus_on(job));
         let id = &call.disk_id;
         self.disks.calls.remove(id);
         let is_first_call = self.disks.fresh.remove(id);

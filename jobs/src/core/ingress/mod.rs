@@ -172,20 +172,22 @@ impl Jobs {
                 source: source.clone(),
                 owner: version.owner(),
             };
-            for port in version.spec.balanced_ports() {
-                let hosts = port.route.host_names().into_iter().filter(|host| port.route.secures(host));
-                let number = port.port.or(version.service_ports.get(port.index).copied());
-                let own = number.filter(|_| port.secures_service_port()).map(port_certificate_name);
-                for host in hosts.chain(own) {
-                    if let Some(source) = port.route.certificate.as_deref() {
-                        names.insert(host, need(source));
-                    } else if acme.is_some() && is_public(&host) {
-                        names.entry(host).or_insert_with(|| need(&CertificateSource::Acme));
-                    } else {
-                        names.entry(host).or_insert_with(|| need(&CertificateSource::Cluster));
+            self.try_view(|| {
+                for port in version.spec.balanced_ports() {
+                    let hosts = port.route.host_names().into_iter().filter(|host| port.route.secures(host));
+                    let number = port.port.or(version.service_ports.get(port.index).copied());
+                    let own = number.filter(|_| port.secures_service_port()).map(port_certificate_name);
+                    for host in hosts.chain(own) {
+                        if let Some(source) = port.route.certificate.as_deref() {
+                            names.insert(host, need(source));
+                        } else if acme.is_some() && is_public(&host) {
+                            names.entry(host).or_insert_with(|| need(&CertificateSource::Acme));
+                        } else {
+                            names.entry(host).or_insert_with(|| need(&CertificateSource::Cluster));
+                        }
                     }
                 }
-            }
+            });
         }
         let listening = self.ingress_reports().filter(|report| report.copy.http_port.is_some());
         let applied_revision =

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use api::job_file::JobId;
+use libactor::panics::contain;
 use libactor::sync::lock;
 
 use crate::core::Jobs;
@@ -68,6 +69,29 @@ impl Jobs {
     /// Attributes panics to a job until the result is dropped.
     pub(crate) fn focus_on(&self, name: &JobId) -> FocusGuard {
         FocusGuard { interrupted: self.focus.interrupted.clone(), job: name.clone() }
+    }
+
+    /// Runs a step for one job. A panic sets the job aside. If the job is marked already, a restart would change nothing,
+    /// so the rest of the step is skipped. The step must therefore compute first, and change shared state last.
+    pub(in crate::core) fn work_on<T>(
+        &mut self,
+        name: &JobId,
+        step: impl FnOnce(&mut Self) -> T,
+    ) -> Option<T> {
+        if !self.is_marked(name) {
+            let _focus = self.focus_on(name);
+            return Some(step(self));
+        }
+        let result = contain(|| step(self));
+        self.focus.take_interrupted();
+        result.ok()
+    }
+
+    /// Returns the result of code that only reads the machine, unless it panics. No job is marked for that.
+    pub(crate) fn try_view<T>(&self, view: impl FnOnce() -> T) -> Option<T> {
+        let result = contain(view);
+        self.focus.take_interrupted();
+        result.ok()
     }
 
     /// Panics if both the operator and the job request a panic at this place.

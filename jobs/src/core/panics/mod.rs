@@ -6,9 +6,10 @@
 
 mod focus;
 mod marks;
-mod submitters;
+mod refusals;
+mod upkeep;
 
 pub(crate) use focus::{JobFocus, PanicSite};
 pub use marks::PanicMark;
 pub(crate) use marks::SchedulerPanic;
-pub(crate) use submitters::RecentPanics;
+pub(crate) use refusals::RecentPanics;

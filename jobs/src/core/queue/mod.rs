@@ -272,7 +272,7 @@ impl Jobs {
         }
         self.clear_rates();
         for key in self.tables.tasks.keys_where(|_| true) {
-            self.book_task(&key);
+            self.work_on(&key.job, |jobs| jobs.book_task(&key));
         }
         self.stale.extend(self.queue.demands.keys().cloned());
         self.queue.forecast.take();

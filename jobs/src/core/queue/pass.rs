@@ -176,6 +176,7 @@ impl Jobs {
             && let Some(turn) = lineup.next_turn(self)
         {
             let Some(demand) = self.queue.demands.get(&turn.rank.job).cloned() else { continue };
+            let _focus = self.focus_on(demand.name());
             if !self.takes_turn(&demand) {
                 continue;
             }

@@ -7,7 +7,7 @@ use protocol::TaskState;
 
 use super::*;
 use crate::core::{JobFocus, Jobs, RecentPanics, SchedulerPanic};
-use crate::limits::{MAX_SUBMITTER_PANICS, PANIC_MEMORY};
+use crate::http::views::{Depth, list_entry};
 use crate::model::HISTORY;
 use crate::storage::RecordStorage;
 
@@ -37,8 +37,7 @@ impl SupervisedCluster {
         if let Some(panic) = panic {
             self.panics += 1;
             assert!(panic.message.starts_with("planted") && self.panics < 10, "{panic:?}");
-            self.recent.record(&panic, &tables);
-            cluster.persist(tables.mark_job(&panic));
+            cluster.persist(self.recent.record(&panic, &mut tables));
         }
         cluster.inputs.clear();
         let now = cluster.now;
@@ -74,16 +73,15 @@ fn faulty_job_keeps_its_task_and_can_be_removed_while_others_continue() {
         if site == "stop" {
             assert!(!supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
         }
-        let panics = supervised.panics;
         supervised.restart(None);
-        assert_eq!(supervised.panics, panics, "the mark must survive a failover");
+        assert_eq!(supervised.panics, 1, "the mark must survive a failover");
         let cluster = &mut supervised.cluster;
         cluster.assert_explains("bad", &format!("internal error of the scheduler: planted panic: {site}"));
         cluster.submit("other", "batch", "command='exit 0'", 5);
         assert_eq!(cluster.result("other"), Some(JobResult::Succeeded), "{site}");
         assert_eq!(cluster.running_ids(), running, "{site}");
 
-        while !supervised.attempt(|cluster| cluster.jobs.remove(&id("bad"))) {}
+        assert!(supervised.attempt(|cluster| cluster.jobs.remove(&id("bad"))), "{site}");
         let cluster = &mut supervised.cluster;
         assert_eq!(cluster.census(command), "web", "{site}");
         assert_eq!(cluster.store.keys().find(|key| key.contains("/bad")), None, "{site}");
@@ -104,17 +102,18 @@ fn corrected_job_replaces_one_that_is_set_aside() {
 }
 
 #[test]
-fn repeated_status_update_stops_causing_panics() {
+fn dead_task_of_a_marked_job_leaves_the_routes_and_ends_after_a_stop() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("bad", "service", &(faulty("end") + ";instances=2"), 5);
     let (task_id, _) = cluster.running.pop_first().unwrap();
     let end = protocol::TaskStatus::new(task_id, TaskState::Failed, protocol::Source::Executor);
     let mut supervised = SupervisedCluster::new(cluster);
     while !supervised.attempt(|cluster| cluster.notify(Callback::Update(end.clone()))) {}
-    assert_eq!(supervised.panics, 2);
+    assert_eq!(supervised.panics, 1);
     assert_eq!(supervised.cluster.jobs.tasks(&id("bad")).filter(|task| task.is_serving()).count(), 1);
     assert!(supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
-    assert_eq!(supervised.cluster.result("bad"), Some(JobResult::Stopped));
+    assert!(supervised.attempt(|cluster| cluster.notify(Callback::Update(end))));
+    assert!(supervised.cluster.jobs.tables().jobs[&id("bad")].ended_at.is_some());
 }
 
 #[test]
@@ -137,23 +136,76 @@ fn schedule_is_set_aside_with_its_faulty_run() {
 }
 
 #[test]
-fn submitter_of_many_faulty_jobs_is_suspended_for_a_while() {
-    let of_bob = |name: &str, lines: &str| {
-        vec![Submission { principal: Some("bob".to_owned()), ..submission(name, "batch", lines) }]
-    };
+fn task_that_finishes_while_its_job_is_marked_does_not_run_again() {
     let mut cluster = ModelCluster::new(1);
-    let agents = std::mem::take(&mut cluster.agents);
-    for number in 0..5 {
-        cluster.jobs.submit(of_bob(&format!("bad{number}"), &faulty("launch"))).unwrap();
-    }
-    cluster.run(1);
-    cluster.agents = agents;
+    cluster.submit("bad", "batch", &faulty("end"), 5);
+    let (task_id, _) = cluster.running.pop_first().unwrap();
+    let end = protocol::TaskStatus::new(task_id, TaskState::Finished, protocol::Source::Executor);
     let mut supervised = SupervisedCluster::new(cluster);
-    assert_eq!(supervised.panics, MAX_SUBMITTER_PANICS);
+    assert!(!supervised.attempt(|cluster| cluster.notify(Callback::Update(end.clone()))));
     let cluster = &mut supervised.cluster;
-    cluster.assert_explains("bad4", "must wait until");
-    assert!(cluster.jobs.submit(of_bob("next", "command='x'")).is_err());
-    cluster.submit("other", "batch", "command='exit 0'", 5);
-    assert_eq!(cluster.result("other"), Some(JobResult::Succeeded));
-    assert!(!supervised.attempt(|cluster| cluster.run(PANIC_MEMORY.as_secs())));
+    // The next machine has no planted panic, like a repaired release.
+    cluster.fail_over_with_damage();
+    cluster.notify(Callback::Update(end.clone()));
+    cluster.run(1);
+    cluster.submit("bad", "batch", &faulty("end"), 5);
+    cluster.notify(Callback::Update(end));
+    cluster.run(5);
+    assert_eq!(cluster.result("bad"), Some(JobResult::Succeeded));
+    assert_eq!(cluster.launched.len(), 1);
+}
+
+fn cluster_with_faulty_service(site: &str) -> SupervisedCluster {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("bad", "service", &faulty(site), 5);
+    SupervisedCluster::new(cluster)
+}
+
+#[test]
+fn job_whose_loading_panics_retains_its_description_and_gets_no_second_copy() {
+    let mut cluster = cluster_with_faulty_service("load").cluster;
+    assert!(cluster.jobs.current(&id("bad")).spec.env.contains_key("FAULT"));
+    assert_eq!(cluster.jobs.tasks(&id("bad")).filter(|task| task.is_serving()).count(), 1);
+    cluster.submit("bad", "service", &faulty("load"), 30);
+    assert!(cluster.jobs.tables().panics.is_empty());
+    assert_eq!(cluster.launched.len(), 1);
+}
+
+#[test]
+fn mark_is_published_once() {
+    let mut supervised = cluster_with_faulty_service("review");
+    supervised.restart(None);
+    let events = supervised.cluster.jobs.tables().events.values();
+    assert_eq!(events.filter(|event| event.message.contains("was set aside")).count(), 1);
+}
+
+#[test]
+fn stored_stop_is_completed_after_a_panic() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("bad", "service", &(faulty("review") + ";shutdown_delay='5s'"), 5);
+    cluster.jobs.stop(&id("bad"));
+    cluster.run(1);
+    assert_eq!(cluster.running.len(), 1);
+    let cluster = SupervisedCluster::new(cluster).cluster;
+    assert!(cluster.running.is_empty());
+    assert!(cluster.jobs.tables().jobs[&id("bad")].ended_at.is_some());
+    cluster.assert_explains("bad", "set aside");
+}
+
+#[test]
+fn refused_updates_do_not_freeze_the_stored_version() {
+    let mut supervised = cluster_with_faulty_service("nowhere");
+    for instances in 1..5 {
+        let file = format!("{};instances={instances}", faulty("review"));
+        assert!(!supervised.attempt(|cluster| cluster.submit("bad", "service", &file, 1)));
+    }
+    assert!(supervised.cluster.jobs.tables().panics.is_empty());
+    supervised.cluster.submit("other", "batch", "command='exit 0'", 5);
+    assert_eq!(supervised.cluster.result("other"), Some(JobResult::Succeeded));
+}
+
+#[test]
+fn job_whose_view_panics_is_listed_with_a_placeholder() {
+    let jobs = cluster_with_faulty_service("view").cluster.jobs;
+    assert!(list_entry(&jobs, &id("bad"), Depth::RecordsOnly).message.contains("internal error"));
 }

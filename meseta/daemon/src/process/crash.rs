@@ -5,14 +5,15 @@
 #![allow(unsafe_code, reason = "handlers of fatal signals have no safe interface")]
 
 use std::backtrace::Backtrace;
+use std::collections::BTreeSet;
 use std::ffi::{CStr, c_int, c_void};
 use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Cursor, Write as _};
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use nix::libc;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, raise, sigaction};
@@ -37,6 +38,8 @@ static DESTINATIONS: OnceLock<CrashDestinations> = OnceLock::new();
 static IS_REPORTING: AtomicBool = AtomicBool::new(false);
 /// Whether a panic was reported, so that the abort that follows it needs no second report.
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+/// The places in the code whose contained panics have been logged with a backtrace.
+static TRACED_LOCATIONS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 static mut STACK: ReportStack = ReportStack([0; STACK_BYTES]);
 
 #[repr(C, align(4096))]
@@ -79,12 +82,20 @@ pub fn report_signal(signal: Signal) {
     unsafe { sigaction(signal, &action) }.expect("the signal must be one that can be handled");
 }
 
+/// Returns a backtrace only once for each location, because it is slow, and a client can repeat a panic.
+fn first_backtrace(location: String) -> String {
+    if !libactor::sync::lock(&TRACED_LOCATIONS).insert(location) {
+        return String::new();
+    }
+    format!("\n{}", shorten(&Backtrace::force_capture().to_string()))
+}
+
 fn on_panic(info: &PanicHookInfo<'_>) {
     if libactor::panics::is_contained() {
         // The process continues, so it must neither leave a crash file nor wait for the disk.
-        let backtrace = shorten(&Backtrace::force_capture().to_string());
+        let backtrace = first_backtrace(info.location().map(ToString::to_string).unwrap_or_default());
         let event = info.to_string().replace('\n', " ");
-        tracing::error!("contained panic: thread '{ThreadName}' {event:.MAX_LINE_BYTES$}\n{backtrace}");
+        tracing::error!("contained panic: thread '{ThreadName}' {event:.MAX_LINE_BYTES$}{backtrace}");
         return;
     }
     report(format_args!("thread '{}' {}", ThreadName, info.to_string().replace('\n', " ")));
@@ -277,6 +288,12 @@ mod tests {
         report_panics();
         report_faults();
         faulty_function(&std::env::var(FAULT_VARIABLE).unwrap());
+    }
+
+    #[test]
+    fn repeated_panic_gets_no_second_backtrace() {
+        assert!(!super::first_backtrace("here".to_owned()).is_empty());
+        assert!(super::first_backtrace("here".to_owned()).is_empty());
     }
 
     #[test]

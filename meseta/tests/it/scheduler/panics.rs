@@ -60,6 +60,7 @@ fn job_that_makes_the_scheduler_panic_is_set_aside_and_the_cluster_continues() {
     user.expect(&["submit", "--wait", "--", "true"], 0, "succeeded");
     user.expect(&["status", "launch"], 0, "planted panic: launch");
     assert_eq!(task_ids(&user, "web"), tasks);
+    user.expect(&["job", "rm", "end", "--wait"], 0, "");
     user.expect(&["job", "rm", "launch", "--wait"], 0, "");
     submit(json!({ "name": "launch", "type": "batch", "command": "true" }));
     user.expect(&["wait", "launch"], 0, "succeeded");

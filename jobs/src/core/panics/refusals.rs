@@ -1,0 +1,70 @@
+//! Versions that have caused a panic before they were stored. Clients repeat such submissions.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use libactor::Time;
+
+use super::SchedulerPanic;
+use crate::core::{JobVersion, Jobs, RecordChange, Refusal, Tables};
+use crate::limits::{MAX_RECENT_PANICS, PANIC_MEMORY};
+
+#[derive(Clone, Debug)]
+struct RecentPanic {
+    version: Arc<JobVersion>,
+    message: String,
+    at: Time,
+}
+
+/// The unstored versions that have caused a panic, the oldest first. A new leader starts without them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecentPanics(VecDeque<RecentPanic>);
+
+impl RecentPanics {
+    /// Refuses the version of a panic, or marks its job in freshly loaded tables. Returns the records to store before
+    /// the machine starts. The call can be repeated after a failed write.
+    pub(crate) fn record(&mut self, panic: &SchedulerPanic, stored: &mut Tables) -> Vec<RecordChange> {
+        let Some(name) = &panic.job else { return Vec::new() };
+        let mut changes = Vec::new();
+        // The stored job is at fault for a new version only if the refusal does not prevent a repetition.
+        if panic.unstored_version(stored).is_none_or(|version| self.refuse(version, panic)) {
+            changes.extend(stored.add_mark(name, panic));
+        }
+        // Each further run of a schedule would cause the same panic.
+        if let Some(parent) = name.parent() {
+            changes.extend(stored.add_mark(&parent, panic));
+        }
+        changes
+    }
+
+    /// Adds a version. Returns whether an earlier panic has added it already.
+    fn refuse(&mut self, version: &Arc<JobVersion>, panic: &SchedulerPanic) -> bool {
+        if let Some(known) = self.find(version, panic.at) {
+            return known.at != panic.at;
+        }
+        if self.0.len() >= MAX_RECENT_PANICS {
+            self.0.pop_front();
+        }
+        self.0.push_back(RecentPanic {
+            version: version.clone(),
+            message: panic.message.clone(),
+            at: panic.at,
+        });
+        false
+    }
+
+    fn find(&self, version: &JobVersion, now: Time) -> Option<&RecentPanic> {
+        self.0.iter().find(|panic| now < panic.at + PANIC_MEMORY && panic.version.spec == version.spec)
+    }
+}
+
+impl Jobs {
+    /// Rejects the repetition of a submission that has caused a panic.
+    pub(in crate::core) fn check_recent_panics(&self, version: &JobVersion) -> Result<(), Refusal> {
+        let Some(panic) = self.recent_panics.find(version, self.now) else { return Ok(()) };
+        Err(Refusal::Conflict(format!(
+            "the job '{}' was not stored, because it has caused an internal error of the scheduler: {}",
+            version.spec.name, panic.message
+        )))
+    }
+}

@@ -1,0 +1,112 @@
+//! The remaining work on a marked job: its routes, the updates of its tasks, and its end after a stop.
+
+use api::job_file::JobId;
+use protocol::TaskStatus;
+
+use crate::core::updates::{has_ended, message_of};
+use crate::core::{Alarm, Instance, JobEvent, Jobs, Output, TaskKey};
+use crate::limits::KILL_INTERVAL;
+
+impl Jobs {
+    pub(in crate::core) fn review_marked(&mut self, name: &JobId) {
+        self.report_mark(name);
+        if !self.is_active(name) && !self.is_frozen(name) && !self.waits_for_recovery(name) {
+            self.work_on(name, |jobs| jobs.abandon_lost(name));
+            self.kill_marked_tasks(name);
+            self.work_on(name, |jobs| jobs.wind_down(name));
+        }
+        self.work_on(name, |jobs| jobs.wake_disks(name));
+        self.work_on(name, |jobs| jobs.update_listing(name));
+        self.work_on(name, |jobs| jobs.wake_address_followers(name));
+        self.work_on(name, |jobs| jobs.track_shortage(name));
+        self.work_on(name, |jobs| jobs.update_catalog(name));
+        self.touch_job(name);
+        let job = &self.tables.jobs[name];
+        if job.purge && job.ended_at.is_some() {
+            self.forget(name);
+        }
+    }
+
+    fn kill_marked_tasks(&mut self, name: &JobId) {
+        for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_none_or(|at| at <= self.now))
+        {
+            let task = self.tables.tasks.edit_in_memory(&key);
+            task.kill_at = Some(self.now);
+            if self.subscription.reaches(task) {
+                task.kill_at = Some(self.now + KILL_INTERVAL);
+                self.held.extend(task.kills(None));
+            }
+        }
+        if self.tables.tasks.has_any(name) {
+            let next = self.tasks(name).filter_map(|task| task.kill_at).filter(|at| *at > self.now).min();
+            self.timers.set(Alarm::Review(name.clone()), next.unwrap_or(self.now + KILL_INTERVAL));
+        }
+    }
+
+    /// Follows the readiness of a task. Its end is applied only if the job is stopping.
+    pub(in crate::core) fn update_marked_task(
+        &mut self,
+        key: &TaskKey,
+        sidecar: Option<&str>,
+        status: &TaskStatus,
+    ) {
+        let name = &key.job;
+        self.stale.insert(name.clone());
+        self.touch_task(key);
+        self.tables.tasks.edit_in_memory(key).confirmed = true;
+        if has_ended(status.state) && self.is_frozen(name) {
+            if sidecar.is_none() {
+                self.tables.tasks.edit_in_memory(key).ready_since = None;
+            }
+        } else if let Some(sidecar) = sidecar {
+            self.work_on(name, |jobs| jobs.update_sidecar(key, sidecar, status));
+        } else if !self.tables.tasks[key].awaits_sidecars() {
+            self.update_main_container(key, status);
+        }
+    }
+
+    fn update_main_container(&mut self, key: &TaskKey, status: &TaskStatus) {
+        let name = &key.job;
+        if !has_ended(status.state) {
+            let version = self.version(name, self.tables.tasks[key].version).clone();
+            let now = self.now;
+            self.work_on(name, |jobs| {
+                jobs.tables.tasks.edit_in_memory(key).update(&version.spec, status, now)
+            });
+        } else if self.work_on(name, |jobs| jobs.defer_loss(key, status)) != Some(true) {
+            let task = self.tables.tasks.edit(key);
+            task.state = status.state;
+            task.exit_status = status.exit_status;
+            task.message = message_of(status);
+            if !task.awaits_sidecars() {
+                self.end_task(key);
+            }
+        }
+    }
+
+    /// Moves a removed task into the history, without a verdict or a retry.
+    pub(in crate::core) fn end_marked_task(&mut self, key: &TaskKey, mut task: Instance) {
+        let name = &key.job;
+        task.ended_at = Some(self.now);
+        task.ready_since = None;
+        task.token_hash = None;
+        task.revision = self.revisions.advance();
+        task.end_sidecars();
+        self.work_on(name, |jobs| jobs.archive(key, task.clone()));
+        self.work_on(name, |jobs| jobs.retire_member(key, &task));
+        // Other jobs may have waited for its volumes.
+        self.reconsider_agents();
+        self.stale.insert(name.clone());
+        let version = self.version(name, task.version).clone();
+        self.held.push(Output::Notify(JobEvent::Task(version, task)));
+    }
+
+    /// Requests the states of a job's tasks after its thaw. Agents repeat the ends that were not applied, but the master
+    /// reports a loss only once.
+    pub(in crate::core) fn reconcile_job(&mut self, name: &JobId) {
+        for key in self.tables.tasks.keys_of(name) {
+            self.tables.tasks.edit_in_memory(&key).confirmed = false;
+        }
+        self.timers.set(Alarm::Reconcile, self.now);
+    }
+}
