@@ -316,3 +316,5 @@ pub(crate) const MAX_FILE_ORDERS: usize = 16;
 pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
 /// Maximum number of such versions.
 pub(crate) const MAX_RECENT_PANICS: usize = 256;
+/// Maximum delay of the next term after the panic of a job. Each of many faulty jobs needs a term of its own.
+pub(crate) const MAX_DELAY_AFTER_JOB_PANIC: Duration = Duration::from_secs(1);

@@ -38,6 +38,11 @@ pub fn is_contained() -> bool {
     cfg!(panic = "unwind") && IS_CONTAINED.get()
 }
 
+/// Reports whether a panic is unwinding this thread. A guard can use this to detect that its work was interrupted.
+pub fn is_unwinding() -> bool {
+    std::thread::panicking()
+}
+
 /// Makes every panic outside of [`contain`] abort the process, after the present panic hook has reported it.
 pub fn abort_unless_contained() {
     let report = panic::take_hook();

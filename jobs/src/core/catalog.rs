@@ -318,9 +318,8 @@ impl Jobs {
     }
 
     pub(super) fn check_catalog(&self) {
-        assert!(
-            self.catalog.entries.keys().eq(self.tables.jobs.keys()),
-            "the catalog must have exactly the jobs"
-        );
+        let listed = self.catalog.entries.keys().filter(|name| !self.is_marked(name));
+        let stored = self.tables.jobs.keys().filter(|name| !self.is_marked(name));
+        assert!(listed.eq(stored), "the catalog must have exactly the jobs");
     }
 }

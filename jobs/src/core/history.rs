@@ -117,11 +117,10 @@ impl Jobs {
     pub(super) fn check_history_index(&self) {
         let mut indexed: Vec<JobId> = self.history_index.ended.all().cloned().collect();
         indexed.sort();
-        assert_eq!(
-            indexed,
-            self.tables.jobs.keys_where(|job| job.ended_at.is_some()),
-            "the index must have the ended jobs"
-        );
+        indexed.retain(|name| !self.is_marked(name));
+        let mut ended = self.tables.jobs.keys_where(|job| job.ended_at.is_some());
+        ended.retain(|name| !self.is_marked(name));
+        assert_eq!(indexed, ended, "the index must have the ended jobs");
     }
 
     /// Returns the most recently launched task of a job that has failed, or whose launch has.

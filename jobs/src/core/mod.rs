@@ -115,7 +115,7 @@ use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::planning::ClusterUpdate;
-use protocol::{FrameworkId, FrameworkInfo, TaskId};
+use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;
 
 pub use adjustments::Mandate;
@@ -251,6 +251,8 @@ pub struct Jobs {
     policy: AccessPolicy,
     focus: JobFocus,
     pub(crate) recent_panics: RecentPanics,
+    /// The unacknowledged ends of the tasks of marked jobs, until the thaw. Agents repeat them after a failover.
+    deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
@@ -349,6 +351,7 @@ impl Jobs {
             tables,
             focus,
             recent_panics: RecentPanics::default(),
+            deferred_ends: BTreeMap::new(),
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
@@ -563,7 +566,10 @@ impl Machine for Jobs {
                 Alarm::Inputs(name) => self.retry_inputs(name),
                 Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
-                Alarm::Reconcile => self.reconcile(),
+                Alarm::Reconcile => {
+                    self.apply_deferred_ends(out);
+                    self.reconcile();
+                }
                 Alarm::Subscribe => self.subscribe(),
                 Alarm::Sweep => self.sweep(),
             }
@@ -588,7 +594,7 @@ impl Machine for Jobs {
     fn check(&self) {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
         self.check_queue();
-        for (name, job) in self.tables.jobs.iter() {
+        for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.is_marked(name)) {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),

@@ -96,12 +96,18 @@ impl Jobs {
     }
 
     pub(super) fn check_numbers(&self) {
+        let mut listed = 0;
         let mut last = 0;
         for (number, name) in self.catalog.numbers() {
             assert!(*number > last, "{name} has the number of another job's task");
             last = self.current(name).last_number();
+            listed += usize::from(!self.is_marked(name));
         }
         let numbered = self.tables.jobs.keys().filter(|name| self.current(name).job_number != 0);
-        assert_eq!(numbered.count(), self.catalog.numbers().len(), "two jobs have the same number");
+        assert_eq!(
+            numbered.filter(|name| !self.is_marked(name)).count(),
+            listed,
+            "two jobs have the same number"
+        );
     }
 }

@@ -209,9 +209,9 @@ impl Jobs {
             && self.active_runs(name).is_empty()
         {
             self.tables.jobs.edit(name).ended_at = Some(self.now);
-            self.report_late_members(name);
+            self.work_on(name, |jobs| jobs.report_late_members(name));
             self.claims.release(name);
-            self.index_job(name);
+            self.work_on(name, |jobs| jobs.index_job(name));
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
             self.wake_dependents(name);
             self.run_ended(name);

@@ -377,8 +377,8 @@ impl Jobs {
         let team = name.team();
         let running = self.is_active(name).then(|| self.current(name).clone());
         let scaled_to = self.inherited_size(&version);
+        self.work_on(name, |jobs| jobs.unindex_job(name));
         self.replace_unreadable(name);
-        self.unindex_job(name);
         if !self.tables.jobs.contains_key(name) {
             // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
             let digits: usize = if team.is_default() { 5 } else { 12 };

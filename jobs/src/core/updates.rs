@@ -89,6 +89,7 @@ impl Jobs {
         {
             tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
         } else if let Some(key) = key.as_ref().filter(|key| self.is_marked(&key.job)) {
+            has_new_digests = self.work_on(&key.job, |jobs| jobs.record_digests(key, &status)) == Some(true);
             self.update_marked_task(key, sidecar, &status);
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
@@ -198,7 +199,7 @@ impl Jobs {
     }
 
     /// Records that the volumes of a running task may have data.
-    fn note_used_volumes(&mut self, key: &TaskKey) {
+    pub(super) fn note_used_volumes(&mut self, key: &TaskKey) {
         let task = &self.tables.tasks[key];
         let named = named_keys(&self.version(&key.job, task.version).spec);
         for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::server::{JobsServer, ServerInput};
 use crate::core::{JobFocus, Output, RecentPanics, RecordChange, SchedulerPanic, Tables};
-use crate::limits::MAX_MESSAGE_CHARS;
+use crate::limits::{MAX_DELAY_AFTER_JOB_PANIC, MAX_MESSAGE_CHARS};
 
 /// For tests: a variable of the scheduler's process. Its value is the name of a variable with which jobs request a panic.
 const PLANTED_PANIC: &str = "MESETA_PLANTED_PANIC";
@@ -64,7 +64,8 @@ impl TermSupervisor {
         if panic.at.since(self.last_panic_at) >= self.delay + backoff.reset_after {
             self.delay = Duration::ZERO;
         }
-        self.delay = (2 * self.delay).clamp(backoff.min, backoff.max);
+        let max = if panic.job.is_some() { MAX_DELAY_AFTER_JOB_PANIC } else { backoff.max };
+        self.delay = (2 * self.delay).clamp(backoff.min, max);
         self.last_panic_at = panic.at;
         self.unmarked = Some(panic);
         self.delay

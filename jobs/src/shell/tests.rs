@@ -182,6 +182,19 @@ fn panics_without_a_job_delay_the_next_term_more_and_more() {
 }
 
 #[test]
+fn panics_of_jobs_delay_the_next_term_by_at_most_a_second() {
+    let mut supervisor = TermSupervisor::default();
+    let panic = SchedulerPanic {
+        message: String::new(),
+        at: Time::default(),
+        job: Some("sim".into()),
+        version: None,
+    };
+    let longest = (0..20).map(|_| supervisor.record(panic.clone())).max();
+    assert_eq!(longest, Some(Duration::from_secs(1)));
+}
+
+#[test]
 fn panic_while_a_request_reads_a_job_does_not_end_the_term() {
     let fixture = Fixture::new();
     let (on_panic, mut panicked) = tokio::sync::oneshot::channel();

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use api::job_file::JobId;
-use libactor::panics::contain;
+use libactor::panics::{contain, is_unwinding};
 use libactor::sync::lock;
 
 use crate::core::Jobs;
@@ -35,7 +35,7 @@ pub(crate) struct FocusGuard {
 
 impl Drop for FocusGuard {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if is_unwinding() {
             lock(&self.interrupted).get_or_insert_with(|| self.job.clone());
         }
     }
@@ -45,6 +45,7 @@ impl Drop for FocusGuard {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PanicSite {
     Load,
+    Book,
     Review,
     Launch,
     End,
@@ -56,6 +57,7 @@ impl PanicSite {
     fn name(self) -> &'static str {
         match self {
             Self::Load => "load",
+            Self::Book => "book",
             Self::Review => "review",
             Self::Launch => "launch",
             Self::End => "end",
@@ -83,7 +85,14 @@ impl Jobs {
             return Some(step(self));
         }
         let result = contain(|| step(self));
-        self.focus.take_interrupted();
+        // The step may have changed another job halfway, which must not be stored.
+        if let Some(other) = self.focus.take_interrupted()
+            && !self.is_marked(&other)
+            && let Err(panic) = &result
+        {
+            let _focus = self.focus_on(&other);
+            std::panic::resume_unwind(Box::new(panic.message.clone()));
+        }
         result.ok()
     }
 

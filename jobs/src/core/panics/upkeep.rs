@@ -1,7 +1,7 @@
 //! The remaining work on a marked job: its routes, the updates of its tasks, and its end after a stop.
 
 use api::job_file::JobId;
-use protocol::TaskStatus;
+use protocol::{TaskState, TaskStatus};
 
 use crate::core::updates::{has_ended, message_of};
 use crate::core::{Alarm, Instance, JobEvent, Jobs, Output, TaskKey};
@@ -54,7 +54,12 @@ impl Jobs {
         self.stale.insert(name.clone());
         self.touch_task(key);
         self.tables.tasks.edit_in_memory(key).confirmed = true;
+        self.work_on(name, |jobs| jobs.tables.tasks.edit_in_memory(key).note_end(status));
         if has_ended(status.state) && self.is_frozen(name) {
+            if status.uuid.is_some() {
+                let ends = self.deferred_ends.entry(name.clone()).or_default();
+                ends.insert(status.task_id.clone(), status.clone());
+            }
             if sidecar.is_none() {
                 self.tables.tasks.edit_in_memory(key).ready_since = None;
             }
@@ -73,6 +78,9 @@ impl Jobs {
             self.work_on(name, |jobs| {
                 jobs.tables.tasks.edit_in_memory(key).update(&version.spec, status, now)
             });
+            if status.state == TaskState::Running {
+                self.work_on(name, |jobs| jobs.note_used_volumes(key));
+            }
         } else if self.work_on(name, |jobs| jobs.defer_loss(key, status)) != Some(true) {
             let task = self.tables.tasks.edit(key);
             task.state = status.state;
@@ -99,6 +107,19 @@ impl Jobs {
         self.stale.insert(name.clone());
         let version = self.version(name, task.version).clone();
         self.held.push(Output::Notify(JobEvent::Task(version, task)));
+    }
+
+    /// Applies the deferred ends of thawed jobs. Their agents may not repeat them for ten minutes.
+    pub(in crate::core) fn apply_deferred_ends(&mut self, out: &mut Vec<Output>) {
+        for (name, ends) in std::mem::take(&mut self.deferred_ends) {
+            if self.is_frozen(&name) {
+                self.deferred_ends.insert(name, ends);
+                continue;
+            }
+            for status in ends.into_values() {
+                self.status_update(status, out);
+            }
+        }
     }
 
     /// Requests the states of a job's tasks after its thaw. Agents repeat the ends that were not applied, but the master

@@ -13,7 +13,7 @@ use super::load::Load;
 use super::placement::Placer;
 use super::standing::Standing;
 use super::{NEVER, UNKNOWN};
-use crate::core::{JobVersion, Jobs, TaskKey};
+use crate::core::{JobVersion, Jobs, PanicSite, TaskKey};
 use crate::launch::{port_resources, sizes};
 use crate::limits::MAX_PREEMPTION_GRACE;
 
@@ -163,6 +163,15 @@ impl Jobs {
     /// Books an active task, in place of its previous booking.
     pub(in crate::core) fn book_task(&mut self, key: &TaskKey) {
         let _focus = self.focus_on(&key.job);
+        if self.is_marked(&key.job) {
+            // Other jobs find the task through its booking, so it needs one even if the rest of this step panics.
+            let task = &self.tables.tasks[key];
+            let version = self.version(&key.job, task.version);
+            let holder = BookingKey::Task(key.clone());
+            let plain = self.new_booking(holder, version, &task.agent_id, self.resources_of(key));
+            self.book(plain);
+        }
+        self.panic_if_planted(&key.job, PanicSite::Book);
         let task = &self.tables.tasks[key];
         let version = self.version(&key.job, task.version);
         let holder = BookingKey::Task(key.clone());
@@ -256,7 +265,10 @@ impl Jobs {
     }
 
     pub(super) fn bookings_of(&self, name: &JobId) -> impl Iterator<Item = &Arc<Booking>> + use<'_> {
-        self.tables.tasks.of(name).map(|(key, _)| &self.queue.bookings[&BookingKey::Task(key.clone())])
+        self.tables
+            .tasks
+            .of(name)
+            .filter_map(|(key, _)| self.queue.bookings.get(&BookingKey::Task(key.clone())))
     }
 
     /// Returns the active tasks on an agent, which need not be registered.

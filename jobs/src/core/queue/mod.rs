@@ -296,10 +296,11 @@ impl Jobs {
         queue.fleet.check();
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
-        let booked = queue.bookings.keys().filter(|key| matches!(key, BookingKey::Task(_)));
-        assert!(
-            booked.cloned().eq(self.tables.tasks.keys().cloned().map(BookingKey::Task)),
-            "each task must be booked"
-        );
+        let booked = queue
+            .bookings
+            .keys()
+            .filter(|key| matches!(key, BookingKey::Task(task) if !self.is_marked(&task.job)));
+        let tasks = self.tables.tasks.keys().filter(|key| !self.is_marked(&key.job));
+        assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
     }
 }

@@ -293,7 +293,6 @@ impl Jobs {
     /// Keeps agents and parts of limits for a job that cannot start, if it is one of the first such jobs, and preempts
     /// tasks for it. Returns whether the job's own limits would let it start now.
     fn plan_start(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) -> bool {
-        let _focus = self.focus_on(demand.name());
         let name = demand.name();
         let allowances = self.allowances(&demand.group);
         let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();

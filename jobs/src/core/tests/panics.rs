@@ -172,6 +172,48 @@ fn job_whose_loading_panics_retains_its_description_and_gets_no_second_copy() {
 }
 
 #[test]
+fn end_during_the_freeze_is_recorded_and_applied_at_the_thaw() {
+    let mut cluster = cluster_with_faulty_service("review").cluster;
+    let (task_id, _) = cluster.running.pop_first().unwrap();
+    let mut end = protocol::TaskStatus::new(task_id.clone(), TaskState::Failed, protocol::Source::Executor);
+    end.uuid = Some(protocol::Uuid([1; 16]));
+    cluster.notify(Callback::Update(end));
+    cluster.run(1);
+    assert!(cluster.jobs.tasks(&id("bad")).any(|task| task.final_report.is_some()));
+    cluster.submit("bad", "service", "command='fixed'", 5);
+    assert!(cluster.jobs.tasks(&id("bad")).all(|task| task.id != task_id));
+}
+
+#[test]
+fn task_whose_booking_panics_is_still_found_on_its_agent() {
+    let cluster = cluster_with_faulty_service("book").cluster;
+    assert!(cluster.jobs.is_marked(&id("bad")));
+    let agent_id = cluster.agents.keys().next().unwrap();
+    assert_eq!(cluster.jobs.tasks_on(agent_id).count(), 1);
+}
+
+#[test]
+fn step_of_a_marked_job_does_not_hide_the_panic_of_another_job() {
+    let mut cluster = cluster_with_faulty_service("review").cluster;
+    let result = contain(|| {
+        cluster.jobs.work_on(&id("bad"), |jobs| {
+            let _focus = jobs.focus_on(&id("missing"));
+            jobs.current(&id("missing")).number
+        })
+    });
+    let panic = cluster.jobs.describe_panic(&result.unwrap_err(), cluster.now);
+    assert_eq!(panic.job, Some(id("missing")));
+}
+
+#[test]
+fn removal_of_a_mark_is_published() {
+    let mut cluster = cluster_with_faulty_service("review").cluster;
+    cluster.submit("bad", "service", "command='fixed'", 5);
+    let events = cluster.jobs.tables().events.values();
+    assert_eq!(events.filter(|event| event.message.contains("no longer set aside")).count(), 1);
+}
+
+#[test]
 fn mark_is_published_once() {
     let mut supervised = cluster_with_faulty_service("review");
     supervised.restart(None);

@@ -89,9 +89,9 @@ fn can_happen(event: EventKind, spec: &JobSpec) -> bool {
             job != JobKind::Service || spec.restart.on == super::RestartCondition::Failure
         }
         EventKind::Failed => job != JobKind::Service || spec.restart.attempts.is_some(),
-        EventKind::Ready | EventKind::Degraded | EventKind::Recovered | EventKind::UpdateFailed => {
-            job == JobKind::Service
-        }
+        // A job of any type can be set aside.
+        EventKind::Degraded | EventKind::Recovered => true,
+        EventKind::Ready | EventKind::UpdateFailed => job == JobKind::Service,
         EventKind::RunMissed => job == JobKind::Scheduled,
         EventKind::Quarantined | EventKind::AgentLost | EventKind::Undelivered => false,
     }
