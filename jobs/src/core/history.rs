@@ -83,7 +83,7 @@ impl Instance {
 impl Jobs {
     pub(super) fn index_history(&mut self) {
         for name in self.tables.jobs.keys_where(|_| true) {
-            self.index_job(&name);
+            self.work_on(&name, |jobs| jobs.index_job(&name));
         }
     }
 
@@ -117,11 +117,10 @@ impl Jobs {
     pub(super) fn check_history_index(&self) {
         let mut indexed: Vec<JobId> = self.history_index.ended.all().cloned().collect();
         indexed.sort();
-        assert_eq!(
-            indexed,
-            self.tables.jobs.keys_where(|job| job.ended_at.is_some()),
-            "the index must have the ended jobs"
-        );
+        indexed.retain(|name| !self.is_marked(name));
+        let mut ended = self.tables.jobs.keys_where(|job| job.ended_at.is_some());
+        ended.retain(|name| !self.is_marked(name));
+        assert_eq!(indexed, ended, "the index must have the ended jobs");
     }
 
     /// Returns the most recently launched task of a job that has failed, or whose launch has.
@@ -168,8 +167,8 @@ impl Jobs {
         for run in self.runs(name) {
             self.forget(&run);
         }
+        self.work_on(name, |jobs| jobs.unindex_job(name));
         self.discard_unreadable(name);
-        self.unindex_job(name);
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);

@@ -115,7 +115,7 @@ use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::planning::ClusterUpdate;
-use protocol::{FrameworkId, FrameworkInfo, TaskId};
+use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;
 
 pub use adjustments::Mandate;
@@ -251,6 +251,8 @@ pub struct Jobs {
     policy: AccessPolicy,
     focus: JobFocus,
     pub(crate) recent_panics: RecentPanics,
+    /// The unacknowledged ends of the tasks of marked jobs, until the thaw. Agents repeat them after a failover.
+    deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
@@ -349,6 +351,7 @@ impl Jobs {
             tables,
             focus,
             recent_panics: RecentPanics::default(),
+            deferred_ends: BTreeMap::new(),
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
@@ -387,8 +390,7 @@ impl Jobs {
     /// Builds the indexes, the queue and the alarms.
     fn derive_from_records(&mut self) {
         for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            let _focus = self.focus_on(&name);
-            self.update_claims(&name);
+            self.work_on(&name, |jobs| jobs.update_claims(&name));
         }
         self.finish_disk_releases();
         self.index_events();
@@ -399,14 +401,12 @@ impl Jobs {
         self.rebuild_queue();
         self.extend_deadlines();
         for name in self.tables.jobs.keys_where(JobRecord::is_active) {
-            let _focus = self.focus_on(&name);
-            self.grant_lease(&name);
-            self.start_autoscaler(&name);
+            self.work_on(&name, |jobs| jobs.grant_lease(&name));
+            self.work_on(&name, |jobs| jobs.start_autoscaler(&name));
         }
         for name in self.stale.clone() {
-            let _focus = self.focus_on(&name);
-            self.panic_if_planted(&name, PanicSite::Load);
-            self.update_catalog(&name);
+            self.work_on(&name, |jobs| jobs.panic_if_planted(&name, PanicSite::Load));
+            self.work_on(&name, |jobs| jobs.update_catalog(&name));
         }
         for id in self.tables.quarantines.keys_where(|_| true) {
             self.apply_quarantine(&id);
@@ -419,6 +419,7 @@ impl Jobs {
         self.read_clock(now);
         self.expire_forecast();
         self.is_due = true;
+        // A request that has panicked has not reset these fields.
         self.grants_exception = false;
         self.leaving.clear();
         self.serves_admin = false;
@@ -551,8 +552,12 @@ impl Machine for Jobs {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
                 }
-                Alarm::Shortage(name) => self.track_shortage(&name),
-                Alarm::Autoscale(name) => self.autoscale(&name),
+                Alarm::Shortage(name) => {
+                    self.work_on(&name, |jobs| jobs.track_shortage(&name));
+                }
+                Alarm::Autoscale(name) => {
+                    self.work_on(&name, |jobs| jobs.autoscale(&name));
+                }
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
@@ -561,7 +566,10 @@ impl Machine for Jobs {
                 Alarm::Inputs(name) => self.retry_inputs(name),
                 Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
-                Alarm::Reconcile => self.reconcile(),
+                Alarm::Reconcile => {
+                    self.apply_deferred_ends(out);
+                    self.reconcile();
+                }
                 Alarm::Subscribe => self.subscribe(),
                 Alarm::Sweep => self.sweep(),
             }
@@ -586,7 +594,7 @@ impl Machine for Jobs {
     fn check(&self) {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
         self.check_queue();
-        for (name, job) in self.tables.jobs.iter() {
+        for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.is_marked(name)) {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),

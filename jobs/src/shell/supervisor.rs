@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::server::{JobsServer, ServerInput};
 use crate::core::{JobFocus, Output, RecentPanics, RecordChange, SchedulerPanic, Tables};
-use crate::limits::MAX_MESSAGE_CHARS;
+use crate::limits::{MAX_DELAY_AFTER_JOB_PANIC, MAX_MESSAGE_CHARS};
 
 /// For tests: a variable of the scheduler's process. Its value is the name of a variable with which jobs request a panic.
 const PLANTED_PANIC: &str = "MESETA_PLANTED_PANIC";
@@ -57,13 +57,15 @@ impl TermSupervisor {
         Self { focus: JobFocus::new(variable), ..Self::default() }
     }
 
-    /// Records a panic, and returns the delay of the next term. The delay doubles until a job is set aside.
+    /// Records a panic, and returns the delay of the next term. A mark does not reset the delay, because a fault in
+    /// shared state would mark one job after another at full speed.
     pub(super) fn record(&mut self, panic: SchedulerPanic) -> Duration {
         let backoff = Backoff::default();
         if panic.at.since(self.last_panic_at) >= self.delay + backoff.reset_after {
             self.delay = Duration::ZERO;
         }
-        self.delay = (2 * self.delay).clamp(backoff.min, backoff.max);
+        let max = if panic.job.is_some() { MAX_DELAY_AFTER_JOB_PANIC } else { backoff.max };
+        self.delay = (2 * self.delay).clamp(backoff.min, max);
         self.last_panic_at = panic.at;
         self.unmarked = Some(panic);
         self.delay
@@ -72,12 +74,7 @@ impl TermSupervisor {
     /// Marks the job of the last panic in freshly loaded tables, and returns the records to store.
     pub(super) fn mark_job(&mut self, tables: &mut Tables) -> Vec<RecordChange> {
         let Some(panic) = &self.unmarked else { return Vec::new() };
-        self.recent.record(panic, tables);
-        let marks = tables.mark_job(panic);
-        if !marks.is_empty() {
-            self.delay = Duration::ZERO;
-        }
-        marks
+        self.recent.record(panic, tables)
     }
 
     /// Records that the result of [`Self::mark_job`] is durable.

@@ -272,7 +272,7 @@ impl Jobs {
         }
         self.clear_rates();
         for key in self.tables.tasks.keys_where(|_| true) {
-            self.book_task(&key);
+            self.work_on(&key.job, |jobs| jobs.book_task(&key));
         }
         self.stale.extend(self.queue.demands.keys().cloned());
         self.queue.forecast.take();
@@ -296,10 +296,11 @@ impl Jobs {
         queue.fleet.check();
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
-        let booked = queue.bookings.keys().filter(|key| matches!(key, BookingKey::Task(_)));
-        assert!(
-            booked.cloned().eq(self.tables.tasks.keys().cloned().map(BookingKey::Task)),
-            "each task must be booked"
-        );
+        let booked = queue
+            .bookings
+            .keys()
+            .filter(|key| matches!(key, BookingKey::Task(task) if !self.is_marked(&task.job)));
+        let tasks = self.tables.tasks.keys().filter(|key| !self.is_marked(&key.job));
+        assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
     }
 }
