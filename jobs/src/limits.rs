@@ -318,3 +318,5 @@ pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
 pub(crate) const MAX_SUBMITTER_PANICS: usize = 3;
 /// Maximum number of panics that count against all submitters together.
 pub(crate) const MAX_RECENT_PANICS: usize = 256;
+/// Bytes of compiled patterns that count as one stored byte of their team.
+pub(crate) const PATTERN_BYTES_PER_STORED_BYTE: u64 = 16;

@@ -16,9 +16,10 @@ use super::adjustments::{LimitDelivery, Mandate};
 use super::elements::ElementNotes;
 use super::events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 use super::queue::{ShareKey, ShareRecord};
-use super::table::Table;
+use super::table::{ChargedRecord, Table};
 use super::unreadable::UnreadableJobs;
 use super::{ImageDigests, Quarantine, TaskKey, VersionKey, VolumeKey};
+use crate::limits::PATTERN_BYTES_PER_STORED_BYTE;
 
 /// Omits a field from the stored form. Each master has several copies of that form in memory.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -178,6 +179,33 @@ tables! {
     addresses: VirtualAddress(JobId => std::net::Ipv4Addr),
     /// The jobs that have made the scheduler panic.
     panics: Panic(JobId => super::PanicMark),
+}
+
+impl ChargedRecord for LoggedEvent {}
+impl ChargedRecord for ReceiverRecord {}
+impl ChargedRecord for FrameworkRecord {}
+impl ChargedRecord for api::jobs::SubmitterEnvironment {}
+impl ChargedRecord for JobRecord {}
+impl ChargedRecord for VolumeClaim {}
+impl ChargedRecord for Instance {}
+impl ChargedRecord for Deployment {}
+impl ChargedRecord for AppGroup {}
+impl ChargedRecord for Shortage {}
+impl ChargedRecord for Quarantine {}
+impl ChargedRecord for ShareRecord {}
+impl ChargedRecord for protocol::recovery::RecoveryHold {}
+impl ChargedRecord for super::DiskClaim {}
+impl ChargedRecord for super::NumberCounter {}
+impl ChargedRecord for super::SubnetLease {}
+impl ChargedRecord for std::net::Ipv4Addr {}
+impl ChargedRecord for super::PanicMark {}
+
+impl ChargedRecord for JobVersion {
+    fn memory_charge(&self) -> u64 {
+        let constraints = self.spec.constraints.iter().chain(&self.spec.prefer);
+        let bytes: usize = constraints.map(|constraint| constraint.pattern_bytes()).sum();
+        bytes as u64 / PATTERN_BYTES_PER_STORED_BYTE
+    }
 }
 
 /// A framework of the scheduler.

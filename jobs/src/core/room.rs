@@ -7,7 +7,7 @@ use libactor::Time;
 use protocol::TeamName;
 
 use super::submissions::is_scaling;
-use super::table::record_bytes;
+use super::table::{ChargedRecord, record_bytes};
 use super::{AppGroup, Instance, JobRecord, JobVersion, Jobs, Refusal, TaskKey, VersionKey};
 use crate::limits::{
     ADMIN_RESERVE_BYTES, CROWDED_BYTES, GANG_HOST_BYTES, HISTORY_BYTES, MAX_GANG_BYTES, MAX_JOBS,
@@ -82,6 +82,7 @@ impl Jobs {
         for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
             let name = &version.spec.name;
             growth.added_bytes += record_bytes(&VersionKey::new(name, version.number), version);
+            growth.added_bytes += version.memory_charge();
             if let Some(job) = self.tables.jobs.get(name).filter(|job| job.ended_at.is_none()) {
                 growth.replaced_bytes += self.tables.versions.bytes_of(&VersionKey::new(name, job.version));
             } else {

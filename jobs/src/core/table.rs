@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Deref;
+use std::sync::Arc;
 
 use api::job_file::JobId;
 use protocol::TeamName;
@@ -16,6 +17,20 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 pub(super) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
     let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
     (key.to_string().len() + json.len()) as u64 + RECORD_OVERHEAD_BYTES
+}
+
+/// A record whose size counts towards the limit of its team.
+pub trait ChargedRecord: Serialize {
+    /// Returns the further charge for memory that is out of proportion to the stored form, in stored bytes.
+    fn memory_charge(&self) -> u64 {
+        0
+    }
+}
+
+impl<T: ChargedRecord> ChargedRecord for Arc<T> {
+    fn memory_charge(&self) -> u64 {
+        T::memory_charge(self)
+    }
 }
 
 /// The records of one team in a table.
@@ -62,7 +77,7 @@ impl<V> Table<JobId, V> {
     }
 }
 
-impl<K: JobKey, V: Serialize> Table<K, V> {
+impl<K: JobKey, V: ChargedRecord> Table<K, V> {
     /// Returns the records of a job in ascending order.
     pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
         self.entries.range(K::all_of(job))
@@ -88,7 +103,7 @@ impl<K: JobKey, V: Serialize> Table<K, V> {
     }
 }
 
-impl<K: RecordKey, V: Serialize> Table<K, V> {
+impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
     /// Returns the teams that have a record.
     pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
         self.teams.keys()
@@ -118,7 +133,7 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
         let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
         own.bytes -= own.sizes.remove(key).unwrap_or(0);
         if let Some(record) = self.entries.get(key) {
-            let size = record_bytes(key, record);
+            let size = record_bytes(key, record) + record.memory_charge();
             own.bytes += size;
             own.sizes.insert(key.clone(), size);
         } else if own.sizes.is_empty() {

@@ -1,10 +1,13 @@
 //! Requests and responses for whole applications. As for jobs, `NAME@TEAM` selects a team.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::de::{self, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
+use super::{ApplicationError, MAX_APPLICATION_JOBS};
 use crate::job_file::{JobId, JobSpec};
 use crate::jobs::{JobPlan, JobSummary};
 
@@ -24,7 +27,7 @@ pub struct UpRequest {
     /// The name of the application, such as `shop` or `shop@web`.
     pub name: JobId,
     /// The job files, with whole names such as `shop/db`.
-    #[serde(serialize_with = "serialize_jobs")]
+    #[serde(serialize_with = "serialize_jobs", deserialize_with = "deserialize_jobs")]
     #[schema(value_type = Vec<Object>)]
     pub jobs: Vec<JobSpec>,
     /// The Unix account for the jobs that name none, as in the submission of one job.
@@ -33,6 +36,32 @@ pub struct UpRequest {
     /// The secrets that the client stores for the application. They are not reported as missing.
     #[serde(default)]
     pub own_secrets: BTreeSet<String>,
+}
+
+/// Stops at the first job above the limit, because a job needs far more memory than its text.
+fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobSpec>, D::Error> {
+    struct JobListVisitor;
+
+    impl<'de> Visitor<'de> for JobListVisitor {
+        type Value = Vec<JobSpec>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("a list of jobs")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+            let mut jobs = Vec::new();
+            while let Some(job) = list.next_element()? {
+                if jobs.len() == MAX_APPLICATION_JOBS {
+                    return Err(de::Error::custom(ApplicationError::Size));
+                }
+                jobs.push(job);
+            }
+            Ok(jobs)
+        }
+    }
+
+    deserializer.deserialize_seq(JobListVisitor)
 }
 
 fn serialize_jobs<S: Serializer>(jobs: &[JobSpec], serializer: S) -> Result<S::Ok, S::Error> {

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use protocol::{AgentInfo, AttributeValue, Scalar};
 use regex_automata::meta::Regex;
+use regex_automata::nfa::thompson::WhichCaptures;
 use regex_automata::util::syntax;
 use serde::{Deserialize, Deserializer, de};
 
-use super::limits::MAX_LIST_ITEMS;
+use super::limits::{
+    MAX_LIST_ITEMS, MAX_PATTERN_MEMORY_BYTES, PATTERN_CACHE_BYTES, PATTERN_CACHE_BYTES_PER_BYTE,
+};
 use super::{Notation, ValueError, WordCondition, Written, attribute_words};
 
 /// Maximum size of a compiled regular expression, in bytes.
@@ -25,7 +28,20 @@ pub(super) fn read_list<'de, D: Deserializer<'de>>(
             "a job can have {MAX_LIST_ITEMS} constraints of {MAX_CONSTRAINT_BYTES} bytes"
         )));
     }
-    texts.iter().map(|text| text.parse().map_err(de::Error::custom)).collect()
+    let mut constraints = Vec::new();
+    let mut bytes = 0;
+    for text in &texts {
+        let constraint: Written<Constraint> = text.parse().map_err(de::Error::custom)?;
+        bytes += constraint.pattern_bytes();
+        if bytes > MAX_PATTERN_MEMORY_BYTES {
+            return Err(de::Error::custom(format!(
+                "the patterns of LIKE and UNLIKE need more than {MAX_PATTERN_MEMORY_BYTES} bytes of memory; use \
+                 fewer patterns, or fewer repetitions in them"
+            )));
+        }
+        constraints.push(constraint);
+    }
+    Ok(constraints)
 }
 
 /// A constraint of the form `FIELD OPERATOR [VALUE]`, such as `hostname UNIQUE` or `rack LIKE r[12]`.
@@ -63,16 +79,27 @@ pub enum Rule {
 pub struct Pattern {
     source: String,
     regex: Arc<Regex>,
+    /// Estimated memory of the expression and of its searches.
+    bytes: usize,
 }
 
 impl Pattern {
     fn compile(source: &str) -> Result<Self, ValueError> {
+        let cache_bytes = PATTERN_CACHE_BYTES + PATTERN_CACHE_BYTES_PER_BYTE * source.len();
+        let config = Regex::config()
+            .nfa_size_limit(Some(MAX_REGEX_BYTES))
+            .hybrid_cache_capacity(cache_bytes)
+            // Each capturing group would need memory in each state of a search.
+            .which_captures(WhichCaptures::Implicit)
+            .utf8_empty(false);
         let regex = Regex::builder()
-            .configure(Regex::config().nfa_size_limit(Some(MAX_REGEX_BYTES)).utf8_empty(false))
+            .configure(config)
             .syntax(syntax::Config::new().unicode(false).utf8(false))
             .build(&format!("^(?:{source})$"))
             .map_err(|_| ValueError::Pattern(source.to_owned()))?;
-        Ok(Self { source: source.to_owned(), regex: regex.into() })
+        // Besides the cache, a search retains tables of about the size of the expression.
+        let bytes = 2 * regex.memory_usage() + cache_bytes;
+        Ok(Self { source: source.to_owned(), regex: regex.into(), bytes })
     }
 }
 
@@ -83,6 +110,11 @@ impl PartialEq for Pattern {
 }
 
 impl Constraint {
+    /// Estimates the memory of the compiled pattern, in bytes. It can be thousands of times larger than its text.
+    pub fn pattern_bytes(&self) -> usize {
+        if let Rule::Like(pattern) | Rule::Unlike(pattern) = &self.rule { pattern.bytes } else { 0 }
+    }
+
     /// Returns the value that an agent has for the field.
     pub fn value(&self, agent: &AgentInfo) -> Option<String> {
         match self.field.as_str() {

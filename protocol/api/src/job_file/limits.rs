@@ -53,3 +53,9 @@ pub const MAX_PROBLEMS: usize = 10;
 pub const MAX_INSPECTED_FIELDS: usize = 1000;
 /// Maximum length of the message about a mistake, in characters. Messages quote the file.
 pub const MAX_MESSAGE_CHARS: usize = 500;
+/// Maximum memory of the compiled patterns in the constraints of a job, and in its preferences, in bytes.
+pub const MAX_PATTERN_MEMORY_BYTES: usize = 2 << 20;
+/// Size of the cache for the searches of the shortest pattern, in bytes.
+pub const PATTERN_CACHE_BYTES: usize = 8 << 10;
+/// Further size of that cache for each byte of the pattern, in bytes.
+pub const PATTERN_CACHE_BYTES_PER_BYTE: usize = 256;

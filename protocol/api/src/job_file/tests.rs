@@ -268,3 +268,14 @@ fn stored_array_of_gangs_has_a_field_that_older_releases_reject() {
     assert!(stored.get("queue").is_some(), "{stored}");
     assert_eq!(JobSpec::parse(&stored.to_string()), Ok(spec));
 }
+
+#[test]
+fn request_compiles_a_limited_amount_of_patterns() {
+    let read = |text: &str| serde_json::from_value::<JobSpec>(json!({ "constraints": vec![text; 64] }));
+    read("rack LIKE r[1-4]").unwrap();
+    let error = read("a LIKE (.{300})-and-a-longer-text").unwrap_err().to_string();
+    assert!(error.contains("use fewer patterns"), "{error}");
+    let request = json!({ "name": "a", "jobs": vec![json!({}); 101] });
+    let error = serde_json::from_value::<crate::application::UpRequest>(request).unwrap_err().to_string();
+    assert!(error.contains("1 to 100 jobs"), "{error}");
+}
