@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::variables::{OPENING, VariableExpander, VariableProblem, default_of, scalar_text};
 use super::{Application, ApplicationError, MAX_APPLICATION_JOBS, SecretOrigin};
 use crate::job_file::diagnose::{malformed_part, problem_at, read_alone, syntax_problem};
+use crate::job_file::nesting::from_toml;
 use crate::job_file::outline::PathStep::{self, Field};
 use crate::job_file::{JobFileError, JobSpec};
 
@@ -29,7 +30,7 @@ pub struct ApplicationText {
 impl ApplicationText {
     /// Reports whether the text has a table of jobs, even if it has a syntax error.
     pub fn has_jobs(&self) -> bool {
-        match toml::from_str::<BTreeMap<String, IgnoredAny>>(&self.text) {
+        match from_toml::<BTreeMap<String, IgnoredAny>>(&self.text) {
             Ok(fields) => fields.contains_key("jobs"),
             Err(_) => self.text.lines().any(|line| line.starts_with("[jobs")),
         }
@@ -50,7 +51,7 @@ impl ApplicationText {
     }
 
     fn document(&self) -> Result<Value, ApplicationError> {
-        toml::from_str(&self.text).map_err(|error: toml::de::Error| {
+        from_toml(&self.text).map_err(|error: toml::de::Error| {
             self.fault(JobFileError {
                 problems: vec![syntax_problem(&self.text, error.message(), error.span())],
             })

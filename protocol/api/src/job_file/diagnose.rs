@@ -8,6 +8,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 use super::limits::{MAX_INSPECTED_FIELDS, MAX_PROBLEMS};
+use super::nesting::from_toml;
 use super::outline::{FileOutline, PathStep, is_json};
 use super::shape::FieldShape;
 use super::{FileProblem, JobFileError, JobSpec, SpecError, habits};
@@ -15,7 +16,7 @@ use super::{FileProblem, JobFileError, JobSpec, SpecError, habits};
 /// Explains a text that the parser has rejected with this message at these bytes.
 pub(super) fn malformed(text: &str, message: &str, span: Option<Range<usize>>) -> JobFileError {
     let document: Option<Value> =
-        if is_json(text) { serde_json::from_str(text).ok() } else { toml::from_str(text).ok() };
+        if is_json(text) { serde_json::from_str(text).ok() } else { from_toml(text).ok() };
     let mut problems = match document {
         Some(document) => find_problems(text, &[], &document),
         None => habits::foreign_format(text).into_iter().collect(),

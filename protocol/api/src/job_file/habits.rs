@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::FileProblem;
 use super::limits::MAX_NAME_BYTES;
+use super::nesting::from_toml;
 use super::shape::FieldShape;
 
 /// Fields of other tools, and their counterpart in a job file.
@@ -263,7 +264,7 @@ pub(super) fn foreign_format(text: &str) -> Option<FileProblem> {
 
 /// Repairs a line that has the colon of YAML, or a string without quotes.
 pub(super) fn syntax_remedy(line: &str) -> Option<String> {
-    let is_toml = |line: &str| line.parse::<toml::Table>().is_ok();
+    let is_toml = |line: &str| from_toml::<toml::Table>(line).is_ok();
     let (name, value) = line.split(" #").next()?.split_once(['=', ':']).filter(|_| !is_toml(line))?;
     let value = value.trim();
     let is_bare = !value.is_empty() && !value.starts_with(['"', '\'', '[', '{']);

@@ -59,3 +59,5 @@ pub const MAX_PATTERN_MEMORY_BYTES: usize = 2 << 20;
 pub const PATTERN_CACHE_BYTES: usize = 8 << 10;
 /// Further size of that cache for each byte of the pattern, in bytes.
 pub const PATTERN_CACHE_BYTES_PER_BYTE: usize = 256;
+/// Maximum number of nested brackets in TOML, and of dots in a key.
+pub const MAX_TOML_NESTING: usize = 10;

@@ -27,6 +27,7 @@ mod lifecycle;
 pub mod limits;
 mod mesos_agents;
 mod mounts;
+pub(crate) mod nesting;
 pub(crate) mod outline;
 mod parse;
 mod policies;

@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use super::diagnose::malformed;
+use super::nesting::from_toml;
 use super::outline::is_json;
 use super::{JobFileError, JobSpec};
 
@@ -30,7 +31,7 @@ impl JobSpec {
         if is_json(text) {
             serde_json::from_str(text).map_err(|error| json_error(text, &error))
         } else {
-            toml::from_str(text).map_err(|error| malformed(text, error.message(), error.span()))
+            from_toml(text).map_err(|error| malformed(text, error.message(), error.span()))
         }
     }
 

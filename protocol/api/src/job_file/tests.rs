@@ -279,3 +279,17 @@ fn request_compiles_a_limited_amount_of_patterns() {
     let error = serde_json::from_value::<crate::application::UpRequest>(request).unwrap_err().to_string();
     assert!(error.contains("1 to 100 jobs"), "{error}");
 }
+
+#[test]
+fn deeply_nested_toml_is_rejected_before_it_is_parsed() {
+    let nested = |depth: usize| {
+        let level = format!("{{{}a=", "a.".repeat(depth - 1));
+        format!("{}1{}", level.repeat(depth), "}".repeat(depth))
+    };
+    for start in ["x = ", "x: "] {
+        let error = JobSpec::parse_incomplete(&format!("{start}{}", nested(79))).unwrap_err().to_string();
+        assert!(error.contains("nested brackets"), "{error}");
+    }
+    JobSpec::parse_incomplete(&format!("x = {}", nested(limits::MAX_TOML_NESTING))).unwrap_err();
+    JobSpec::parse_incomplete(&format!("command = '{}'", nested(79))).unwrap();
+}
