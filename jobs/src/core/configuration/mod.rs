@@ -22,6 +22,7 @@ use protocol::task_files::TemplateNeeds;
 use serde::{Deserialize, Serialize};
 
 pub use secrets::SecretIndex;
+pub(super) use templates::address_bytes;
 
 use super::{Alarm, JobVersion, Jobs, Submission};
 use crate::launch::json_hash;

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
+use protocol::limits::MAX_TASK_BYTES;
 use protocol::messages::Call;
 use protocol::task_files::{FILES_EXECUTOR, FilesOrder, FilesReceipt, TemplateNeeds};
 use protocol::{AgentId, ExecutorId, TaskId, TaskState};
 
+use super::address_bytes;
 use crate::core::{Alarm, Jobs, Output};
 use crate::launch::json_hash;
 use crate::limits::{INPUTS_INTERVAL, MAX_FILE_ORDERS, MAX_MESSAGE_CHARS};
@@ -48,6 +50,16 @@ impl Jobs {
         if progress.digest != digest {
             *progress = RewriteProgress { digest, ..RewriteProgress::default() };
         }
+        if address_bytes(&files) > MAX_TASK_BYTES {
+            if !progress.has_failed {
+                progress.has_failed = true;
+                let failure = format!(
+                    "the addresses have more than {MAX_TASK_BYTES} bytes; use service() instead of instances()"
+                );
+                self.report_failed_rewrite(name, &failure);
+            }
+            return;
+        }
         progress.answered.retain(|id| tasks.contains_key(id));
         progress.is_unfinished = progress.answered.len() < tasks.len();
         for (task_id, agent_id) in tasks.into_iter().filter(|(id, _)| !progress.answered.contains(id)) {
@@ -63,6 +75,14 @@ impl Jobs {
                 self.timers.set(Alarm::Inputs(name.clone()), self.now + INPUTS_INTERVAL);
             }
         }
+    }
+
+    fn report_failed_rewrite(&mut self, name: &JobId, failure: &str) {
+        self.report_input_failure(
+            name,
+            format!("the new files were not applied: {failure:.MAX_MESSAGE_CHARS$}"),
+        );
+        self.tables.jobs.edit(name).inputs.get_or_insert_default().has_failed_rewrite = true;
     }
 
     /// Reviews a service again, and repeats the orders without an answer.
@@ -96,11 +116,7 @@ impl Jobs {
         }
         if let Some(failure) = receipt.failure {
             progress.has_failed = true;
-            self.report_input_failure(
-                &name,
-                format!("the new files were not applied: {failure:.MAX_MESSAGE_CHARS$}"),
-            );
-            self.tables.jobs.edit(&name).inputs.get_or_insert_default().has_failed_rewrite = true;
+            self.report_failed_rewrite(&name, &failure);
         } else if self.tables.jobs[&name].inputs.as_deref().is_some_and(|inputs| inputs.has_failed_rewrite) {
             let job = self.tables.jobs.edit(&name);
             job.inputs.get_or_insert_default().has_failed_rewrite = false;

@@ -6,6 +6,7 @@ use api::job_file::{ChangeReaction, JobFileEntry, JobId, JobKind, JobSpec, PortS
 use protocol::AgentId;
 use protocol::directory::instance_name;
 use protocol::features::HostFeature;
+use protocol::limits::MAX_TASK_BYTES;
 use protocol::task_files::{
     ConfiguredFile, FileBody, TaskFiles, TemplateInstance, TemplateNeeds, TemplateService,
 };
@@ -47,6 +48,19 @@ fn by_name(ports: &[PortSpec], numbers: &[u16]) -> BTreeMap<String, u16> {
     reachable.filter_map(|(port, number)| Some((port.name.clone()?, *number))).collect()
 }
 
+/// Returns a lower bound for the size of a service or an instance as JSON, in bytes.
+fn entry_bytes(host: &str, ports: &BTreeMap<String, u16>) -> usize {
+    let port_bytes: usize = ports.keys().map(|name| name.len() + r#""":0"#.len()).sum();
+    r#"{"host":"","port":0,"ports":{}}"#.len() + host.len() + port_bytes
+}
+
+/// Returns a lower bound for the size of the addresses in the inputs of templates, in bytes.
+pub(in crate::core) fn address_bytes(files: &TaskFiles) -> usize {
+    let services = files.services.values().map(|one| entry_bytes(&one.host, &one.ports));
+    let instances = files.instances.values().flatten().map(|one| entry_bytes(&one.host, &one.ports));
+    services.chain(instances).sum()
+}
+
 /// Returns the services whose instances cause updates of a job.
 fn update_triggers(spec: &JobSpec) -> BTreeSet<JobId> {
     if spec.on_change != ChangeReaction::Update || spec.kind() != JobKind::Service {
@@ -71,17 +85,33 @@ impl Jobs {
         TaskFiles { files: spec.files.iter().map(configured).collect(), ..self.template_inputs(spec, needs) }
     }
 
+    /// Collects addresses until they exceed the maximum size of a task. No task gets such an incomplete list: the master
+    /// rejects the launch for its size, and [`Self::send_files`] reports a failure.
     pub(super) fn template_inputs(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
         let mut inputs = TaskFiles::default();
         inputs.secrets.extend(needs.secrets.iter().map(|name| (name.clone(), None)));
+        let mut bytes = 0;
         for written in &needs.services {
-            inputs.services.insert(written.clone(), self.template_service(&resolve(&spec.name, written)));
+            if bytes > MAX_TASK_BYTES {
+                break;
+            }
+            let service = self.template_service(&resolve(&spec.name, written));
+            bytes += entry_bytes(&service.host, &service.ports);
+            inputs.services.insert(written.clone(), service);
         }
         for written in &needs.instances {
             let name = resolve(&spec.name, written);
-            let serving = self.tasks(&name).filter(|task| task.is_serving());
-            let instances: BTreeSet<_> =
-                serving.map(|task| self.template_instance(spec, &name, task)).collect();
+            let mut instances = BTreeSet::new();
+            for task in self.tasks(&name).filter(|task| task.is_serving()) {
+                if bytes > MAX_TASK_BYTES {
+                    break;
+                }
+                let instance = self.template_instance(spec, &name, task);
+                let size = entry_bytes(&instance.host, &instance.ports);
+                if instances.insert(instance) {
+                    bytes += size;
+                }
+            }
             inputs.instances.insert(written.clone(), instances.into_iter().collect());
         }
         inputs

@@ -14,6 +14,7 @@ use protocol::{Filters, Operation, Resources, TaskState};
 use super::bookings::BookingKey;
 use super::placement::{Fit, Placement};
 use crate::core::batch::retry_key;
+use crate::core::configuration::address_bytes;
 use crate::core::named_volumes::named_keys;
 use crate::core::records::{Reserver, VolumeClaim};
 use crate::core::review::{Wanted, free_positions};
@@ -74,8 +75,9 @@ impl Jobs {
         }
     }
 
-    /// Records one task or all members of a gang, and sends them to the master in one call.
-    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) {
+    /// Records one task or all members of a gang, and sends them to the master in one call. Returns the size of the
+    /// addresses for their templates in bytes, which [`Self::launch_bytes`] omits.
+    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
         self.panic_if_planted(&version.spec.name, PanicSite::Launch);
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
@@ -89,6 +91,8 @@ impl Jobs {
             operations.extend(self.claim_named_volumes(version, &placement.agent_id));
             operations.extend(self.add_task(version, placement, peers.as_deref()));
         }
+        let files = operations.iter().flat_map(Operation::tasks).filter_map(|task| task.files.as_deref());
+        let bytes: usize = files.map(address_bytes).sum();
         self.issue_credentials(version, &mut operations);
         if version.spec.disk().is_some() {
             self.defer_launch(&version.spec.name, offer_ids, operations);
@@ -98,6 +102,7 @@ impl Jobs {
         self.publish_start(version);
         self.wake_task_followers(&version.spec.name);
         self.stale.insert(version.spec.name.clone());
+        bytes as u64
     }
 
     /// Records and books a new task. Returns its operations.

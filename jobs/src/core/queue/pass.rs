@@ -278,7 +278,7 @@ impl Jobs {
         pass.launched += placements.len();
         pass.bytes += self.launch_bytes(demand.version()) * placements.len() as u64;
         pass.previous.forget(name);
-        self.launch(demand.version(), placements);
+        pass.bytes += self.launch(demand.version(), placements);
         self.end_firm_reservation(name);
         self.remove_demand(name);
         if rest.count > 0 && demand.group.starts_job {

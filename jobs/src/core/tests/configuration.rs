@@ -171,3 +171,18 @@ fn template_of_a_teammate_never_reaches_the_tasks_of_an_administrator() {
         assert_ne!(serde_json::from_slice::<FilesOrder>(data).unwrap().task_id, of_administrator);
     }
 }
+
+#[test]
+fn addresses_for_templates_are_collected_only_up_to_the_size_of_a_task() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("api", "service", "command='x';instances=0", 2);
+    let calls: Vec<String> = (0..40).map(|count| format!("instances('{}api')", "/".repeat(count))).collect();
+    let reader = with_template(&calls.join(" }}{{ "));
+    cluster.submit("lb", "service", &format!("{reader};on_change='SIGHUP'"), 30);
+    answer_last_order(cluster, None);
+    cluster.submit("api", "service", &format!("command='x';ports=[{{name='{}'}}]", "p".repeat(50_000)), 30);
+    assert!(cluster.messages.is_empty());
+    assert!(cluster.jobs.tables.jobs["lb"].update_failure.as_ref().unwrap().contains("use service()"));
+    let files = cluster.jobs.files_on(&cluster.jobs.current(&id("lb")).spec, &"any".into()).unwrap();
+    assert_eq!(files.instances.values().flatten().count(), 21);
+}
