@@ -40,3 +40,9 @@ pub(crate) fn merged(mut base: Value, more: Value) -> Value {
     }
     base
 }
+
+/// Counts a value and all values within it.
+pub(crate) fn count_values(value: &Value) -> usize {
+    let nested = items(value).iter().chain(fields(value).map(|(_, field)| field));
+    1 + nested.map(count_values).sum::<usize>()
+}

@@ -35,6 +35,7 @@
 
 mod chronos;
 mod json;
+mod limits;
 mod metronome;
 mod shape;
 #[cfg(test)]

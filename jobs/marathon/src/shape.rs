@@ -16,6 +16,7 @@
 use serde_json::{Map, Value};
 
 use crate::json::{fields, items};
+use crate::limits::MAX_ARRAY_ITEMS;
 
 const MARKS: [char; 5] = ['?', '!', '-', '~', '#'];
 
@@ -52,6 +53,10 @@ pub(super) fn conform(
                 .filter(|number| number.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(number));
             whole.map(|number| (number as u32).into()).ok_or_else(|| expected("int"))
         }
+        (Value::Array(_), Value::Array(list)) if list.len() > MAX_ARRAY_ITEMS => Err(ShapeError {
+            path: path.to_owned(),
+            problem: format!("can have at most {MAX_ARRAY_ITEMS} entries"),
+        }),
         (Value::Array(_), Value::Array(_)) => items(value)
             .iter()
             .enumerate()

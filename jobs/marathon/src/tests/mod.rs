@@ -464,3 +464,30 @@ fn scaling_a_missing_group_creates_it() {
     api.expect(201, "PUT /v2/groups/new", json!({ "scaleBy": 2 }));
     assert_eq!(api.get("/v2/groups/new")["apps"], json!([]));
 }
+
+#[test]
+fn large_documents_are_rejected_before_their_translation() {
+    let mut client = ApiClient::new();
+    let mut check = |line: &str, base: Value, fields: Value, problem: &str| {
+        let (status, reason) = client.send(line, crate::json::merged(base, fields));
+        assert!(status == 422 && reason.contains(problem), "{status}: {reason:.300}");
+    };
+    for (fields, problem) in [
+        (json!({ "secrets": { "s": { "source": "x".repeat(2000) } } }), "at most 1024 bytes"),
+        (json!({ "healthChecks": vec![json!({}); 10_001] }), "at most 10000 entries"),
+        (json!({ "other": [vec![0; 200_000]] }), "at most 200000 values"),
+    ] {
+        check("POST /v2/apps", app(), fields, problem);
+    }
+    let container = pod()["containers"][0].take();
+    let mut mounting = container.clone();
+    mounting["volumeMounts"] = vec![container["volumeMounts"][0].clone(); 65].into();
+    let environment = json!({ "A": "x".repeat(100_000) });
+    for (fields, problem) in [
+        (json!({ "containers": vec![&container; 66] }), "at most 65 entries"),
+        (json!({ "containers": [mounting] }), "each with 64 mounts"),
+        (json!({ "containers": vec![&container; 20], "environment": environment }), "in each container"),
+    ] {
+        check("POST /v2/pods", pod(), fields, problem);
+    }
+}

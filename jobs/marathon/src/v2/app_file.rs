@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{Fault, resolve};
 use crate::ApiCall;
 use crate::json::{fields, items, merged, text};
+use crate::limits::MAX_SECRET_SOURCE_BYTES;
 use crate::shape::{conform, template};
 
 static APP: LazyLock<Value> = LazyLock::new(|| template(include_str!("app.json")));
@@ -116,6 +117,11 @@ pub(crate) fn volume(volume: &Value) -> Value {
 pub(crate) fn secret<'a>(service: &'a Value, user: &Value) -> Result<Option<&'a str>, Fault> {
     let Some(name) = user["secret"].as_str() else { return Ok(None) };
     let source = service["secrets"][name]["source"].as_str();
+    if source.is_some_and(|source| source.len() > MAX_SECRET_SOURCE_BYTES) {
+        let problem =
+            format!("a source must be the name of a secret, with at most {MAX_SECRET_SOURCE_BYTES} bytes");
+        return Err(Fault::invalid("/secrets", &problem));
+    }
     source
         .map(Some)
         .ok_or_else(|| Fault::invalid("/secrets", &format!("references an undefined secret '{name}'")))

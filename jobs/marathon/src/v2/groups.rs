@@ -221,7 +221,7 @@ impl ApiCall<'_> {
             };
             change.put = self.services(&group).iter().map(scaled).collect();
         }
-        self.read_group(&body, &group, "", &mut change)?;
+        self.read_group(body, &group, "", &mut change)?;
         let kept: BTreeSet<&JobId> = change.put.iter().map(|submission| &submission.spec.name).collect();
         change.delete.retain(|name| !kept.contains(name));
         self.update(change, !exists)
@@ -230,7 +230,7 @@ impl ApiCall<'_> {
     /// Adds the changes for a group. Apps and subgroups that a given list omits are deleted.
     fn read_group(
         &mut self,
-        body: &Value,
+        mut body: Value,
         group: &str,
         path: &str,
         change: &mut ChangeSet,
@@ -276,15 +276,17 @@ impl ApiCall<'_> {
         }
         let mut omitted =
             if body["groups"].is_array() { self.subgroups(group, services.iter()) } else { BTreeSet::new() };
-        for (index, subgroup) in items(&body["groups"]).iter().enumerate() {
+        let subgroups = body.get_mut("groups").and_then(Value::as_array_mut);
+        for (index, subgroup) in subgroups.into_iter().flatten().enumerate() {
             let path = format!("{path}/groups({index})");
-            let subgroup = conform(subgroup, &GROUP, &path, &mut self.ignored)?;
+            // The original is dropped here. Otherwise each level would retain a copy of all levels below it.
+            let subgroup = conform(&subgroup.take(), &GROUP, &path, &mut self.ignored)?;
             let name = resolve(group, text(&subgroup["id"]))?;
             require_within(&name, &path)?;
             for listed in ancestors(&name).chain([name.as_str()]) {
                 omitted.remove(listed);
             }
-            self.read_group(&subgroup, &name, &path, change)?;
+            self.read_group(subgroup, &name, &path, change)?;
         }
         for other in &omitted {
             self.delete_group(other, change);

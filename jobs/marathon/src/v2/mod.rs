@@ -30,7 +30,8 @@ pub(super) use app_file::{
 };
 pub(crate) use events::EventBus;
 
-use crate::json::{items, without_nulls};
+use crate::json::{count_values, items, without_nulls};
+use crate::limits::MAX_JSON_VALUES;
 use crate::shape::ShapeError;
 use crate::{ApiCall, status_of};
 
@@ -215,6 +216,11 @@ impl ApiCall<'_> {
             rest: format!(r#","details":{}"#, json!(error.to_string())),
             ..Fault::new(StatusCode::BAD_REQUEST, "Invalid JSON")
         })?;
+        if count_values(&body) > MAX_JSON_VALUES {
+            let problem =
+                format!("a request can have at most {MAX_JSON_VALUES} values: send several requests");
+            return Err(Fault::invalid("/", &problem));
+        }
         if count_constraints(&body) > MAX_CONSTRAINTS {
             return Err(Fault::invalid(
                 "/",

@@ -3,6 +3,7 @@
 
 use std::sync::LazyLock;
 
+use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
 use jobs::core::{JobOrigin, Submission};
 use jobs::http::DefaultUser;
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use super::app_file::{
 use super::{Fault, resolve};
 use crate::ApiCall;
 use crate::json::{items, merged, text};
+use crate::limits::MAX_SIDECARS_BYTES;
 use crate::shape::{conform, template};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
@@ -61,6 +63,44 @@ fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
     ))
 }
 
+fn too_large() -> Fault {
+    let problem = format!(
+        "the pod has more than {MAX_SPEC_BYTES} bytes, with its variables and volumes in each container: download \
+         large files with 'artifacts'"
+    );
+    Fault::invalid("/", &problem)
+}
+
+/// Rejects a pod that cannot become a valid job, before its parts are compared and copied.
+fn check_size(pod: &Value) -> Result<(), Fault> {
+    let containers = items(&pod["containers"]);
+    let max_containers = MAX_LIST_ITEMS + 1;
+    let has_many_mounts = containers.iter().any(|one| items(&one["volumeMounts"]).len() > MAX_LIST_ITEMS);
+    if containers.len() > max_containers || has_many_mounts {
+        let problem = format!("can have at most {max_containers} entries, each with {MAX_LIST_ITEMS} mounts");
+        return Err(Fault::invalid("/containers", &problem));
+    }
+    if pod.to_string().len() > MAX_SPEC_BYTES {
+        return Err(too_large());
+    }
+    Ok(())
+}
+
+/// Translates containers until they are too large. Each one repeats the variables and volumes of the pod.
+fn sidecars(pod: &Value, containers: &[Value]) -> Result<Vec<Value>, Fault> {
+    let mut sidecars = Vec::new();
+    let mut bytes = 0;
+    for one in containers {
+        let sidecar = container(pod, one)?;
+        bytes += sidecar.to_string().len();
+        if bytes > MAX_SIDECARS_BYTES {
+            return Err(too_large());
+        }
+        sidecars.push(sidecar);
+    }
+    Ok(sidecars)
+}
+
 /// Rejects the mounts of persistent volumes that a job cannot express: it creates a volume for each mount of
 /// its main task.
 fn check_persistent_mounts(pod: &Value) -> Result<(), Fault> {
@@ -97,6 +137,7 @@ impl ApiCall<'_> {
         let name = resolve("", text(&pod["id"]))?;
         let network = network(&mut pod)?;
         pod["id"] = format!("/{name}").into();
+        check_size(&pod)?;
         check_persistent_mounts(&pod)?;
         let containers = items(&pod["containers"]);
         let scheduling = &pod["scheduling"];
@@ -115,7 +156,7 @@ impl ApiCall<'_> {
             "instances": pod["scaling"]["instances"],
             "constraints": constraints.collect::<Value>(),
             "ports": containers.iter().flat_map(|container| items(&container["endpoints"])).map(port).collect::<Value>(),
-            "sidecars": others.iter().map(|other| container(&pod, other)).collect::<Result<Value, _>>()?,
+            "sidecars": sidecars(&pod, others)?,
             "force_pull": containers.iter().any(|container| container["image"]["forcePull"] == true),
             "kill_grace": containers.iter().filter_map(|container| container["lifecycle"]["killGracePeriodSeconds"].as_f64()).reduce(f64::max),
             "restart": { "delay": backoff["backoff"], "factor": backoff["backoffFactor"], "max_delay": backoff["maxLaunchDelay"] },
