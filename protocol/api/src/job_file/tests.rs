@@ -293,3 +293,9 @@ fn deeply_nested_toml_is_rejected_before_it_is_parsed() {
     JobSpec::parse_incomplete(&format!("x = {}", nested(limits::MAX_TOML_NESTING))).unwrap_err();
     JobSpec::parse_incomplete(&format!("command = '{}'", nested(79))).unwrap();
 }
+
+#[test]
+fn syntax_error_in_a_long_line_of_a_template_is_reported() {
+    let file = json!({ "path": "f", "template": true, "content": "x".repeat(66_000) + "{{ ? }}" });
+    assert!(serde_json::from_value::<JobFileEntry>(file).unwrap().needs().is_err());
+}
