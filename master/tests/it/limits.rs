@@ -81,3 +81,13 @@ fn large_records_of_tasks_are_charged_to_their_team() {
     let output = feed("s1 0000 accept O3 t@S0{cpus:0.1}");
     assert!(output.contains("run 0000/t"), "{output}");
 }
+
+#[test]
+fn invalid_role_of_a_reported_framework_is_ignored() {
+    let mut script = Script::new();
+    let role = "a/".repeat(200) + "a";
+    let line = format!("a1 reregister =S77 h1 cpus:4 framework==G:{role} task==G/t1:RUNNING{{cpus:1}}");
+    script.feed(&line).expect("a valid line");
+    let framework = script.master.frameworks().values().next().expect("the framework of the task");
+    assert!(framework.info.roles.iter().all(protocol::Role::is_default));
+}

@@ -8,6 +8,7 @@ use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use super::{Resource, Value};
+use crate::limits::MAX_RESERVATIONS;
 use crate::validate;
 
 /// Properties of a `disk` resource besides its size. At least one field is set: plain disk space has no `Disk`.
@@ -157,6 +158,12 @@ impl Resource {
 
     /// Checks the rules that serialized resources must follow.
     pub(crate) fn check(&self) -> Result<(), Invalid> {
+        if self.reservations.len() > MAX_RESERVATIONS {
+            return Err(Invalid(format!("more than {MAX_RESERVATIONS} reservations")));
+        }
+        for reservation in &self.reservations {
+            validate::role(&reservation.role)?;
+        }
         if self.reservations.iter().any(|one| one.role.is_default()) {
             return Err(Invalid("a resource is reserved for the role '*'".to_owned()));
         }

@@ -420,6 +420,13 @@ fn resources_above_the_limits_are_rejected() {
             vec![Raw { reservations: vec![reservation(ReservationKind::Static, "*")], ..one(items(1)) }],
             Some("'*'"),
         ),
+        (
+            vec![Raw {
+                reservations: vec![reservation(ReservationKind::Static, &"a".repeat(256))],
+                ..one(items(1))
+            }],
+            Some("longer than 255 bytes"),
+        ),
     ] {
         match (decode(&encode(&raw)), problem) {
             (Ok(resources), None) => check_canonical(&resources),

@@ -16,8 +16,7 @@ use std::time::Duration;
 
 pub use image::{command_in_image, user_in_image};
 pub use pod::{api_container, api_container_id, group, group_member};
-pub use size::resources_size;
-pub use size::task_record_size;
+pub use size::{framework_size, resources_size, task_record_size};
 
 use crate::AgentInfo;
 use crate::gpus::{GpuPlan, WHOLE_GPU, is_part};

@@ -42,7 +42,8 @@ fn command(command: &CommandInfo) -> usize {
         + text(command.user.as_ref())
 }
 
-fn framework_size(framework: &FrameworkInfo) -> usize {
+/// Estimates the size of a framework's description, in bytes.
+pub fn framework_size(framework: &FrameworkInfo) -> usize {
     let alternatives = |filters: &Vec<BTreeMap<String, Scalar>>| {
         list(filters, |amounts| amounts.keys().map(|name| size_of::<(String, Scalar)>() + name.len()).sum())
     };

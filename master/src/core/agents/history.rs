@@ -9,6 +9,7 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Task};
 
+use super::validate::is_usable_framework;
 use crate::core::frameworks::{Framework, NamedOwner};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
@@ -21,8 +22,11 @@ impl Master {
         frameworks: Vec<FrameworkInfo>,
         tasks: Vec<Task>,
     ) {
-        let infos: BTreeMap<FrameworkId, FrameworkInfo> =
-            frameworks.into_iter().filter_map(|info| Some((info.id.clone()?, info))).collect();
+        let infos: BTreeMap<FrameworkId, FrameworkInfo> = frameworks
+            .into_iter()
+            .filter(is_usable_framework)
+            .filter_map(|info| Some((info.id.clone()?, info)))
+            .collect();
         for mut task in tasks.into_iter().filter(|task| task.state.is_terminal()) {
             task.agent_id = agent_id.clone();
             // The framework has acknowledged its last update.

@@ -23,6 +23,7 @@ use protocol::{
 
 use super::Orphan;
 use super::reregister::Reregistration;
+use super::validate::is_usable_framework;
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
@@ -44,7 +45,7 @@ impl Master {
         tracing::info!(agent_id = %id, %pid, tasks = tasks.len(), "agent reregistered");
         let mut removed: BTreeSet<FrameworkId> = BTreeSet::new();
         let mut kills = Kills::default();
-        for framework in frameworks {
+        for framework in frameworks.into_iter().filter(is_usable_framework) {
             if let Some(framework_id) = framework.id.clone() {
                 self.discover_framework(turn, &framework_id, framework, &mut removed);
             }

@@ -1,8 +1,9 @@
 //! Checks of messages from agents.
 
+use protocol::limits::{MAX_FRAMEWORK_BYTES, MAX_ROLES};
 use protocol::messages::AgentCall;
 use protocol::validate::Invalid;
-use protocol::{AgentInfo, TaskState};
+use protocol::{AgentInfo, FrameworkInfo, TaskState};
 
 /// Checks an agent's description of itself.
 ///
@@ -10,6 +11,14 @@ use protocol::{AgentInfo, TaskState};
 /// The reason for the agent's operator.
 pub(super) fn agent(info: &AgentInfo) -> Result<(), Invalid> {
     protocol::validate::agent(info).map_err(|invalid| Invalid(invalid.0))
+}
+
+/// Reports whether an agent's description of a framework has valid roles and is within the limits. Another one is
+/// ignored, because a rejection would shut the agent down.
+pub(super) fn is_usable_framework(info: &FrameworkInfo) -> bool {
+    info.roles.len() <= MAX_ROLES
+        && info.roles.iter().all(|role| protocol::validate::role(role).is_ok())
+        && protocol::validate::framework_size(info) <= MAX_FRAMEWORK_BYTES
 }
 
 /// Checks the states in a status update: the one that it reports, and the task's latest one. An agent knows
