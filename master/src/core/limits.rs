@@ -117,3 +117,5 @@ pub const OFFER_PROTECTION: Duration = Duration::from_secs(3);
 pub const MAX_FEED_ENTRIES: usize = 16_384;
 /// Minimum time between SIGTERM and SIGKILL for a task that is preempted after a notice. Not in Mesos.
 pub const PREEMPTION_KILL_GRACE: Duration = Duration::from_secs(10);
+/// Length of the reason for a rejected task or a failed operation, in characters. Not in Mesos.
+pub const MAX_REASON_CHARS: usize = 4096;

@@ -91,3 +91,15 @@ fn invalid_role_of_a_reported_framework_is_ignored() {
     let framework = script.master.frameworks().values().next().expect("the framework of the task");
     assert!(framework.info.roles.iter().all(protocol::Role::is_default));
 }
+
+#[test]
+fn long_reason_is_not_copied_for_each_task() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line");
+    feed("s1 subscribe roles=a suppressed=a multi_role partition_aware meseta.planning=true");
+    feed("a1 register h1 cpus:8");
+    let duplicates = many(2, |_| "x".repeat(100_000) + "@S0{cpus:1}");
+    let output = feed(&format!("s1 0000 accept direct:S0/a {duplicates} short@S0{{cpus:1}}"));
+    let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
+    assert!(status.contains("duplicate ID") && status.len() < 5_000, "{status:.200}");
+}

@@ -16,7 +16,7 @@ use protocol::{
     Resources, Role, Source, TaskInfo, TaskState, TaskStatus,
 };
 
-use super::validate::truncated;
+use super::validate::{brief_reason, truncated};
 use crate::core::Master;
 use crate::core::operations::Offered;
 use crate::core::tasks::visible_state;
@@ -258,7 +258,8 @@ impl Master {
         reason: Reason,
         message: &str,
     ) {
-        let status = TaskStatus::new(task.task_id, state, Source::Master).because(reason, message);
+        let status =
+            TaskStatus::new(task.task_id, state, Source::Master).because(reason, brief_reason(message));
         self.send_rejection(turn, framework_id, task.agent_id, status);
     }
 
@@ -272,7 +273,7 @@ impl Master {
         message: &str,
     ) {
         let mut status = TaskStatus::new(task.task_id, TaskState::Dropped, Source::Master)
-            .because(Reason::InvalidOffers, message);
+            .because(Reason::InvalidOffers, brief_reason(message));
         status.labels.push(conflict.to_label());
         self.send_rejection(turn, framework_id, task.agent_id, status);
     }

@@ -14,7 +14,7 @@ use protocol::{
 use super::Taker;
 use super::accept::{Pool, task_count};
 use super::atomic::{DryRun, split};
-use super::validate::truncated;
+use super::validate::{brief_reason, truncated};
 use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::operations::Offered;
@@ -54,6 +54,11 @@ impl Refusals {
     fn add<'a>(&mut self, operations: impl IntoIterator<Item = &'a Operation>, refusal: &Refusal) {
         let (Refusal::Invalid(_, message) | Refusal::Conflict(_, message)) = refusal;
         self.message.get_or_insert_with(|| truncated(message).to_owned());
+        let message = brief_reason(message).to_owned();
+        let refusal = match refusal {
+            Refusal::Invalid(reason, _) => Refusal::Invalid(*reason, message),
+            Refusal::Conflict(conflict, _) => Refusal::Conflict(*conflict, message),
+        };
         for task in operations.into_iter().flat_map(Operation::tasks) {
             self.tasks.entry(task.task_id.clone()).or_insert_with(|| refusal.clone());
         }

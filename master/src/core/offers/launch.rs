@@ -6,7 +6,7 @@ use protocol::messages::AgentEvent;
 use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskState};
 
 use super::accept::Pool;
-use super::validate::{self, GroupResources, LaunchContext, TaskResources};
+use super::validate::{self, GroupResources, LaunchContext, TaskResources, brief_reason};
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
@@ -73,7 +73,7 @@ impl Master {
             match self.check_task(turn, context, &task) {
                 Ok(resources) => self.launch_task(turn, framework_id, pool, task, resources),
                 Err((reason, message)) => {
-                    tracing::info!(%framework_id, task_id = %task.task_id, reason = message, "task rejected");
+                    tracing::info!(%framework_id, task_id = %task.task_id, reason = brief_reason(&message), "task rejected");
                     self.reject_task(turn, framework_id, task, TaskState::Error, reason, &message);
                 }
             }
@@ -121,7 +121,7 @@ impl Master {
             Ok(resources) => resources,
             Err((reason, message)) => {
                 let executor_id = &executor.executor_id;
-                tracing::info!(%framework_id, %executor_id, reason = message, "task group rejected");
+                tracing::info!(%framework_id, %executor_id, reason = brief_reason(&message), "task group rejected");
                 for task in tasks {
                     self.reject_task(turn, framework_id, task, TaskState::Error, reason, &message);
                 }

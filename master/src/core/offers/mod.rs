@@ -30,6 +30,7 @@ pub use inverse::{InverseOfferAnswer, MaintenanceStatus};
 pub(super) use obtain::Taker;
 use pace::Pace;
 use pause::RecoveryPause;
+pub(super) use validate::brief_reason;
 
 /// An outstanding offer. The description of the agent is not repeated here.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use protocol::{CommandInfo, ExecutorInfo, Resource, Resources, Role, Scalar, Tas
 
 use crate::core::agents::Agent;
 use crate::core::frameworks::{Framework, NamedOwner};
-use crate::core::limits::{MIN_GROUP_CPUS, MIN_GROUP_MEM};
+use crate::core::limits::{MAX_REASON_CHARS, MIN_GROUP_CPUS, MIN_GROUP_MEM};
 
 /// State that a launch is checked against.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,12 @@ pub(super) struct TaskResources {
 pub(super) fn truncated(id: &str) -> &str {
     let end = id.char_indices().nth(MAX_ID_BYTES).map(|(end, _)| end);
     end.and_then(|end| id.get(..end)).unwrap_or(id)
+}
+
+/// Shortens the reason for a rejection. It may quote the call, and is copied for each task.
+pub(in crate::core) fn brief_reason(reason: &str) -> &str {
+    let end = reason.char_indices().nth(MAX_REASON_CHARS).map(|(end, _)| end);
+    end.and_then(|end| reason.get(..end)).unwrap_or(reason)
 }
 
 /// Checks a single task.

@@ -26,6 +26,7 @@ use protocol::{
 
 use super::agents::Agent;
 use super::limits::MAX_OPERATIONS_PER_AGENT;
+use super::offers::brief_reason;
 use super::turn::Turn;
 use super::{Change, Master};
 
@@ -198,6 +199,7 @@ impl Master {
         operation_id: Option<OperationId>,
         message: String,
     ) {
+        let message = brief_reason(&message).to_owned();
         tracing::warn!(%framework_id, operation = kind.name(), reason = message, "operation rejected");
         self.counters.add_operation(kind, OperationState::Error);
         if let Some(operation_id) = operation_id {
