@@ -119,3 +119,5 @@ pub const MAX_FEED_ENTRIES: usize = 16_384;
 pub const PREEMPTION_KILL_GRACE: Duration = Duration::from_secs(10);
 /// Length of the reason for a rejected task or a failed operation, in characters. Not in Mesos.
 pub const MAX_REASON_CHARS: usize = 4096;
+/// Size of the copies of a framework's description for the tasks of one call, in bytes. Not in Mesos.
+pub const MAX_COPIED_DESCRIPTION_BYTES: usize = 256 << 20;

@@ -103,3 +103,14 @@ fn long_reason_is_not_copied_for_each_task() {
     let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
     assert!(status.contains("duplicate ID") && status.len() < 5_000, "{status:.200}");
 }
+
+#[test]
+fn framework_with_a_large_description_launches_fewer_tasks_in_a_call() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line");
+    feed(&format!("s1 subscribe name={}", "x".repeat(250_000)));
+    feed("a1 register h1 cpus:4;mem:1024");
+    let tasks = many(1_100, |number| format!("t{number}@S0{{cpus:0.001}}"));
+    let output = feed(&format!("s1 0000 accept O0 {tasks}"));
+    assert_eq!(output.iter().filter(|line| line.contains("use several calls")).count(), 1_100);
+}

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use protocol::limits::MAX_TASKS_IN_CALL;
+use protocol::limits::{MAX_FRAMEWORK_BYTES, MAX_TASKS_IN_CALL};
 use protocol::messages::Event;
 use protocol::planning::{DirectOffer, LaunchConflict};
-use protocol::validate::Invalid;
+use protocol::validate::{Invalid, framework_size};
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
     Resources, Role, Source, TaskInfo, TaskState, TaskStatus,
@@ -18,6 +18,7 @@ use protocol::{
 
 use super::validate::{brief_reason, truncated};
 use crate::core::Master;
+use crate::core::limits::MAX_COPIED_DESCRIPTION_BYTES;
 use crate::core::operations::Offered;
 use crate::core::tasks::visible_state;
 use crate::core::turn::Turn;
@@ -42,6 +43,9 @@ impl Master {
         filters: Filters,
     ) {
         self.counters.count("messages_launch_tasks");
+        if let Err(reason) = self.check_description_copies(framework_id, &operations) {
+            return self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0);
+        }
         if offer_ids.iter().any(|id| DirectOffer::from_id(id).is_some()) {
             return self.accept_directly(turn, framework_id, offer_ids, operations, filters);
         }
@@ -52,6 +56,28 @@ impl Master {
             }
             _ => self.accept_on_agent(turn, framework_id, offer_ids, operations, filters),
         }
+    }
+
+    /// Limits the memory for the framework's description, which is sent with each task or task group.
+    fn check_description_copies(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), Invalid> {
+        let copies_for = |operation: &Operation| match operation {
+            Operation::Launch { tasks } => tasks.len(),
+            Operation::LaunchGroup { .. } => 1,
+            Operation::Change { .. } | Operation::Rejected { .. } => 0,
+        };
+        let copies: usize = operations.iter().map(copies_for).sum();
+        if copies <= MAX_COPIED_DESCRIPTION_BYTES / MAX_FRAMEWORK_BYTES {
+            return Ok(());
+        }
+        let bytes = self.frameworks.get(id).map_or(0, |framework| framework_size(&framework.info));
+        let limit = MAX_COPIED_DESCRIPTION_BYTES / bytes.max(1);
+        if copies > limit {
+            return Err(Invalid(format!(
+                "A framework with a description of {bytes} bytes can launch at most {limit} tasks in a call: use \
+                 several calls, or shorten its name, roles or labels"
+            )));
+        }
+        Ok(())
     }
 
     /// Applies operations to offers of one agent.
