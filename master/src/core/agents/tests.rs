@@ -7,10 +7,13 @@ use std::time::Duration;
 use access::Subject;
 use libactor::login::KeyFingerprint;
 use libactor::{Machine, Pid, Time};
-use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
+use protocol::messages::{
+    AgentCall, AgentEvent, Call, Event, OperationOutcome, OperationResult, SchedulerCall,
+};
 use protocol::recovery::{HoldCause, RecoveryHold};
 use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkInfo, Task, TaskState, UnixTime};
 
+use crate::core::limits::{MAX_OPERATIONS_PER_AGENT, MAX_REASON_CHARS};
 use crate::core::{Input, Master, MasterConfig, Output};
 use allocator::{AllocatorConfig, Hierarchical};
 use registry::{AccessChange, AgentNode, HostChange, HostKey, Operation};
@@ -331,4 +334,27 @@ fn stolen_agent_cannot_end_the_restored_maintenance_of_another_host() {
         node_calls(restored, key, &pid, call);
         assert_eq!(restored.registry.maintenance.is_down("host1", pid.address().ip()), stays_down);
     }
+}
+
+#[test]
+fn results_of_unknown_operations_are_limited() {
+    let mut master = master();
+    let result = |number: usize| OperationResult {
+        uuid: protocol::Uuid((number as u128).to_be_bytes()),
+        framework_id: Some("F".into()),
+        operation_id: Some(format!("o{number}").as_str().into()),
+        outcome: OperationOutcome::Failed,
+        message: "x".repeat(if number == 0 { 2 * MAX_REASON_CHARS } else { 1 }),
+    };
+    let mut call = reregister("S", Vec::new());
+    if let AgentCall::Reregister { frameworks, operations, .. } = &mut call {
+        frameworks.push(FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") });
+        operations.extend((0..=MAX_OPERATIONS_PER_AGENT).map(result));
+    }
+    for input in applied(&agent(&mut master, call)) {
+        feed(&mut master, input);
+    }
+    let records = &master.agents().values().next().unwrap().operations;
+    assert_eq!(records.len(), MAX_OPERATIONS_PER_AGENT);
+    assert_eq!(records[0].result.as_ref().unwrap().message.len(), MAX_REASON_CHARS);
 }

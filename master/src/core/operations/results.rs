@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use protocol::limits::MAX_ID_BYTES;
 use protocol::messages::{AgentEvent, AgentOperation, OperationResult};
 use protocol::{AgentId, FrameworkId, OperationId, OperationState, Resources, Uuid};
 
 use super::OperationRecord;
+use crate::core::limits::MAX_OPERATIONS_PER_AGENT;
+use crate::core::offers::brief_reason;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
@@ -15,7 +18,7 @@ impl Master {
         &mut self,
         turn: &mut Turn<'_>,
         id: &AgentId,
-        result: OperationResult,
+        mut result: OperationResult,
     ) {
         self.counters.count("messages_update_operation_status");
         let Some(agent) = self.agents.get_mut(id) else { return };
@@ -28,13 +31,19 @@ impl Master {
         // The position of an earlier master's operation does not reflect the order on the agent.
         let earlier = position.filter(|at| agent.operations[*at].change.is_some()).unwrap_or_default();
         agent.operations[..earlier].iter_mut().for_each(|record| record.overtaken = true);
-        let framework = result.framework_id.as_ref().filter(|_| result.operation_id.is_some());
+        let has_id = result.operation_id.as_ref().is_some_and(|own| own.as_str().len() <= MAX_ID_BYTES);
+        let framework = result.framework_id.as_ref().filter(|_| has_id);
         let Some(framework_id) = framework.filter(|framework_id| self.frameworks.get(framework_id).is_some())
         else {
             position.map(|at| agent.operations.remove(at));
             return self.send_to_agent(turn, id, AgentEvent::AcknowledgeOperation { uuid });
         };
         let framework_id = framework_id.clone();
+        if position.is_none() && agent.operations.len() >= MAX_OPERATIONS_PER_AGENT {
+            // The agent repeats the result.
+            return;
+        }
+        result.message = brief_reason(&result.message).to_owned();
         let at = position.unwrap_or_else(|| {
             agent.operations.push(OperationRecord {
                 uuid,
