@@ -5,13 +5,14 @@ use std::io;
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::digest::Digest;
 use crate::host::os::architecture;
 
 /// Maximum number of indexes that lead to a manifest.
 const MAX_INDEXES: usize = 4;
+/// Maximum size of the defaults of an image as JSON, in bytes. The store has those of all images in memory.
+const MAX_DEFAULTS_BYTES: usize = 256 << 10;
 
 /// A part of an image, with a digest that is safe in paths and URLs.
 #[derive(Clone, Debug, Deserialize)]
@@ -110,11 +111,15 @@ pub(crate) struct RuntimeDefaults {
     pub(crate) env: Option<Vec<String>>,
     pub(crate) working_dir: Option<String>,
     pub(crate) user: Option<String>,
-    pub(crate) volumes: Option<BTreeMap<String, Value>>,
+    pub(crate) volumes: Option<BTreeMap<String, Option<ImageVolumeOptions>>>,
     pub(crate) stop_signal: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) healthcheck: Option<ImageHealthcheck>,
 }
+
+/// The value of a `VOLUME`, which is specified as an empty object. Any fields are skipped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ImageVolumeOptions {}
 
 /// The `HEALTHCHECK` of an image, without its timing. Source: Docker's image specification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,12 +160,18 @@ pub(super) fn parse_config(bytes: &[u8]) -> io::Result<(RuntimeDefaults, Vec<Dig
         return Err(other_platform());
     }
     let layers = image.rootfs.and_then(|root| root.diff_ids).unwrap_or_default();
-    Ok((image.config.unwrap_or_default(), layers))
+    let defaults = image.config.unwrap_or_default();
+    if serde_json::to_vec(&defaults)?.len() > MAX_DEFAULTS_BYTES {
+        return Err(io::Error::other(format!(
+            "its variables, commands and volumes have more than {MAX_DEFAULTS_BYTES} bytes; move large values into files"
+        )));
+    }
+    Ok((defaults, layers))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -199,6 +210,14 @@ mod tests {
             assert_eq!(parse_config(config.to_string().as_bytes()).unwrap(), Default::default());
         }
         assert!(parse_config(br#"{"os": "windows"}"#).is_err());
+    }
+
+    #[test]
+    fn retained_defaults_of_an_image_are_small() {
+        let parse = |config: Value| parse_config(json!({"config": config}).to_string().as_bytes());
+        let (defaults, _) = parse(json!({"Volumes": {"/a": {"x": [1]}, "/b": null}})).unwrap();
+        assert_eq!(json!(defaults.volumes), json!({"/a": {}, "/b": null}));
+        assert!(parse(json!({"Env": ["x".repeat(MAX_DEFAULTS_BYTES)]})).is_err());
     }
 
     #[test]
