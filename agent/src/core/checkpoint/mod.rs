@@ -150,9 +150,9 @@ pub struct TaskRecord {
     pub task: Task,
     /// As sent by the framework. Present as long as the task may have to be delivered to its executor.
     pub info: Option<TaskInfo>,
-    /// All tasks of its task group, itself included; empty if it was not launched in a group.
+    /// Position in its task group, whose tasks have the same `order`. Absent if it was not launched in a group.
     #[serde(default)]
-    pub group: Vec<TaskId>,
+    pub group_position: Option<u32>,
     /// Tasks are delivered to executors in this order.
     #[serde(default)]
     pub order: u64,

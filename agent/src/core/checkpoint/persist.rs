@@ -66,17 +66,14 @@ impl Agent {
         if !self.is_checkpointing(framework_id) {
             return;
         }
-        let group: Vec<TaskId> = match work {
-            TaskOrGroup::Task(_) => Vec::new(),
-            TaskOrGroup::Group(tasks) => tasks.iter().map(|task| task.task_id.clone()).collect(),
-        };
-        for info in work.tasks() {
+        let is_group = matches!(work, TaskOrGroup::Group(_));
+        for (position, info) in (0..).zip(work.tasks()) {
             let task = self.frameworks[framework_id].tasks[&info.task_id].clone();
-            let group = group.clone();
+            let group_position = is_group.then_some(position);
             let order = self.next_task_order;
             let mut info = info.clone();
             info.remove_secret_values();
-            self.checkpoint.put(Record::Task(TaskRecord { task, info: Some(info), group, order }));
+            self.checkpoint.put(Record::Task(TaskRecord { task, info: Some(info), group_position, order }));
         }
         self.next_task_order += 1;
         self.witness_work();
@@ -87,7 +84,12 @@ impl Agent {
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         if let (true, Some(task)) = (framework.info.checkpoint, framework.tasks.get(task_id)) {
             let task = task.clone();
-            self.checkpoint.put(Record::Task(TaskRecord { task, info: None, group: Vec::new(), order: 0 }));
+            self.checkpoint.put(Record::Task(TaskRecord {
+                task,
+                info: None,
+                group_position: None,
+                order: 0,
+            }));
         }
     }
 

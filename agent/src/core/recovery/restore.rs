@@ -55,11 +55,12 @@ impl Agent {
                 }
             }
         }
-        tasks.sort_by_key(|record| record.order);
+        tasks.sort_by_key(|record| (record.order, record.group_position));
         self.next_task_order = tasks.last().map_or(0, |record| record.order + 1);
+        let mut last_group = None;
         for record in tasks {
             let key = (record.task.framework_id.clone(), record.task.task_id.clone());
-            self.restore_task(now, record, updates.remove(&key).unwrap_or_default());
+            self.restore_task(now, record, updates.remove(&key).unwrap_or_default(), &mut last_group);
         }
         for update in updates.into_values().flatten() {
             self.checkpoint.remove(Record::Update(update).key());
@@ -101,8 +102,15 @@ impl Agent {
         }
     }
 
-    fn restore_task(&mut self, now: Time, record: TaskRecord, updates: Vec<UpdateRecord>) {
-        let TaskRecord { mut task, info, group, .. } = record;
+    /// Restores a task. `last_group` is the `order` of the task that was queued last, if that task is in a group.
+    fn restore_task(
+        &mut self,
+        now: Time,
+        record: TaskRecord,
+        updates: Vec<UpdateRecord>,
+        last_group: &mut Option<u64>,
+    ) {
+        let TaskRecord { mut task, info, group_position, order } = record;
         let framework_id = task.framework_id.clone();
         let task_id = task.task_id.clone();
         for update in &updates {
@@ -137,7 +145,11 @@ impl Agent {
         }
         let executor = framework.executors.get_mut(&executor_id);
         match (executor, info, state) {
-            (Some(executor), Some(info), TaskState::Staging) => executor.restore_staging_task(info, &group),
+            (Some(executor), Some(info), TaskState::Staging) => {
+                let group = group_position.map(|_| order);
+                executor.restore_staging_task(info, group, *last_group);
+                *last_group = group;
+            }
             (Some(_), _, state) if state != TaskState::Staging => {}
             _ => {
                 let message = "The agent's record of the executor is damaged";
@@ -151,18 +163,13 @@ impl Agent {
 impl Executor {
     /// Restores a task that the executor has not reported yet. If the executor had subscribed, it may have the task
     /// already.
-    fn restore_staging_task(&mut self, info: TaskInfo, group: &[TaskId]) {
+    fn restore_staging_task(&mut self, info: TaskInfo, group: Option<u64>, last_group: Option<u64>) {
         let queue = if self.subscribed { &mut self.delivered } else { &mut self.queued };
-        if group.is_empty() {
+        if group.is_none() {
             return queue.push_back(TaskOrGroup::Task(Box::new(info)));
         }
-        let position = |id: &TaskId| group.iter().position(|known| known == id);
-        match queue.iter_mut().find(|queued| queued.tasks().iter().any(|task| group.contains(&task.task_id)))
-        {
-            Some(TaskOrGroup::Group(tasks)) => {
-                let at = tasks.partition_point(|task| position(&task.task_id) < position(&info.task_id));
-                tasks.insert(at, info);
-            }
+        match queue.back_mut() {
+            Some(TaskOrGroup::Group(tasks)) if group == last_group => tasks.push(info),
             _ => queue.push_back(TaskOrGroup::Group(vec![info])),
         }
     }
