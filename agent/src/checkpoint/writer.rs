@@ -1,10 +1,11 @@
-//! The writer thread. It writes all waiting batches as one record of the journal, with one sync and one report.
+//! The writer thread. It writes the waiting batches as one record of the journal, with one sync and one report.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
+use bytes::Bytes;
 use containerizer::host::{crash_points, disk_space};
 use journal::{GiveUp, Journal, StoredRecord, catch_panic};
 use tokio::sync::watch;
@@ -14,6 +15,7 @@ use super::codec::{self, Entry, Group};
 use super::error::describe_fault;
 use super::index::RecordIndex;
 use crate::core::checkpoint::{Batch, Change, Record, RecordKey};
+use crate::core::limits::FULL_CHECKPOINT_WRITE_BYTES;
 
 /// Maximum number of obsolete journal values that are removed after each group.
 const MAX_REMOVED_VALUES: usize = 256;
@@ -68,10 +70,9 @@ impl Writer {
         status: &watch::Sender<StoreStatus>,
     ) -> io::Result<()> {
         while let Ok(first) = batches.recv() {
-            let waiting: Vec<Batch> = std::iter::once(first).chain(batches.try_iter()).collect();
+            let (waiting, group) = fill_group(std::iter::once(first).chain(batches.try_iter()))?;
             let number = waiting.last().map_or(0, |batch| batch.number);
-            let changes = waiting.iter().flat_map(|batch| &batch.changes);
-            self.write(Group { first: None, changes: changes.map(entry).collect::<io::Result<_>>()? })?;
+            self.write(group)?;
             crash_points::reached("checkpoint-written");
             self.sync()?;
             waiting.iter().flat_map(|batch| &batch.changes).for_each(reach_crash_points);
@@ -83,11 +84,23 @@ impl Writer {
 
     /// Writes a group and removes what it makes obsolete. Durable after [`Writer::sync`].
     pub(super) fn write(&mut self, mut group: Group) -> io::Result<()> {
+        let own = group.changes.len();
         let obsolete = self.index.compact(&mut group);
+        let moved = group.changes.len() - own;
+        if entries_bytes(&group.changes[..moved]) > FULL_CHECKPOINT_WRITE_BYTES {
+            // Together with the new changes, the moved records could exceed the limit of the journal.
+            self.append(Group { first: None, changes: group.changes.drain(..moved).collect() })?;
+            self.sync()?;
+        }
+        self.append(group)?;
+        self.journal.discard(obsolete);
+        Ok(())
+    }
+
+    fn append(&mut self, group: Group) -> io::Result<()> {
         let bytes = codec::encode_group(&group).map_err(io::Error::other)?;
         let (sequence, values) = self.journal.append(&bytes)?;
         self.index.add(StoredRecord { sequence, values, record: group });
-        self.journal.discard(obsolete);
         Ok(())
     }
 
@@ -102,6 +115,28 @@ impl Writer {
         // Obsolete values may only be removed after the group that replaces them is durable.
         self.journal.remove_discarded(MAX_REMOVED_VALUES).map(drop)
     }
+}
+
+/// Encodes whole batches until the group is full. Also returns these batches.
+pub(super) fn fill_group(waiting: impl Iterator<Item = Batch>) -> io::Result<(Vec<Batch>, Group)> {
+    let mut batches = Vec::new();
+    let mut group = Group::default();
+    let mut bytes = 0;
+    for batch in waiting {
+        let entries: Vec<Entry> = batch.changes.iter().map(entry).collect::<io::Result<_>>()?;
+        bytes += entries_bytes(&entries);
+        group.changes.extend(entries);
+        batches.push(batch);
+        if bytes > FULL_CHECKPOINT_WRITE_BYTES {
+            break;
+        }
+    }
+    Ok((batches, group))
+}
+
+/// Estimates the size of entries, in bytes. A removal counts too.
+fn entries_bytes(entries: &[Entry]) -> usize {
+    entries.iter().map(|entry| size_of::<Entry>() + entry.record.as_ref().map_or(0, Bytes::len)).sum()
 }
 
 fn entry(change: &Change) -> io::Result<Entry> {

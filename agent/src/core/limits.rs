@@ -73,3 +73,5 @@ pub const SHORTENED_MESSAGE_CHARS: usize = 2000;
 pub const MAX_TEAM_UPDATE_BYTES: usize = 48 << 20;
 /// Size up to which an update is accepted without a count, which visits all streams, in bytes. Not in Mesos.
 pub const SMALL_UPDATE_BYTES: usize = 2 << 10;
+/// Size above which a write to the checkpoint includes no further batch, in bytes. Far below the limit of the journal.
+pub const FULL_CHECKPOINT_WRITE_BYTES: usize = 1 << 20;

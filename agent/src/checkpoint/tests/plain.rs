@@ -1,6 +1,9 @@
 use std::fs;
 
 use super::*;
+use crate::checkpoint::writer::fill_group;
+use crate::core::checkpoint::Batch;
+use crate::core::limits::FULL_CHECKPOINT_WRITE_BYTES;
 
 #[test]
 fn records_survive_a_restart() {
@@ -90,4 +93,27 @@ fn burst_of_batches_is_not_mistaken_for_a_stuck_disk() {
         store.submit(vec![Change::Remove(RecordKey::Drain)]);
     }
     assert_eq!(store.wait(20_000).number, 20_000);
+}
+
+#[test]
+fn full_write_leaves_further_batches_waiting() {
+    let changes = vec![put(task("t", FULL_CHECKPOINT_WRITE_BYTES / 2))];
+    let mut waiting = (1..=5).map(|number| Batch { number, changes: changes.clone() });
+    let (batches, group) = fill_group(&mut waiting).unwrap();
+    assert_eq!([batches.len(), group.changes.len(), waiting.count()], [2, 2, 3]);
+}
+
+#[test]
+fn large_record_survives_its_separate_move() {
+    let root = tempfile::tempdir().unwrap();
+    let mut store = open(root.path()).unwrap();
+    let large = |id: &str| task(id, FULL_CHECKPOINT_WRITE_BYTES);
+    store.write(vec![put(large("a")), put(large("b")), put(large("c"))]);
+    store.write(vec![Change::Remove(large("b").key()), Change::Remove(large("c").key())]);
+    store.write(vec![put(agent())]);
+    drop(store);
+    let mut expected = Records::default();
+    expected.apply(put(large("a")));
+    expected.apply(put(agent()));
+    assert!(*open(root.path()).unwrap().records() == expected);
 }
