@@ -283,7 +283,18 @@ fn share(total: &Resources, index: u64, agents: u64) -> Resources {
 fn split(ranges: &Ranges, index: u64, agents: u64) -> Ranges {
     let split = |(first, last): (u64, u64)| {
         let length = (last - first).saturating_add(1) / agents;
-        (length > 0).then(|| (first + index * length, first + (index + 1) * length - 1))
+        (length > 0).then(|| (first + index * length, first + ((index + 1) * length - 1)))
     };
     ranges.iter().filter_map(split).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Ranges, split};
+
+    #[test]
+    fn range_up_to_the_largest_number_is_split() {
+        let ranges: Ranges = [(1, u64::MAX)].into_iter().collect();
+        assert_eq!(split(&ranges, 0, 1), ranges);
+    }
 }
