@@ -17,6 +17,7 @@ mod results;
 use std::sync::Arc;
 
 use access::change::prohibition;
+use protocol::limits::MAX_ID_BYTES;
 use protocol::messages::{AgentEvent, AgentOperation, Event, OperationResult};
 use protocol::validate::Invalid;
 use protocol::{
@@ -83,6 +84,9 @@ impl Agent {
             return Err(Invalid(format!(
                 "The agent has {MAX_OPERATIONS_PER_AGENT} operations that are pending or unacknowledged: that is the most"
             )));
+        }
+        if operation.operation_id.as_ref().is_some_and(|id| id.as_str().len() > MAX_ID_BYTES) {
+            return Err(Invalid(format!("The operation ID has more than {MAX_ID_BYTES} bytes: shorten it")));
         }
         let same_id = |other: &OperationRecord| {
             (&other.framework_id, &other.operation_id) == (&operation.framework_id, &operation.operation_id)
