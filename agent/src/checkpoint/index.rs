@@ -1,6 +1,6 @@
 //! Index of the journal: the newest record of each key, and which journal records are still needed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use journal::StoredRecord;
@@ -69,6 +69,11 @@ impl RecordIndex {
         self.live.iter().map(|(key, live)| (key, &live.bytes))
     }
 
+    #[cfg(test)]
+    pub(super) fn last_sequence(&self) -> u64 {
+        self.journal.back().map_or(0, |record| record.sequence)
+    }
+
     /// Removes the oldest records of the journal if too much of it is obsolete. Their valid parts are added to `group`.
     /// Returns the values to remove once the group is durable.
     pub(super) fn compact(&mut self, group: &mut Group) -> Vec<journal::Key> {
@@ -78,7 +83,8 @@ impl RecordIndex {
             let Some(oldest) = self.journal.pop_front() else { break };
             self.bytes -= oldest.bytes;
             obsolete.extend((0..oldest.values).map(|part| (oldest.sequence, part)));
-            for key in oldest.keys {
+            // A group can contain several changes of one key.
+            for key in BTreeSet::from_iter(oldest.keys) {
                 let Some(live) = self.live.get(&key).filter(|live| live.sequence == oldest.sequence) else {
                     continue;
                 };
@@ -89,5 +95,22 @@ impl RecordIndex {
             group.first = Some(oldest.sequence + 1);
         }
         obsolete
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_that_a_group_changes_repeatedly_is_moved_once() {
+        let entry =
+            |bytes: usize| Entry { key: RecordKey::Drain, record: Some(Bytes::from(vec![0_u8; bytes])) };
+        let record = Group { first: None, changes: vec![entry(MAX_GARBAGE_BYTES), entry(1)] };
+        let mut index = RecordIndex::default();
+        index.add(StoredRecord { sequence: 1, values: 1, record });
+        let mut group = Group::default();
+        index.compact(&mut group);
+        assert_eq!(group.changes.len(), 1);
     }
 }

@@ -117,3 +117,17 @@ fn large_record_survives_its_separate_move() {
     expected.apply(put(agent()));
     assert!(*open(root.path()).unwrap().records() == expected);
 }
+
+#[test]
+fn large_move_gets_its_own_journal_record() {
+    let root = tempfile::tempdir().unwrap();
+    let mut writer = super::super::open::open(root.path(), true, &|_| Ok(())).unwrap().writer;
+    let mut write = |changes: Vec<Change>| {
+        let (_, group) = fill_group(std::iter::once(Batch { number: 1, changes })).unwrap();
+        writer.write(group).unwrap();
+        writer.sync().unwrap();
+        writer.index().last_sequence()
+    };
+    let before = write(vec![put(task("a", FULL_CHECKPOINT_WRITE_BYTES)); 3]);
+    assert_eq!(write(vec![put(agent())]), before + 2);
+}
