@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::job_file::{JobId, JobKind};
 use libactor::Time;
 use protocol::TeamName;
+use protocol::limits::MAX_TASK_BYTES;
 
 use super::submissions::is_scaling;
 use super::table::{ChargedRecord, record_bytes};
@@ -286,14 +287,26 @@ impl Jobs {
 fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), Refusal> {
     let spec = &version.spec;
     let nodes = u64::from(spec.nodes.unwrap_or(0));
+    if nodes == 0 {
+        return Ok(());
+    }
     let containers = nodes * (1 + spec.sidecars.len() as u64);
-    if nodes > 0
-        && containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES)
-            > MAX_GANG_BYTES
-    {
+    let bytes =
+        containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES);
+    if bytes > MAX_GANG_BYTES {
         return Err(Refusal::Invalid(format!(
             "the descriptions of the {containers} containers of '{}' exceed {MAX_GANG_BYTES} bytes together; use fewer \
              nodes or sidecars, or download large files with 'fetch'",
+            spec.name
+        )));
+    }
+    // The addresses are unknown until the launch, and can fill the description of each member.
+    let needs = spec.file_needs();
+    let has_addresses = !needs.services.is_empty() || !needs.instances.is_empty();
+    if has_addresses && bytes + nodes * MAX_TASK_BYTES as u64 > MAX_GANG_BYTES {
+        return Err(Refusal::Invalid(format!(
+            "the addresses for the {nodes} nodes of '{}' could exceed {MAX_GANG_BYTES} bytes together; use fewer \
+             nodes, or remove service() and instances() from its templates",
             spec.name
         )));
     }
