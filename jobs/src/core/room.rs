@@ -60,13 +60,18 @@ impl Jobs {
         spec.size() <= old.spec.size() && is_scaling(&old.spec, spec)
     }
 
+    /// Returns the size that counts towards the limits of the whole store. Compiled patterns can exceed its real size.
+    fn charged_bytes(&self) -> u64 {
+        self.stored_bytes.max(self.tables.versions.total_bytes())
+    }
+
     fn byte_limit(&self, team: &TeamName) -> u64 {
         if team.is_default() {
             return CROWDED_BYTES;
         }
         let own = self.policy.directory.team(team).limits.stored_bytes;
         let equal_part = CROWDED_BYTES / self.tables.jobs.teams().len().max(1) as u64;
-        if self.stored_bytes > CROWDED_BYTES { own.min(equal_part) } else { own }
+        if self.charged_bytes() > CROWDED_BYTES { own.min(equal_part) } else { own }
     }
 
     /// Checks that a team can store new versions, together with new or changed groups.
@@ -101,7 +106,7 @@ impl Jobs {
             return Ok(());
         }
         let reserve = if self.serves_admin { ADMIN_RESERVE_BYTES } else { 0 };
-        if self.stored_bytes > MAX_STORED_BYTES + reserve {
+        if self.charged_bytes() > MAX_STORED_BYTES + reserve {
             let problem = "the store of the scheduler is full; an administrator must remove jobs";
             return Err(Refusal::Conflict(problem.to_owned()));
         }

@@ -49,11 +49,19 @@ pub struct Table<K, V> {
     /// Number of changes, including those that are not stored.
     edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
+    /// Sum of the sizes of all teams.
+    total_bytes: u64,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), changed: BTreeSet::new(), edits: 0, teams: BTreeMap::new() }
+        Self {
+            entries: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            edits: 0,
+            teams: BTreeMap::new(),
+            total_bytes: 0,
+        }
     }
 }
 
@@ -121,6 +129,10 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
         self.teams.get(team).map_or(0, |own| own.bytes)
     }
 
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.total_bytes
+    }
+
     /// Returns the size of an existing record, in bytes.
     pub(super) fn bytes_of(&self, key: &K) -> u64 {
         self.teams[&key.team()].sizes[key]
@@ -131,10 +143,13 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
         self.edits += 1;
         let team = key.team();
         let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
-        own.bytes -= own.sizes.remove(key).unwrap_or(0);
+        let previous = own.sizes.remove(key).unwrap_or(0);
+        own.bytes -= previous;
+        self.total_bytes -= previous;
         if let Some(record) = self.entries.get(key) {
             let size = record_bytes(key, record) + record.memory_charge();
             own.bytes += size;
+            self.total_bytes += size;
             own.sizes.insert(key.clone(), size);
         } else if own.sizes.is_empty() {
             self.teams.remove(&team);
@@ -217,5 +232,29 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
             self.charge(key);
         }
         keys.into_iter().rev().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize)]
+    struct CostlyRecord;
+
+    impl ChargedRecord for CostlyRecord {
+        fn memory_charge(&self) -> u64 {
+            1000
+        }
+    }
+
+    #[test]
+    fn total_includes_the_memory_of_the_present_records_of_all_teams() {
+        let mut table = Table::<JobId, CostlyRecord>::default();
+        for name in ["a@x", "a@x", "a@y", "a@z"] {
+            table.insert(JobId::from(name), CostlyRecord);
+        }
+        table.remove(&JobId::from("a@z"));
+        assert_eq!(table.total_bytes(), 2 * (record_bytes(&JobId::from("a@x"), &CostlyRecord) + 1000));
     }
 }
