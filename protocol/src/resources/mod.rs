@@ -47,7 +47,7 @@ pub use ranges::Ranges;
 pub use resource::{Reservation, ReservationKind, Resource};
 pub use scalar::{ParseScalarError, Scalar};
 pub use text::ParseResourcesError;
-pub use value::Value;
+pub use value::{Value, bounded};
 
 /// The error for invalid resources in either format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

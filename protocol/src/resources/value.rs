@@ -102,7 +102,10 @@ fn bounded_set<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeSet<St
 }
 
 /// Deserializes a list into a collection, and fails as soon as the list is too long.
-pub(super) fn bounded<'de, C, D>(deserializer: D, most: usize, what: &'static str) -> Result<C, D::Error>
+///
+/// # Errors
+/// The list is malformed, or has more than `most` entries.
+pub fn bounded<'de, C, D>(deserializer: D, most: usize, what: &'static str) -> Result<C, D::Error>
 where
     C: Default + IntoIterator + Extend<C::Item>,
     C::Item: Deserialize<'de>,

@@ -1,13 +1,12 @@
 //! Requests and responses for whole applications. As for jobs, `NAME@TEAM` selects a team.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
-use serde::de::{self, SeqAccess, Visitor};
+use protocol::resources::bounded;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
-use super::{ApplicationError, MAX_APPLICATION_JOBS};
+use super::MAX_APPLICATION_JOBS;
 use crate::job_file::{JobId, JobSpec};
 use crate::jobs::{JobPlan, JobSummary};
 
@@ -40,28 +39,7 @@ pub struct UpRequest {
 
 /// Stops at the first job above the limit, because a job needs far more memory than its text.
 fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobSpec>, D::Error> {
-    struct JobListVisitor;
-
-    impl<'de> Visitor<'de> for JobListVisitor {
-        type Value = Vec<JobSpec>;
-
-        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("a list of jobs")
-        }
-
-        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
-            let mut jobs = Vec::new();
-            while let Some(job) = list.next_element()? {
-                if jobs.len() == MAX_APPLICATION_JOBS {
-                    return Err(de::Error::custom(ApplicationError::Size));
-                }
-                jobs.push(job);
-            }
-            Ok(jobs)
-        }
-    }
-
-    deserializer.deserialize_seq(JobListVisitor)
+    bounded(deserializer, MAX_APPLICATION_JOBS, "jobs in an application")
 }
 
 fn serialize_jobs<S: Serializer>(jobs: &[JobSpec], serializer: S) -> Result<S::Ok, S::Error> {

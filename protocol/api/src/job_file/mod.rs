@@ -234,6 +234,7 @@ pub struct JobSpec {
     /// Volumes to mount in each task.
     pub volumes: Vec<VolumeSpec>,
     /// Additional containers that run alongside each task, on the same agent and network.
+    #[serde(deserialize_with = "parse::read_sidecars")]
     pub sidecars: Vec<Sidecar>,
     /// Let a task and its sidecars pool their resources, except for containers that set `limits`. By default,
     /// each container has its own resources.

@@ -2,13 +2,20 @@
 
 use std::sync::LazyLock;
 
-use serde::{Serialize, Serializer};
+use protocol::resources::bounded;
+use serde::{Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::diagnose::malformed;
+use super::limits::MAX_LIST_ITEMS;
 use super::nesting::from_toml;
 use super::outline::is_json;
-use super::{JobFileError, JobSpec};
+use super::{JobFileError, JobSpec, Sidecar};
+
+/// Stops at the first sidecar above the limit, because a sidecar needs far more memory than its text.
+pub(super) fn read_sidecars<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sidecar>, D::Error> {
+    bounded(deserializer, MAX_LIST_ITEMS, "sidecars")
+}
 
 static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobSpec::default().to_complete_json());
 

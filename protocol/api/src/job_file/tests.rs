@@ -275,9 +275,16 @@ fn request_compiles_a_limited_amount_of_patterns() {
     read("rack LIKE r[1-4]").unwrap();
     let error = read("a LIKE (.{300})-and-a-longer-text").unwrap_err().to_string();
     assert!(error.contains("use fewer patterns"), "{error}");
+}
+
+#[test]
+fn long_lists_of_sidecars_and_jobs_are_rejected_while_they_are_read() {
+    let job = json!({ "sidecars": vec![json!({ "name": "s" }); 65] });
+    let error = serde_json::from_value::<JobSpec>(job).unwrap_err().to_string();
+    assert!(error.contains("more than 64 sidecars"), "{error}");
     let request = json!({ "name": "a", "jobs": vec![json!({}); 101] });
     let error = serde_json::from_value::<crate::application::UpRequest>(request).unwrap_err().to_string();
-    assert!(error.contains("1 to 100 jobs"), "{error}");
+    assert!(error.contains("more than 100 jobs"), "{error}");
 }
 
 #[test]
