@@ -306,3 +306,10 @@ fn syntax_error_in_a_long_line_of_a_template_is_reported() {
     let file = json!({ "path": "f", "template": true, "content": "x".repeat(66_000) + "{{ ? }}" });
     assert!(serde_json::from_value::<JobFileEntry>(file).unwrap().needs().is_err());
 }
+
+#[test]
+fn mismatched_brackets_do_not_hide_the_depth_of_toml() {
+    let text = format!("x={}1{}", "{]a=".repeat(20), "}".repeat(20));
+    let error = JobSpec::parse_incomplete(&text).unwrap_err().to_string();
+    assert!(error.contains("nested brackets"), "{error}");
+}
