@@ -33,7 +33,8 @@ pub(super) fn read_list<'de, D: Deserializer<'de>>(
     for text in &texts {
         let constraint: Written<Constraint> = text.parse().map_err(de::Error::custom)?;
         bytes += constraint.pattern_bytes();
-        if bytes > MAX_PATTERN_MEMORY_BYTES {
+        // Validation applies the exact limit. A stored job must stay readable if the library's estimate grows.
+        if bytes > 2 * MAX_PATTERN_MEMORY_BYTES {
             return Err(de::Error::custom(format!(
                 "the patterns of LIKE and UNLIKE need more than {MAX_PATTERN_MEMORY_BYTES} bytes of memory; use \
                  fewer patterns, or fewer repetitions in them"
@@ -91,6 +92,9 @@ impl Pattern {
             .hybrid_cache_capacity(cache_bytes)
             // Each capturing group would need memory in each state of a search.
             .which_captures(WhichCaptures::Implicit)
+            // These engines are large, and exist only if another crate enables them.
+            .onepass(false)
+            .dfa(false)
             .utf8_empty(false);
         let regex = Regex::builder()
             .configure(config)

@@ -273,7 +273,7 @@ fn stored_array_of_gangs_has_a_field_that_older_releases_reject() {
 fn request_compiles_a_limited_amount_of_patterns() {
     let read = |text: &str| serde_json::from_value::<JobSpec>(json!({ "constraints": vec![text; 64] }));
     read("rack LIKE r[1-4]").unwrap();
-    let error = read("a LIKE (.{300})-and-a-longer-text").unwrap_err().to_string();
+    let error = read(&format!("a LIKE {}", "x".repeat(300))).unwrap_err().to_string();
     assert!(error.contains("use fewer patterns"), "{error}");
 }
 
@@ -312,4 +312,16 @@ fn mismatched_brackets_do_not_hide_the_depth_of_toml() {
     let text = format!("x={}1{}", "{]a=".repeat(20), "}".repeat(20));
     let error = JobSpec::parse_incomplete(&text).unwrap_err().to_string();
     assert!(error.contains("nested brackets"), "{error}");
+}
+
+#[test]
+fn job_slightly_above_the_limit_of_patterns_is_invalid_but_readable() {
+    let text = format!("a LIKE {}", "x".repeat(300));
+    let read = |count: usize| {
+        let job = json!({ "name": "a", "command": "x", "constraints": vec![&text; count] });
+        serde_json::from_value::<JobSpec>(job).unwrap()
+    };
+    let count = limits::MAX_PATTERN_MEMORY_BYTES / read(1).constraints[0].pattern_bytes() + 1;
+    let error = read(count).validate().unwrap_err().to_string();
+    assert!(error.contains("use fewer patterns"), "{error}");
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use protocol::{JobClass, Scalar};
 
 use super::limits::{
-    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_PREFERENCES, MAX_SCRIPT_BYTES,
-    MAX_SPEC_BYTES,
+    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_PATTERN_MEMORY_BYTES, MAX_PREFERENCES,
+    MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
 };
 use super::{
     CheckSpec, CommandLine, JobKind, JobSpec, Rule, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec,
@@ -82,6 +82,7 @@ impl JobSpec {
         for (field, length) in lists {
             require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
         }
+        self.validate_patterns()?;
         let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
         require(self.to_complete_json().to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
         require(
@@ -112,6 +113,16 @@ impl JobSpec {
         self.validate_reach()?;
         self.validate_files()?;
         self.validate_ports()
+    }
+
+    fn validate_patterns(&self) -> Validity {
+        let problem =
+            format!("can use at most {MAX_PATTERN_MEMORY_BYTES} bytes of memory: use fewer patterns");
+        for (field, list) in [("constraints", &self.constraints), ("prefer", &self.prefer)] {
+            let bytes: usize = list.iter().map(|constraint| constraint.pattern_bytes()).sum();
+            require(bytes <= MAX_PATTERN_MEMORY_BYTES, field, &problem)?;
+        }
+        Ok(())
     }
 
     fn validate_user(&self) -> Validity {

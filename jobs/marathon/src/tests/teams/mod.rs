@@ -403,8 +403,8 @@ fn compiled_patterns_are_charged_to_their_team() {
     let mut client = cluster();
     client.ml().limits.stored_bytes = 20_000;
     let job = |text: &str, count: usize| json!({ "instances": 0, "constraints": vec![text; count] });
-    client.by("bob").submit(200, "plain@ml", job("a == (.{300})", 10));
-    client.submit(409, "many@ml", job("a LIKE (.{300})", 10));
+    client.by("bob").submit(200, "plain@ml", job("a == (.{300})", 20));
+    client.submit(409, "many@ml", job("a LIKE (.{300})", 20));
     client.submit(200, "few@ml", job("a LIKE (.{300})", 3));
     // Without the charge for the stored patterns, this limit would have room for a third job.
     client.ml().limits.stored_bytes = 5000;
