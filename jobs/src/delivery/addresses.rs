@@ -8,9 +8,10 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 
 use ipnet::IpNet;
+use net_client::blocking::SystemResolver;
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::NextTimeout;
 
 /// Addresses of the host itself, and of the services from which clouds hand out their credentials.
@@ -71,7 +72,7 @@ impl Resolver for GuardedResolver {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let resolved = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let resolved = SystemResolver.resolve(uri, config, timeout)?;
         let mut allowed = self.empty();
         for address in resolved.iter().filter(|address| is_allowed(&self.0, **address)) {
             allowed.push(*address);

@@ -13,6 +13,8 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 use std::time::Duration;
 
 use ureq::config::Config;
@@ -69,7 +71,7 @@ impl HttpOptions {
 
     /// Creates a client that connects to the host of each URL.
     pub fn agent(&self) -> Agent {
-        Agent::new_with_config(self.config())
+        self.agent_with_resolver(SystemResolver)
     }
 
     /// Creates a client that connects to `host:port` for every URL. The host of a URL is then only the name
@@ -85,7 +87,7 @@ impl HttpOptions {
 
     /// Creates a client with another transport than TCP, such as a Unix socket.
     pub fn agent_with_connector(&self, connector: impl Connector) -> Agent {
-        Agent::with_parts(self.config(), connector, DefaultResolver::default())
+        Agent::with_parts(self.config(), connector, SystemResolver)
     }
 
     fn config(&self) -> Config {
@@ -117,6 +119,28 @@ impl HttpOptions {
     }
 }
 
+/// Looks up host names like [`DefaultResolver`], but does not panic on a host without free PIDs.
+#[derive(Debug)]
+pub struct SystemResolver;
+
+impl Resolver for SystemResolver {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        config: &Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, Error> {
+        let uri = uri.clone();
+        let config = config.clone();
+        // Without a timeout, the library starts no thread.
+        let look_up = move || DefaultResolver::default().resolve(&uri, &config, NextTimeout::default());
+        let Some(limit) = timeout.not_zero() else { return look_up() };
+        let (sender, receiver) = sync_channel(1);
+        thread::Builder::new().spawn(move || drop(sender.send(look_up())))?;
+        receiver.recv_timeout(*limit).map_err(|_| Error::Timeout(timeout.reason))?
+    }
+}
+
 /// Resolves every host name to the address of one server.
 #[derive(Debug)]
 struct FixedAddress(String);
@@ -124,7 +148,7 @@ struct FixedAddress(String);
 impl Resolver for FixedAddress {
     fn resolve(&self, _: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
         let address = format!("http://{}/", self.0).parse::<Uri>().map_err(|_| Error::HostNotFound)?;
-        DefaultResolver::default().resolve(&address, config, timeout)
+        SystemResolver.resolve(&address, config, timeout)
     }
 }
 

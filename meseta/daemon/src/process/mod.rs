@@ -11,6 +11,7 @@ pub mod state_format;
 pub mod work_dir;
 
 use std::io;
+use std::time::Duration;
 
 use anyhow::anyhow;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -20,6 +21,8 @@ use tokio::task::LocalSet;
 /// Number of tasks that run before tokio polls the sockets again. A task may copy a part of a large HTTP
 /// response, so more of them would delay new requests noticeably.
 const EVENT_INTERVAL: u32 = 8;
+/// Time between two uses of the pool for blocking tasks. Its threads exit after 10 idle seconds.
+const POOL_USE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs a future, and the actors that it starts, on this thread.
 ///
@@ -45,6 +48,18 @@ fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().event_interval(EVENT_INTERVAL).build()
 }
 
+/// Retains a thread for blocking tasks. On a host without free PIDs, tokio panics if it has no such thread, and
+/// otherwise queues the task. A longer idle time would retain all threads of a burst.
+pub fn retain_blocking_thread() {
+    tokio::task::spawn_blocking(|| ());
+    tokio::spawn(async {
+        loop {
+            tokio::time::sleep(POOL_USE_INTERVAL).await;
+            tokio::task::spawn_blocking(|| ());
+        }
+    });
+}
+
 /// Raises the limit of open files to the hard limit, because each connection and container needs some.
 /// Systems start processes with 1024, for programs that use `select`. Processes that are started afterwards
 /// inherit the new limit.
@@ -62,4 +77,35 @@ pub fn raise_open_file_limit() {
 /// The system has no source of randomness.
 pub fn random_seed() -> anyhow::Result<u64> {
     getrandom::u64().map_err(|error| anyhow!("cannot read random numbers from the system: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use net_client::blocking::{HttpOptions, Timeouts};
+    use nix::unistd::{Uid, setuid};
+
+    use super::*;
+
+    #[test]
+    fn lack_of_pids_causes_no_panic() {
+        if std::env::var_os("TEST_WITHOUT_PIDS").is_none() {
+            let mut child = std::process::Command::new("/proc/self/exe");
+            let output =
+                child.arg("lack_of_pids_causes_no_panic").env("TEST_WITHOUT_PIDS", "1").output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+            return;
+        }
+        // The limit does not apply to root.
+        if Uid::current().is_root() {
+            setuid(Uid::from_raw(65534)).unwrap();
+        }
+        runtime().unwrap().block_on(async {
+            retain_blocking_thread();
+            setrlimit(Resource::RLIMIT_NPROC, 0, 0).unwrap();
+            assert!(std::thread::Builder::new().spawn(|| ()).is_err());
+            tokio::task::spawn_blocking(|| ()).await.unwrap();
+        });
+        let client = HttpOptions::new(Timeouts::Stall(Duration::from_secs(5))).agent();
+        assert!(client.get("http://localhost:1/").call().is_err());
+    }
 }
