@@ -38,14 +38,17 @@ pub(super) struct TaskResources {
 
 /// Shortens an ID for an error message. Longer IDs are invalid, and the message may be sent for many tasks.
 pub(super) fn truncated(id: &str) -> &str {
-    let end = id.char_indices().nth(MAX_ID_BYTES).map(|(end, _)| end);
-    end.and_then(|end| id.get(..end)).unwrap_or(id)
+    prefix(id, MAX_ID_BYTES)
 }
 
 /// Shortens the reason for a rejection. It may quote the call, and is copied for each task.
 pub(in crate::core) fn brief_reason(reason: &str) -> &str {
-    let end = reason.char_indices().nth(MAX_REASON_CHARS).map(|(end, _)| end);
-    end.and_then(|end| reason.get(..end)).unwrap_or(reason)
+    prefix(reason, MAX_REASON_CHARS)
+}
+
+fn prefix(text: &str, chars: usize) -> &str {
+    let end = text.char_indices().nth(chars).map(|(end, _)| end);
+    end.and_then(|end| text.get(..end)).unwrap_or(text)
 }
 
 /// Checks a single task.
