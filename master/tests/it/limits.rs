@@ -114,3 +114,12 @@ fn framework_with_a_large_description_launches_fewer_tasks_in_a_call() {
     let output = feed(&format!("s1 0000 accept O0 {tasks}"));
     assert_eq!(output.iter().filter(|line| line.contains("use several calls")).count(), 1_100);
 }
+
+#[test]
+fn long_reason_is_not_copied_for_each_member_of_a_group() {
+    let tasks = format!("short@S0{{cpus:1}} problem={} bad@S0{{cpus:1}}", "x".repeat(100_000));
+    let output = ready().feed(&format!("s1 0000 accept O0 group+e1{{cpus:0.5;mem:64;disk:10}} {tasks}"));
+    let output = output.expect("a valid line");
+    let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
+    assert!(status.contains("xxx") && status.len() < 5_000, "{status:.200}");
+}
