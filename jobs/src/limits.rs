@@ -318,3 +318,5 @@ pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
 pub(crate) const MAX_RECENT_PANICS: usize = 256;
 /// Maximum delay of the next term after the panic of a job. Each of many faulty jobs needs a term of its own.
 pub(crate) const MAX_DELAY_AFTER_JOB_PANIC: Duration = Duration::from_secs(1);
+/// Bytes of compiled patterns that count as one stored byte of their team.
+pub(crate) const PATTERN_BYTES_PER_STORED_BYTE: u64 = 16;

@@ -150,8 +150,8 @@ pub struct TaskRecord {
     pub task: Task,
     /// As sent by the framework. Present as long as the task may have to be delivered to its executor.
     pub info: Option<TaskInfo>,
-    /// All tasks of its task group, itself included; empty if it was not launched in a group.
-    pub group: Vec<TaskId>,
+    /// Position in its task group, whose tasks have the same `order`. Absent if it was not launched in a group.
+    pub group_position: Option<u32>,
     /// Tasks are delivered to executors in this order.
     pub order: u64,
 }

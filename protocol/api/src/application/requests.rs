@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize, Serializer};
+use protocol::resources::bounded;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
+use super::MAX_APPLICATION_JOBS;
 use crate::job_file::{JobId, JobSpec};
 use crate::jobs::{JobPlan, JobSummary};
 
@@ -24,7 +26,7 @@ pub struct UpRequest {
     /// The name of the application, such as `shop` or `shop@web`.
     pub name: JobId,
     /// The job files, with whole names such as `shop/db`.
-    #[serde(serialize_with = "serialize_jobs")]
+    #[serde(serialize_with = "serialize_jobs", deserialize_with = "deserialize_jobs")]
     #[schema(value_type = Vec<Object>)]
     pub jobs: Vec<JobSpec>,
     /// The Unix account for the jobs that name none, as in the submission of one job.
@@ -33,6 +35,11 @@ pub struct UpRequest {
     /// The secrets that the client stores for the application. They are not reported as missing.
     #[serde(default)]
     pub own_secrets: BTreeSet<String>,
+}
+
+/// Stops at the first job above the limit, because a job needs far more memory than its text.
+fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobSpec>, D::Error> {
+    bounded(deserializer, MAX_APPLICATION_JOBS, "jobs in an application")
 }
 
 fn serialize_jobs<S: Serializer>(jobs: &[JobSpec], serializer: S) -> Result<S::Ok, S::Error> {

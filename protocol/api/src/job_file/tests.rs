@@ -267,3 +267,60 @@ fn stored_array_of_gangs_is_read_back() {
     let stored = spec.serialize_briefly(serde_json::value::Serializer).unwrap();
     assert_eq!(JobSpec::parse(&stored.to_string()), Ok(spec));
 }
+
+#[test]
+fn request_compiles_a_limited_amount_of_patterns() {
+    let read = |text: &str| serde_json::from_value::<JobSpec>(json!({ "constraints": vec![text; 64] }));
+    read("rack LIKE r[1-4]").unwrap();
+    let error = read(&format!("a LIKE {}", "x".repeat(300))).unwrap_err().to_string();
+    assert!(error.contains("use fewer patterns"), "{error}");
+}
+
+#[test]
+fn long_lists_of_sidecars_and_jobs_are_rejected_while_they_are_read() {
+    let job = json!({ "sidecars": vec![json!({ "name": "s" }); 65] });
+    let error = serde_json::from_value::<JobSpec>(job).unwrap_err().to_string();
+    assert!(error.contains("more than 64 sidecars"), "{error}");
+    let request = json!({ "name": "a", "jobs": vec![json!({}); 101] });
+    let error = serde_json::from_value::<crate::application::UpRequest>(request).unwrap_err().to_string();
+    assert!(error.contains("more than 100 jobs"), "{error}");
+}
+
+#[test]
+fn deeply_nested_toml_is_rejected_before_it_is_parsed() {
+    let nested = |depth: usize| {
+        let level = format!("{{{}a=", "a.".repeat(depth - 1));
+        format!("{}1{}", level.repeat(depth), "}".repeat(depth))
+    };
+    for start in ["x = ", "x: "] {
+        let error = JobSpec::parse_incomplete(&format!("{start}{}", nested(79))).unwrap_err().to_string();
+        assert!(error.contains("nested brackets"), "{error}");
+    }
+    JobSpec::parse_incomplete(&format!("x = {}", nested(limits::MAX_TOML_NESTING))).unwrap_err();
+    JobSpec::parse_incomplete(&format!("command = '{}'", nested(79))).unwrap();
+}
+
+#[test]
+fn syntax_error_in_a_long_line_of_a_template_is_reported() {
+    let file = json!({ "path": "f", "template": true, "content": "x".repeat(66_000) + "{{ ? }}" });
+    assert!(serde_json::from_value::<JobFileEntry>(file).unwrap().needs().is_err());
+}
+
+#[test]
+fn mismatched_brackets_do_not_hide_the_depth_of_toml() {
+    let text = format!("x={}1{}", "{]a=".repeat(20), "}".repeat(20));
+    let error = JobSpec::parse_incomplete(&text).unwrap_err().to_string();
+    assert!(error.contains("nested brackets"), "{error}");
+}
+
+#[test]
+fn job_slightly_above_the_limit_of_patterns_is_invalid_but_readable() {
+    let text = format!("a LIKE {}", "x".repeat(300));
+    let read = |count: usize| {
+        let job = json!({ "name": "a", "command": "x", "constraints": vec![&text; count] });
+        serde_json::from_value::<JobSpec>(job).unwrap()
+    };
+    let count = limits::MAX_PATTERN_MEMORY_BYTES / read(1).constraints[0].pattern_bytes() + 1;
+    let error = read(count).validate().unwrap_err().to_string();
+    assert!(error.contains("use fewer patterns"), "{error}");
+}

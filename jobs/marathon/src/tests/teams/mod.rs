@@ -397,3 +397,27 @@ fn gang_can_be_wide_or_have_a_large_description_but_not_both() {
     let error = client.submit(400, "both", gang(1000, 100_000));
     assert!(text(&error["message"]).contains("1000 containers"), "{error}");
 }
+
+#[test]
+fn compiled_patterns_are_charged_to_their_team() {
+    let mut client = cluster();
+    client.ml().limits.stored_bytes = 20_000;
+    let job = |text: &str, count: usize| json!({ "instances": 0, "constraints": vec![text; count] });
+    client.by("bob").submit(200, "plain@ml", job("a == (.{300})", 20));
+    client.submit(409, "many@ml", job("a LIKE (.{300})", 20));
+    client.submit(200, "few@ml", job("a LIKE (.{300})", 3));
+    // Without the charge for the stored patterns, this limit would have room for a third job.
+    client.ml().limits.stored_bytes = 5000;
+    client.submit(409, "third@ml", job("a == b", 1));
+}
+
+#[test]
+fn wide_gang_cannot_have_addresses_in_its_templates() {
+    let mut client = cluster();
+    let file = json!({ "path": "f", "template": true, "content": "{{ instances('api') }}" });
+    let gang = |nodes: u32| json!({ "type": "batch", "nodes": nodes, "files": [file] });
+    client.by("eve").submit(200, "api", json!({ "instances": 0 }));
+    client.submit(200, "narrow", gang(100));
+    let error = client.submit(400, "wide", gang(200));
+    assert!(text(&error["message"]).contains("addresses for the 200 nodes"), "{error}");
+}
