@@ -1842,7 +1842,7 @@ class SidecarReport(Model):
 class TaskReport(Model):
     """A task that belongs to a job. If it has sidecars, these fields describe the main container."""
 
-    agent_address: str | None = None
+    agent_address: str
     """The agent's address at launch time, as `ip:port`."""
 
     agent_id: str
