@@ -25,6 +25,8 @@ impl JobSpec {
             || self.ingress.is_some()
             || self.autoscale.is_some()
             || self.every_agent
+            || self.signal.is_some()
+            || !self.retry_on.is_empty()
             || self.has_uploaded_image()
             || !self.files.is_empty()
             || !is_default(&self.on_change)
@@ -102,6 +104,7 @@ mod tests {
             (r#"{"image": "nginx", "read_only": true}"#, true),
             (r#"{"volumes": [{"path": "/a", "tmpfs": true}]}"#, true),
             (r#"{"health": {"grpc": ""}}"#, true),
+            (r#"{"retry_on": [3]}"#, true),
             (r#"{"every_agent": true}"#, true),
             (r#"{"workplace": "shared"}"#, true),
             (r#"{"image": "upload://abc"}"#, true),
