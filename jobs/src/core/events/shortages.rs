@@ -13,7 +13,7 @@ use crate::limits::{SHORTAGE_PATIENCE, SHORTAGE_REMINDER};
 pub struct Shortage {
     /// The start of the shortage, or the time of its last event.
     since: Time,
-    pub(in crate::core) is_reported: bool,
+    is_reported: bool,
     /// Since when all instances are ready again.
     #[serde(skip)]
     complete_since: Option<Time>,

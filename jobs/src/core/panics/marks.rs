@@ -116,7 +116,7 @@ impl Jobs {
     pub(in crate::core) fn remove_mark(&mut self, name: &JobId) {
         let is_reported = self.tables.panics.get(name).is_some_and(|mark| mark.is_reported);
         // The end of a reported shortage publishes the recovery itself.
-        if is_reported && self.tables.shortages.get(name).is_none_or(|shortage| !shortage.is_reported) {
+        if is_reported && !self.is_degraded(name) {
             self.work_on(name, |jobs| jobs.publish(name, EventKind::Recovered, "is no longer set aside"));
         }
         if self.tables.panics.remove(name).is_some() {

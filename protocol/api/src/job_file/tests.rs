@@ -317,7 +317,7 @@ fn mismatched_brackets_do_not_hide_the_depth_of_toml() {
 fn job_slightly_above_the_limit_of_patterns_is_invalid_but_readable() {
     let text = format!("a LIKE {}", "x".repeat(300));
     let read = |count: usize| {
-        let job = json!({ "name": "a", "command": "x", "constraints": vec![&text; count] });
+        let job = json!({ "name": "a", "type": "batch", "command": "x", "constraints": vec![&text; count] });
         serde_json::from_value::<JobSpec>(job).unwrap()
     };
     let count = limits::MAX_PATTERN_MEMORY_BYTES / read(1).constraints[0].pattern_bytes() + 1;
