@@ -65,6 +65,7 @@ impl RunningNetwork {
         {
             tracing::warn!(%error, "cannot raise the priority of the network process");
         }
+        libactor::task::retain_blocking_thread();
         let writer = Arc::new(Mutex::new(KernelWriter::new(&files.path, private_key, &settings)));
         let (reporter, applied) = watch::channel(NumberedOutcome::default());
         libactor::task::spawn(kernel::follow(writer.clone(), views.clone(), reporter));

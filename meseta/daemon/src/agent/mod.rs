@@ -73,7 +73,7 @@ pub const ACTOR: &str = "slave(1)";
 /// The agent cannot start, or fails.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
-        process::retain_blocking_thread();
+        libactor::task::retain_blocking_thread();
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals =

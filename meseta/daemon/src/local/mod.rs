@@ -68,7 +68,7 @@ fn serve(values: &FlagValues, program: &Program) -> Result<ExitCode> {
     // In both cases, the handlers are installed first, so that a signal during the start leaves nothing
     // behind.
     process::block_on(async {
-        process::retain_blocking_thread();
+        libactor::task::retain_blocking_thread();
         let Some(command) = &flags.task.run else {
             let terminate = TerminationSignals::listen()?;
             let hangup = HangupSignal::listen()?;

@@ -78,7 +78,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The master cannot start.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
-        process::retain_blocking_thread();
+        libactor::task::retain_blocking_thread();
         // Installed first, so that a signal during the start ends the master in the same way as later.
         let survived = SurvivedSignals::listen(false)?;
         let signals = TerminationSignals::listen()?;

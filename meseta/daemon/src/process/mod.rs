@@ -21,8 +21,6 @@ use tokio::task::LocalSet;
 /// Number of tasks that run before tokio polls the sockets again. A task may copy a part of a large HTTP
 /// response, so more of them would delay new requests noticeably.
 const EVENT_INTERVAL: u32 = 8;
-/// Time between two uses of the pool for blocking tasks. Its threads exit after 10 idle seconds.
-const POOL_USE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs a future, and the actors that it starts, on this thread.
 ///
@@ -46,18 +44,6 @@ pub fn block_on_as_client<T>(future: impl Future<Output = anyhow::Result<T>>) ->
 
 fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().event_interval(EVENT_INTERVAL).build()
-}
-
-/// Retains a thread for blocking tasks. On a host without free PIDs, tokio panics if it has no such thread, and
-/// otherwise queues the task. A longer idle time would retain all threads of a burst.
-pub fn retain_blocking_thread() {
-    tokio::task::spawn_blocking(|| ());
-    tokio::spawn(async {
-        loop {
-            tokio::time::sleep(POOL_USE_INTERVAL).await;
-            tokio::task::spawn_blocking(|| ());
-        }
-    });
 }
 
 /// Raises the limit of open files to the hard limit, because each connection and container needs some.
@@ -100,7 +86,7 @@ mod tests {
             setuid(Uid::from_raw(65534)).unwrap();
         }
         runtime().unwrap().block_on(async {
-            retain_blocking_thread();
+            libactor::task::retain_blocking_thread();
             setrlimit(Resource::RLIMIT_NPROC, 0, 0).unwrap();
             assert!(std::thread::Builder::new().spawn(|| ()).is_err());
             tokio::task::spawn_blocking(|| ()).await.unwrap();
