@@ -11,7 +11,6 @@ pub mod state_format;
 pub mod work_dir;
 
 use std::io;
-use std::time::Duration;
 
 use anyhow::anyhow;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -91,7 +90,7 @@ mod tests {
             assert!(std::thread::Builder::new().spawn(|| ()).is_err());
             tokio::task::spawn_blocking(|| ()).await.unwrap();
         });
-        let client = HttpOptions::new(Timeouts::Stall(Duration::from_secs(5))).agent();
+        let client = HttpOptions::new(Timeouts::Stall(std::time::Duration::from_secs(5))).agent();
         assert!(client.get("http://localhost:1/").call().is_err());
     }
 }
