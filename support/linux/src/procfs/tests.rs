@@ -1,4 +1,4 @@
-use std::io::BufReader;
+use std::io::{BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
@@ -17,6 +17,14 @@ impl Drop for TestProcess {
 impl TestProcess {
     fn start(command: &mut Command) -> Self {
         Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
+    }
+
+    /// Starts `cat`, and waits for its first output. A spawn returns before the kernel has set up the new environment.
+    fn start_cat(command: &mut Command) -> Self {
+        let mut process = Self::start(command);
+        process.0.stdin.as_mut().unwrap().write_all(b"x").unwrap();
+        process.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        process
     }
 
     fn pid(&self) -> i32 {
@@ -137,7 +145,7 @@ fn new_ids_are_recognized_after_they_wrap_around() {
 fn reads_an_environment() {
     let mut command = Command::new("cat");
     command.env_clear().env("COLOUR", "red").env("EMPTY", "");
-    let child = TestProcess::start(&mut command);
+    let child = TestProcess::start_cat(&mut command);
     let environment = Environment::read(&child.stat());
     assert!(environment.has(b"COLOUR=red") && environment.has(b"EMPTY="));
     assert!(!environment.has(b"COLOUR=re") && !environment.has(b"COLOUR"));
@@ -147,7 +155,7 @@ fn reads_an_environment() {
 
 #[test]
 fn empty_environment_is_available() {
-    let child = TestProcess::start(Command::new("cat").env_clear());
+    let child = TestProcess::start_cat(Command::new("cat").env_clear());
     assert_eq!(Environment::read(&child.stat()), Environment::Entries(Vec::new()));
 }
 
