@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::support::{Meseta, start_agent};
+use crate::support::{Meseta, get, wait_until};
 
 #[test]
 #[ignore = "system test: needs QEMU's emulator for programs"]
@@ -15,6 +15,6 @@ fn master_runs_on_the_default_processor_of_qemu() {
     let mut master =
         Meseta::start_as(emulator, &["master", &work_dir, "--ip=127.0.0.1", "--port=0"], &[]).slow();
     let address = master.wait_for("listening on master@");
-    // This waits for the registration, which the master confirms only after it has written to its disk.
-    start_agent(directory.path(), &address);
+    // A master is ready only after it has written to its disk.
+    wait_until("the master is not ready", || get(&address, "/ready").starts_with("HTTP/1.1 200"));
 }

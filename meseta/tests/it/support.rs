@@ -136,7 +136,10 @@ impl Meseta {
                 return rest.split_whitespace().next().unwrap_or_default().to_owned();
             }
         }
+        // A process that repeats a warning is never silent.
+        let deadline = std::time::Instant::now() + 10 * self.timeout;
         loop {
+            assert!(std::time::Instant::now() < deadline, "no '{text}' in the output: {:#?}", self.output);
             match self.lines.recv_timeout(self.timeout) {
                 Ok(line) => {
                     let found = line.text.split_once(text).map(|(_, rest)| rest.to_owned());
