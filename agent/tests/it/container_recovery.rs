@@ -176,9 +176,9 @@ impl TestHost {
         for line in fs::read_to_string(self.work_dir().join("run/containers")).unwrap().lines() {
             let line: serde_json::Value = serde_json::from_str(line).unwrap();
             let id = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-            match (&line["container"], &line["gone"]) {
+            match (&line["container"], &line["removed"]) {
                 (record, serde_json::Value::Null) => drop(recorded.insert(id(&record["container_id"]))),
-                (_, gone) => drop(recorded.remove(&id(gone))),
+                (_, removed) => drop(recorded.remove(&id(removed))),
             }
         }
         recorded

@@ -37,7 +37,7 @@ describe('a closed cluster', () => {
     await logIn(page, token);
     await shows(page, 'tbody', 'node-1');
     assert.equal(await page.locator('tbody button').count(), 0);
-    assert.equal(await status('GET', '/tokens', await sessionOf(page)), 403);
+    assert.equal(await status('GET', '/meseta/v1/tokens', await sessionOf(page)), 403);
     await visit(page, '#/audit');
     await shows(page, '[role=alert]', 'at least the role admin');
     await cluster.command('token', 'revoke', token);

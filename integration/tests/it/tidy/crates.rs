@@ -29,7 +29,7 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { package: MASTER, forbidden: &[AGENT, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
     Boundary { package: AGENT, forbidden: &[MASTER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
     Boundary { package: EXECUTOR, forbidden: &[MASTER, AGENT, CONTAINERIZER, SCHEDULER_DRIVER] },
-    Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR] },
+    Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, "meseta-accounting"] },
     Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
     Boundary { package: "meseta-cli", forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, "meseta-registry"] },
     Boundary {
