@@ -19,7 +19,6 @@ env:
   RUSTUP_TOOLCHAIN: 1.95.0
   # The disks of the machines are small.
   CARGO_INCREMENTAL: 0
-  CARGO_PROFILE_DEV_DEBUG: false
 
 jobs:
   lints:
@@ -59,7 +58,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo run --locked --profile quick -- help
+      - run: cargo run --locked -- help
 
   # These tests need root on Debian with both versions of cgroups, which GitHub does not offer. Set the variable
   # SYSTEM_TEST_RUNNER of the repository to the label of such a machine.

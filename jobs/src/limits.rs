@@ -13,8 +13,6 @@ pub(crate) const MAX_JOBS: u64 = 100_000;
 pub(crate) const MAX_ROLES: usize = 900;
 /// Maximum number of these roles for one submitter in a team, other than the administrators.
 pub(crate) const MAX_OWN_ROLES: usize = 32;
-/// Number of kills after which a task of the previous release's frameworks is given up: two minutes.
-pub(crate) const MAX_RETIREMENT_KILLS: u32 = 24;
 /// Maximum number of writes and starts of a driver that wait for the node's thread.
 pub(crate) const MAX_CHORES: usize = 16;
 /// Size of the history of the team `default` above which the oldest part is removed early, in bytes.
@@ -313,3 +311,12 @@ pub(crate) const MAX_VIP_BACKENDS: usize = 256;
 pub(crate) const INPUTS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of a service's tasks that get new files at the same time.
 pub(crate) const MAX_FILE_ORDERS: usize = 16;
+
+/// Time for which the scheduler refuses a version that has caused a panic.
+pub(crate) const PANIC_MEMORY: Duration = Duration::from_secs(600);
+/// Maximum number of such versions.
+pub(crate) const MAX_RECENT_PANICS: usize = 256;
+/// Maximum delay of the next term after the panic of a job. Each of many faulty jobs needs a term of its own.
+pub(crate) const MAX_DELAY_AFTER_JOB_PANIC: Duration = Duration::from_secs(1);
+/// Bytes of compiled patterns that count as one stored byte of their team.
+pub(crate) const PATTERN_BYTES_PER_STORED_BYTE: u64 = 16;

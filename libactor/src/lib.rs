@@ -31,7 +31,7 @@
 //! A [`Node`] is a listening socket with its actors, and a [`Pid`] (`name@ip:port`) is the address of an actor. Actors
 //! [`tell`](Context::tell), [`send`](Context::send) and [`ask`](Context::ask) one another with the same calls within one
 //! process or between several. They [`link`](Context::link) to one another, and get one `exited` when the other is gone.
-//! They serve HTTP on the node's port.
+//! With the feature `http`, they serve HTTP on the node's port.
 //!
 //! The [`guide`] explains all of this in five short chapters. `SEMANTICS.md` lists the guarantees, with the tests that check
 //! them.
@@ -57,6 +57,7 @@
 //! | names of the program's settings in errors | [`Advice`] |
 //! | metrics and logs | [`Metrics`], [`Timing`], [`log_to_stderr`] |
 //! | observing and dropping messages in tests | [`Filter`] |
+//! | tasks beside actors | [`task`] |
 //! | all limits | [`limits`] |
 //! | simulation of whole clusters (feature `sim`) | `sim` |
 //!
@@ -83,6 +84,7 @@ extern crate self as libactor;
 
 mod actor;
 mod advice;
+mod attributes;
 mod clock;
 pub mod detect;
 mod entropy;
@@ -107,6 +109,7 @@ mod message;
 mod metrics;
 mod net;
 mod node;
+pub mod panics;
 mod pending;
 mod pid;
 pub mod pipe;
@@ -121,6 +124,7 @@ pub mod sim;
 mod supervise;
 pub mod sync;
 mod system;
+pub mod task;
 mod time;
 mod timing;
 mod view;
@@ -137,6 +141,7 @@ pub use {actix, serde};
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
 pub use actor::{LocalAddress, LocalSendError};
 pub use advice::Advice;
+pub use attributes::{actor, main, message, test};
 pub use clock::{Clock, Sleep};
 pub use codec::message_size;
 pub use entropy::entropy;
@@ -150,7 +155,6 @@ pub use http::libprocess;
 pub use http::{HttpBody, HttpRequest, HttpResponse};
 pub use identity::{Identity, VerifiedIdentity, VerifiedNode};
 pub use libactor_codec as codec;
-pub use libactor_macros::{actor, main, message, test};
 pub use log::log_to_stderr;
 pub use machine::{Machine, Random};
 pub use message::{Message, Rejection, Request, RequestOf, message_name};

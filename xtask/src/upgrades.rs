@@ -56,7 +56,14 @@ fn git(arguments: &[&str]) -> Result<String, TaskError> {
 }
 
 /// Returns the last commit that has written a release's file. Unlike a tag or a hash, this survives a rebase.
+/// Before the first release, returns `HEAD`.
 pub(crate) fn baseline() -> Result<String, TaskError> {
+    if !workspace().join(RELEASES).exists() {
+        println!(
+            "no release is recorded yet: this run tests the steps of an upgrade from HEAD, but no compatibility"
+        );
+        return Ok("HEAD".to_owned());
+    }
     let found = git(&["log", "-1", "--no-renames", "--diff-filter=AM", "--format=%H %P", "--", RELEASES])?;
     // The oldest commit of a shallow clone has no parent, and seems to add every file.
     let (commit, _parents) = found.split_once(' ').ok_or(TaskError::NoBaseline)?;
@@ -74,8 +81,7 @@ pub(crate) fn build(reference: &str) -> Result<PathBuf, TaskError> {
     process::run(Command::new("git").args(["init", "--quiet"]).arg(&source))?;
     in_source(&["fetch", "--quiet", "--depth=1", &workspace().to_string_lossy(), &commit])?;
     in_source(&["checkout", "--quiet", "--force", "--detach", &commit])?;
-    let mut build =
-        cargo(&["build", "--locked", "--package", "meseta", "--profile", "quick", "--target-dir"]);
+    let mut build = cargo(&["build", "--locked", "--package", "meseta", "--target-dir"]);
     process::run(build.arg(directory.join("build")).current_dir(&source))?;
-    Ok(directory.join("build/quick/meseta"))
+    Ok(directory.join("build/debug/meseta"))
 }

@@ -167,7 +167,7 @@ fn previous_run(boot_id: &str) -> OpenCheckpoint {
         sandbox: SANDBOX.into(),
         subscribed: true,
         relaunched: false,
-        agent_address: None,
+        agent_address: ([127, 0, 0, 1], 5051).into(),
         volumes: Default::default(),
     };
     let resources = "cpus:1".parse().unwrap();
@@ -178,7 +178,7 @@ fn previous_run(boot_id: &str) -> OpenCheckpoint {
         Record::Agent(AgentRecord { info, boot_id: boot_id.to_owned(), containers: None }),
         Record::Framework(framework),
         Record::Executor(executor),
-        Record::Task(TaskRecord { task, info: None, group: Vec::new(), order: 0 }),
+        Record::Task(TaskRecord { task, info: None, group_position: None, order: 0 }),
     ] {
         checkpoint.records.apply(Change::Put(Box::new(record)));
     }

@@ -307,7 +307,7 @@ impl Jobs {
             is_waiting: is_active_batch && job.tally.done.is_empty() && !self.tables.tasks.has_any(name),
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
-            number: *version.job_number,
+            number: version.job_number,
             namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
         };
         if self.catalog.entries.get(name) != Some(&entry) {
@@ -318,9 +318,8 @@ impl Jobs {
     }
 
     pub(super) fn check_catalog(&self) {
-        assert!(
-            self.catalog.entries.keys().eq(self.tables.jobs.keys()),
-            "the catalog must have exactly the jobs"
-        );
+        let listed = self.catalog.entries.keys().filter(|name| !self.is_marked(name));
+        let stored = self.tables.jobs.keys().filter(|name| !self.is_marked(name));
+        assert!(listed.eq(stored), "the catalog must have exactly the jobs");
     }
 }

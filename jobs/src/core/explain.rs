@@ -36,6 +36,7 @@ impl Jobs {
 
     /// Returns the reason why a job does not have all its tasks.
     pub fn why_waiting(&self, name: &JobId) -> Option<Wait> {
+        let _focus = self.focus_on(name);
         if let Some(wait) = self
             .explain_unreadable(name)
             .or_else(|| self.explain_recovery(name))
@@ -189,12 +190,6 @@ impl Jobs {
         if let Some(error) = &self.subscription.error {
             let message = format!("the master rejects the job's framework: {error}");
             return Some(Wait::new(WaitReason::FrameworkRejected, message));
-        }
-        if self.is_retiring() {
-            return Some(Wait::new(
-                WaitReason::Offer,
-                "waits until the tasks from before the upgrade have ended",
-            ));
         }
         (self.subscription.lacks_roles && !self.subscription.roles.contains_key(role)).then(|| {
             let message = format!(

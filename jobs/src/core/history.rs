@@ -83,12 +83,13 @@ impl Instance {
 impl Jobs {
     pub(super) fn index_history(&mut self) {
         for name in self.tables.jobs.keys_where(|_| true) {
-            self.index_job(&name);
+            self.work_on(&name, |jobs| jobs.index_job(&name));
         }
     }
 
     /// Adds a job to the index, after it has got a version or has ended.
     pub(super) fn index_job(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         let version = self.current(name).clone();
         let index = &mut self.history_index;
         if self.tables.jobs[name].ended_at.is_some() {
@@ -116,11 +117,10 @@ impl Jobs {
     pub(super) fn check_history_index(&self) {
         let mut indexed: Vec<JobId> = self.history_index.ended.all().cloned().collect();
         indexed.sort();
-        assert_eq!(
-            indexed,
-            self.tables.jobs.keys_where(|job| job.ended_at.is_some()),
-            "the index must have the ended jobs"
-        );
+        indexed.retain(|name| !self.is_marked(name));
+        let mut ended = self.tables.jobs.keys_where(|job| job.ended_at.is_some());
+        ended.retain(|name| !self.is_marked(name));
+        assert_eq!(indexed, ended, "the index must have the ended jobs");
     }
 
     /// Returns the most recently launched task of a job that has failed, or whose launch has.
@@ -163,11 +163,12 @@ impl Jobs {
 
     /// Removes an ended job with its runs.
     pub(super) fn forget(&mut self, name: &JobId) {
+        let _focus = self.focus_on(name);
         for run in self.runs(name) {
             self.forget(&run);
         }
+        self.work_on(name, |jobs| jobs.unindex_job(name));
         self.discard_unreadable(name);
-        self.unindex_job(name);
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);

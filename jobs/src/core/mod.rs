@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `records`, `keys`, `table` | the durable state |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
+//! | `panics` | jobs that have made the scheduler panic |
 //! | `submissions`, `changes`, `deployments` | requests of users |
 //! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
 //! | `applications` | groups of jobs that change together |
@@ -30,7 +31,6 @@
 //! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
 //! | `queue` | the order of waiting jobs, the choice of agents, reservations and launches |
 //! | `recovery` | the hold after a restore, and the adoption of tasks and volumes |
-//! | `retirement` | the removal of the previous release's frameworks |
 //! | `volumes` | the creation and destruction of persistent volumes |
 //! | `inventory`, `volume_orders`, `borrowing` | the list of all volumes, their growth and removal, and their use by other jobs |
 //! | `disks` | network disks, which follow their instances |
@@ -82,12 +82,12 @@ mod loader;
 mod named_volumes;
 mod network;
 mod numbers;
+mod panics;
 mod pods;
 mod queue;
 mod records;
 mod recovery;
 mod restarts;
-mod retirement;
 mod review;
 mod revisions;
 mod roles;
@@ -115,7 +115,7 @@ use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::planning::ClusterUpdate;
-use protocol::{FrameworkId, FrameworkInfo, TaskId};
+use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;
 
 pub use adjustments::Mandate;
@@ -143,6 +143,8 @@ pub(crate) use loader::TableLoader;
 pub(crate) use network::group_of;
 pub use network::{ClusterRange, InvalidClusterRange, SubnetLease};
 pub use numbers::{JobPart, NumberCounter};
+pub use panics::PanicMark;
+pub(crate) use panics::{JobFocus, PanicSite, RecentPanics, SchedulerPanic};
 pub(crate) use queue::ShareBalance;
 pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
 pub use records::{
@@ -239,7 +241,6 @@ enum Alarm {
     Quarantine(protocol::AgentId),
     Reconcile,
     Subscribe,
-    Retire,
     Sweep,
 }
 
@@ -248,6 +249,10 @@ enum Alarm {
 pub struct Jobs {
     tables: Tables,
     policy: AccessPolicy,
+    focus: JobFocus,
+    pub(crate) recent_panics: RecentPanics,
+    /// The unacknowledged ends of the tasks of marked jobs, until the thaw. Agents repeat them after a failover.
+    deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
@@ -317,6 +322,18 @@ impl Jobs {
     /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are
     /// retained. It separates no teams before [`Self::set_policy`].
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
+        Self::recover_with(tables, history, seed, reading, JobFocus::default())
+    }
+
+    /// As [`Self::recover`]. After a panic, also one in this function, `focus` names the job that has caused it.
+    pub(crate) fn recover_with(
+        mut tables: Tables,
+        history: Duration,
+        seed: u64,
+        reading: Time,
+        focus: JobFocus,
+    ) -> Self {
+        tables.apply_marks();
         let now = reading.time_of_day();
         let mut jobs = Self {
             subscription: Subscription::default(),
@@ -332,6 +349,9 @@ impl Jobs {
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
+            focus,
+            recent_panics: RecentPanics::default(),
+            deferred_ends: BTreeMap::new(),
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
             grants_exception: false,
@@ -363,29 +383,35 @@ impl Jobs {
             writing: None,
             must_write: false,
         };
-        for name in jobs.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            jobs.update_claims(&name);
-        }
-        jobs.finish_disk_releases();
-        jobs.index_events();
-        jobs.index_network();
-        jobs.index_deployments();
-        jobs.index_history();
-        jobs.check_stored_times(MAX_CLOCK_SKEW);
-        jobs.rebuild_queue();
-        jobs.extend_deadlines();
-        for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
-            jobs.grant_lease(&name);
-            jobs.start_autoscaler(&name);
-        }
-        for name in jobs.stale.clone() {
-            jobs.update_catalog(&name);
-        }
-        for id in jobs.tables.quarantines.keys_where(|_| true) {
-            jobs.apply_quarantine(&id);
-        }
-        jobs.schedule_sweep();
+        jobs.derive_from_records();
         jobs
+    }
+
+    /// Builds the indexes, the queue and the alarms.
+    fn derive_from_records(&mut self) {
+        for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
+            self.work_on(&name, |jobs| jobs.update_claims(&name));
+        }
+        self.finish_disk_releases();
+        self.index_events();
+        self.index_network();
+        self.index_deployments();
+        self.index_history();
+        self.check_stored_times(MAX_CLOCK_SKEW);
+        self.rebuild_queue();
+        self.extend_deadlines();
+        for name in self.tables.jobs.keys_where(JobRecord::is_active) {
+            self.work_on(&name, |jobs| jobs.grant_lease(&name));
+            self.work_on(&name, |jobs| jobs.start_autoscaler(&name));
+        }
+        for name in self.stale.clone() {
+            self.work_on(&name, |jobs| jobs.panic_if_planted(&name, PanicSite::Load));
+            self.work_on(&name, |jobs| jobs.update_catalog(&name));
+        }
+        for id in self.tables.quarantines.keys_where(|_| true) {
+            self.apply_quarantine(&id);
+        }
+        self.schedule_sweep();
     }
 
     /// Sets the time for the following changes and questions.
@@ -393,6 +419,9 @@ impl Jobs {
         self.read_clock(now);
         self.expire_forecast();
         self.is_due = true;
+        // A request that has panicked has not reset these fields.
+        self.grants_exception = false;
+        self.leaving.clear();
         self.serves_admin = false;
         self
     }
@@ -523,8 +552,12 @@ impl Machine for Jobs {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
                 }
-                Alarm::Shortage(name) => self.track_shortage(&name),
-                Alarm::Autoscale(name) => self.autoscale(&name),
+                Alarm::Shortage(name) => {
+                    self.work_on(&name, |jobs| jobs.track_shortage(&name));
+                }
+                Alarm::Autoscale(name) => {
+                    self.work_on(&name, |jobs| jobs.autoscale(&name));
+                }
                 Alarm::Delivery(key) => self.end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
@@ -533,13 +566,14 @@ impl Machine for Jobs {
                 Alarm::Inputs(name) => self.retry_inputs(name),
                 Alarm::Pass => self.queue.needs_pass = true,
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
-                Alarm::Reconcile => self.reconcile(),
+                Alarm::Reconcile => {
+                    self.apply_deferred_ends(out);
+                    self.reconcile();
+                }
                 Alarm::Subscribe => self.subscribe(),
-                Alarm::Retire => self.kill_retired_tasks(),
                 Alarm::Sweep => self.sweep(),
             }
         }
-        self.finish_retirement();
         self.review_stale();
         self.ensure_framework();
         self.update_roles();
@@ -560,7 +594,7 @@ impl Machine for Jobs {
     fn check(&self) {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
         self.check_queue();
-        for (name, job) in self.tables.jobs.iter() {
+        for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.is_marked(name)) {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),

@@ -12,7 +12,7 @@ use protocol::{KillPolicy, Ranges};
 
 use super::dependencies::begin_of;
 use super::records::Outcome;
-use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
+use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, PanicSite, TaskKey};
 use crate::ingress::limits::STREAM_CHECK_INTERVAL;
 use crate::limits::{KILL_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
@@ -63,6 +63,11 @@ impl Jobs {
             if !self.tables.jobs.contains_key(&name) {
                 continue;
             }
+            let _focus = self.focus_on(&name);
+            if self.is_marked(&name) {
+                self.review_marked(&name);
+                continue;
+            }
             self.wake_disks(&name);
             if self.is_frozen(&name) || self.waits_for_recovery(&name) {
                 self.rosters.remove(&name);
@@ -92,7 +97,7 @@ impl Jobs {
     }
 
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
-        self.number_older_job(name);
+        self.panic_if_planted(name, PanicSite::Review);
         self.expire_lease(name);
         self.abandon_lost(name);
         self.bar_agents(name);
@@ -157,13 +162,18 @@ impl Jobs {
 
     /// Sets the result of a job, unless it has one.
     pub(super) fn decide(&mut self, name: &JobId, result: JobResult, reason: String) {
+        let _focus = self.focus_on(name);
         if result == JobResult::Stopped {
             self.thaw_for_stop(name);
+        } else if self.is_marked(name) {
+            return;
         }
         self.stale.insert(name.clone());
         if !self.is_active(name) {
             return;
         }
+        // After this edit, a panic in a request marks the job, so that the repeated request succeeds.
+        self.tables.jobs.persist(name);
         let event = match result {
             JobResult::Succeeded => "succeeded".to_owned(),
             JobResult::Failed => format!("failed: {reason}"),
@@ -175,8 +185,8 @@ impl Jobs {
             JobResult::Failed => EventKind::Failed,
             JobResult::Stopped => EventKind::Stopped,
         };
-        self.record_event_as(name, kind, &event);
-        self.end_open_elements(name, result, &reason);
+        self.work_on(name, |jobs| jobs.record_event_as(name, kind, &event));
+        self.work_on(name, |jobs| jobs.end_open_elements(name, result, &reason));
         let job = self.tables.jobs.edit(name);
         job.outcome = Some(Outcome { result, reason });
         job.rollout = None;
@@ -185,20 +195,23 @@ impl Jobs {
         job.timetable.queued = None;
         job.lease_ends_at = None;
         job.clear_delays();
-        self.stop_tasks(name);
+        self.work_on(name, |jobs| {
+            jobs.panic_if_planted(name, PanicSite::Stop);
+            jobs.stop_tasks(name);
+        });
         self.stop_runs(name);
     }
 
-    fn wind_down(&mut self, name: &JobId) {
+    pub(super) fn wind_down(&mut self, name: &JobId) {
         self.stop_tasks(name);
         if self.tables.jobs[name].ended_at.is_none()
             && self.tasks(name).next().is_none()
             && self.active_runs(name).is_empty()
         {
             self.tables.jobs.edit(name).ended_at = Some(self.now);
-            self.report_late_members(name);
+            self.work_on(name, |jobs| jobs.report_late_members(name));
             self.claims.release(name);
-            self.index_job(name);
+            self.work_on(name, |jobs| jobs.index_job(name));
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
             self.wake_dependents(name);
             self.run_ended(name);
@@ -217,6 +230,7 @@ impl Jobs {
     }
 
     pub(super) fn stop_task_after(&mut self, key: &TaskKey, delay: Duration) {
+        let _focus = self.focus_on(&key.job);
         let task = &self.tables.tasks[key];
         if task.kill_at.is_some() || self.is_frozen(&key.job) {
             return;

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use api::job_file::{JobId, JobKind};
 use libactor::Time;
 use protocol::TeamName;
+use protocol::limits::MAX_TASK_BYTES;
 
 use super::submissions::is_scaling;
-use super::table::record_bytes;
+use super::table::{ChargedRecord, record_bytes};
 use super::{AppGroup, Instance, JobRecord, JobVersion, Jobs, Refusal, TaskKey, VersionKey};
 use crate::limits::{
     ADMIN_RESERVE_BYTES, CROWDED_BYTES, GANG_HOST_BYTES, HISTORY_BYTES, MAX_GANG_BYTES, MAX_JOBS,
@@ -59,13 +60,18 @@ impl Jobs {
         spec.size() <= old.spec.size() && is_scaling(&old.spec, spec)
     }
 
+    /// Returns the size that counts towards the limits of the whole store. Compiled patterns can exceed its real size.
+    fn charged_bytes(&self) -> u64 {
+        self.stored_bytes.max(self.tables.versions.total_bytes())
+    }
+
     fn byte_limit(&self, team: &TeamName) -> u64 {
         if team.is_default() {
             return CROWDED_BYTES;
         }
         let own = self.policy.directory.team(team).limits.stored_bytes;
         let equal_part = CROWDED_BYTES / self.tables.jobs.teams().len().max(1) as u64;
-        if self.stored_bytes > CROWDED_BYTES { own.min(equal_part) } else { own }
+        if self.charged_bytes() > CROWDED_BYTES { own.min(equal_part) } else { own }
     }
 
     /// Checks that a team can store new versions, together with new or changed groups.
@@ -82,6 +88,7 @@ impl Jobs {
         for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
             let name = &version.spec.name;
             growth.added_bytes += record_bytes(&VersionKey::new(name, version.number), version);
+            growth.added_bytes += version.memory_charge();
             if let Some(job) = self.tables.jobs.get(name).filter(|job| job.ended_at.is_none()) {
                 growth.replaced_bytes += self.tables.versions.bytes_of(&VersionKey::new(name, job.version));
             } else {
@@ -99,7 +106,7 @@ impl Jobs {
             return Ok(());
         }
         let reserve = if self.serves_admin { ADMIN_RESERVE_BYTES } else { 0 };
-        if self.stored_bytes > MAX_STORED_BYTES + reserve {
+        if self.charged_bytes() > MAX_STORED_BYTES + reserve {
             let problem = "the store of the scheduler is full; an administrator must remove jobs";
             return Err(Refusal::Conflict(problem.to_owned()));
         }
@@ -285,14 +292,26 @@ impl Jobs {
 fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), Refusal> {
     let spec = &version.spec;
     let nodes = u64::from(spec.nodes.unwrap_or(0));
+    if nodes == 0 {
+        return Ok(());
+    }
     let containers = nodes * (1 + spec.sidecars.len() as u64);
-    if nodes > 0
-        && containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES)
-            > MAX_GANG_BYTES
-    {
+    let bytes =
+        containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES);
+    if bytes > MAX_GANG_BYTES {
         return Err(Refusal::Invalid(format!(
             "the descriptions of the {containers} containers of '{}' exceed {MAX_GANG_BYTES} bytes together; use fewer \
              nodes or sidecars, or download large files with 'fetch'",
+            spec.name
+        )));
+    }
+    // The addresses are unknown until the launch, and can fill the description of each member.
+    let needs = spec.file_needs();
+    let has_addresses = !needs.services.is_empty() || !needs.instances.is_empty();
+    if has_addresses && bytes + nodes * MAX_TASK_BYTES as u64 > MAX_GANG_BYTES {
+        return Err(Refusal::Invalid(format!(
+            "the addresses for the {nodes} nodes of '{}' could exceed {MAX_GANG_BYTES} bytes together; use fewer \
+             nodes, or remove service() and instances() from its templates",
             spec.name
         )));
     }

@@ -89,7 +89,7 @@ impl Jobs {
         if let Some(roster) = self.rosters.get(name) {
             return roster.len() as u32;
         }
-        (*self.tables.jobs[name].scaled_to).unwrap_or_else(|| self.current(name).spec.size())
+        self.tables.jobs[name].scaled_to.unwrap_or_else(|| self.current(name).spec.size())
     }
 
     /// Returns the last working version, if its tasks differ from those of the current one.
@@ -118,8 +118,11 @@ impl Jobs {
     /// shutdown delays too, because load balancers could not ask for changes.
     pub(super) fn extend_deadlines(&mut self) {
         for key in self.tables.tasks.keys_where(|task| task.kill_at.is_some()) {
-            self.tables.tasks.edit_in_memory(&key).kill_at = None;
-            self.stop_task(&key);
+            if !self.is_marked(&key.job) {
+                let _focus = self.focus_on(&key.job);
+                self.tables.tasks.edit_in_memory(&key).kill_at = None;
+                self.stop_task(&key);
+            }
         }
         for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
             rollout.progress_at = self.now;
@@ -144,7 +147,7 @@ impl Jobs {
         self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.current(name).spec.is_exclusive()
             && !self.current(name).spec.is_bound()
-            && !*self.current(name).spec.every_agent
+            && !self.current(name).spec.every_agent
     }
 
     /// Returns the services that have instances on draining agents.

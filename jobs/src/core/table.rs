@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Deref;
+use std::sync::Arc;
 
 use api::job_file::JobId;
 use protocol::TeamName;
@@ -18,6 +19,20 @@ pub(super) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64
     (key.to_string().len() + json.len()) as u64 + RECORD_OVERHEAD_BYTES
 }
 
+/// A record whose size counts towards the limit of its team.
+pub trait ChargedRecord: Serialize {
+    /// Returns the further charge for memory that is out of proportion to the stored form, in stored bytes.
+    fn memory_charge(&self) -> u64 {
+        0
+    }
+}
+
+impl<T: ChargedRecord> ChargedRecord for Arc<T> {
+    fn memory_charge(&self) -> u64 {
+        T::memory_charge(self)
+    }
+}
+
 /// The records of one team in a table.
 #[derive(Debug)]
 struct TeamRecords<K> {
@@ -31,12 +46,22 @@ struct TeamRecords<K> {
 pub struct Table<K, V> {
     entries: BTreeMap<K, V>,
     changed: BTreeSet<K>,
+    /// Number of changes, including those that are not stored.
+    edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
+    /// Sum of the sizes of all teams.
+    total_bytes: u64,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), changed: BTreeSet::new(), teams: BTreeMap::new() }
+        Self {
+            entries: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            edits: 0,
+            teams: BTreeMap::new(),
+            total_bytes: 0,
+        }
     }
 }
 
@@ -60,7 +85,7 @@ impl<V> Table<JobId, V> {
     }
 }
 
-impl<K: JobKey, V: Serialize> Table<K, V> {
+impl<K: JobKey, V: ChargedRecord> Table<K, V> {
     /// Returns the records of a job in ascending order.
     pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
         self.entries.range(K::all_of(job))
@@ -86,7 +111,7 @@ impl<K: JobKey, V: Serialize> Table<K, V> {
     }
 }
 
-impl<K: RecordKey, V: Serialize> Table<K, V> {
+impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
     /// Returns the teams that have a record.
     pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
         self.teams.keys()
@@ -104,6 +129,10 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
         self.teams.get(team).map_or(0, |own| own.bytes)
     }
 
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.total_bytes
+    }
+
     /// Returns the size of an existing record, in bytes.
     pub(super) fn bytes_of(&self, key: &K) -> u64 {
         self.teams[&key.team()].sizes[key]
@@ -111,12 +140,16 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
 
     /// Charges the present size of a record to its team, in place of the previous size.
     fn charge(&mut self, key: &K) {
+        self.edits += 1;
         let team = key.team();
         let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
-        own.bytes -= own.sizes.remove(key).unwrap_or(0);
+        let previous = own.sizes.remove(key).unwrap_or(0);
+        own.bytes -= previous;
+        self.total_bytes -= previous;
         if let Some(record) = self.entries.get(key) {
-            let size = record_bytes(key, record);
+            let size = record_bytes(key, record) + record.memory_charge();
             own.bytes += size;
+            self.total_bytes += size;
             own.sizes.insert(key.clone(), size);
         } else if own.sizes.is_empty() {
             self.teams.remove(&team);
@@ -155,16 +188,19 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
 
     /// Adds a record to the next write.
     pub(super) fn persist(&mut self, key: &K) {
+        self.edits += 1;
         self.changed.insert(key.clone());
     }
 
     /// Returns an existing record for a change that need not survive a failover.
     pub(super) fn edit_in_memory(&mut self, key: &K) -> &mut V {
+        self.edits += 1;
         self.entries.get_mut(key).expect("an edited record must exist")
     }
 
     /// Returns all records for changes that need not survive a failover.
     pub(super) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
+        self.edits += 1;
         self.entries.values_mut()
     }
 
@@ -181,6 +217,10 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
         self.charge(&key);
     }
 
+    pub(super) fn edits(&self) -> u64 {
+        self.edits
+    }
+
     pub(super) fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -192,5 +232,29 @@ impl<K: RecordKey, V: Serialize> Table<K, V> {
             self.charge(key);
         }
         keys.into_iter().rev().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize)]
+    struct CostlyRecord;
+
+    impl ChargedRecord for CostlyRecord {
+        fn memory_charge(&self) -> u64 {
+            1000
+        }
+    }
+
+    #[test]
+    fn total_includes_the_memory_of_the_present_records_of_all_teams() {
+        let mut table = Table::<JobId, CostlyRecord>::default();
+        for name in ["a@x", "a@x", "a@y", "a@z"] {
+            table.insert(JobId::from(name), CostlyRecord);
+        }
+        table.remove(&JobId::from("a@z"));
+        assert_eq!(table.total_bytes(), 2 * (record_bytes(&JobId::from("a@x"), &CostlyRecord) + 1000));
     }
 }

@@ -9,7 +9,7 @@ use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
 use super::named_volumes::named_keys;
 use super::records::FaultSign;
-use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
+use super::{Instance, JobEvent, Jobs, Output, PanicSite, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
 
@@ -34,7 +34,7 @@ pub(super) fn message_of(status: &TaskStatus) -> String {
 }
 
 impl Instance {
-    fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
+    pub(super) fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
         let is_running = status.state == TaskState::Running;
         self.state = status.state;
@@ -77,6 +77,7 @@ impl Jobs {
         };
         let mut has_new_digests = false;
         let key = self.task_keys.get(&main).cloned();
+        let _focus = key.as_ref().map(|key| self.focus_on(&key.job));
         let is_frozen = key.as_ref().is_some_and(|key| self.is_frozen(&key.job));
         if key.is_none() && self.is_task_of_frozen_job(&main) {
             return;
@@ -87,6 +88,9 @@ impl Jobs {
             && *agent_id != self.tables.tasks[key].agent_id
         {
             tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
+        } else if let Some(key) = key.as_ref().filter(|key| self.is_marked(&key.job)) {
+            has_new_digests = self.work_on(&key.job, |jobs| jobs.record_digests(key, &status)) == Some(true);
+            self.update_marked_task(key, sidecar, &status);
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
@@ -103,7 +107,7 @@ impl Jobs {
             self.read_probe(&status);
             self.update_unknown_task(&status);
         }
-        // The end is not stored, so the agent must repeat it for the release that can read the job.
+        // The end is not stored, so the agent must repeat it until the job is no longer frozen.
         if is_frozen && has_ended(status.state) {
             return;
         }
@@ -195,7 +199,7 @@ impl Jobs {
     }
 
     /// Records that the volumes of a running task may have data.
-    fn note_used_volumes(&mut self, key: &TaskKey) {
+    pub(super) fn note_used_volumes(&mut self, key: &TaskKey) {
         let task = &self.tables.tasks[key];
         let named = named_keys(&self.version(&key.job, task.version).spec);
         for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
@@ -205,10 +209,23 @@ impl Jobs {
         }
     }
 
+    /// Removes an active task together with its key and its booking, through which other code finds its record.
+    pub(super) fn remove_task(&mut self, key: &TaskKey) -> Option<Instance> {
+        let task = self.tables.tasks.remove(key)?;
+        self.task_keys.remove(&task.id);
+        self.unbook_task(key);
+        Some(task)
+    }
+
     /// Moves a task into the history, and counts its end.
     pub(super) fn end_task(&mut self, key: &TaskKey) {
-        let Some(mut task) = self.tables.tasks.remove(key) else { return };
+        let _focus = self.focus_on(&key.job);
+        let Some(mut task) = self.remove_task(key) else { return };
         let name = &key.job;
+        if self.is_marked(name) {
+            return self.end_marked_task(key, task);
+        }
+        self.panic_if_planted(name, PanicSite::End);
         let version = self.version(name, task.version).clone();
         let is_service = version.spec.kind() == JobKind::Service;
         if task.preempted_at.is_some() && task.state == TaskState::Killed {
@@ -225,21 +242,18 @@ impl Jobs {
                     | Reason::AgentRemoved
             )
         );
-        let must_continue = is_service && *self.current(name).spec.restart.on == RestartCondition::Exit;
+        let must_continue = is_service && self.current(name).spec.restart.on == RestartCondition::Exit;
         let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
             || (must_continue && verdict.state == TaskState::Finished);
-        let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
-        task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
+        task.failed = is_failure && !was_moved && task.kill_at.is_none();
         let is_excused = task.failed && self.excuse_failure(name, &task, &verdict);
         task.failed &= !is_excused;
         task.launch_failed = task.is_failed_launch(self.now);
         task.ended_at = Some(self.now);
         task.ready_since = None;
-        *task.token_hash = None;
+        task.token_hash = None;
         task.revision = self.revisions.advance();
         task.end_sidecars();
-        self.task_keys.remove(&task.id);
-        self.unbook_task(key);
         if self.version(name, task.version).spec.has_named_volumes() {
             // Other jobs may have waited for the end of this task.
             self.reconsider_agents();

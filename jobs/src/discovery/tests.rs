@@ -98,7 +98,7 @@ fn similar_names_of_teams_get_different_labels() {
 }
 
 #[test]
-fn job_in_a_group_has_both_dns_names_but_takes_none_from_another_job() {
+fn job_in_a_group_has_one_dns_name_and_takes_none_from_another_job() {
     let task = |agent: &str, name: &str, job: &str| {
         let labels = json!([{ "key": "meseta.job", "value": job }]);
         json!({ "id": agent, "name": name, "state": "TASK_RUNNING", "slave_id": agent, "labels": labels })
@@ -111,9 +111,8 @@ fn job_in_a_group_has_both_dns_names_but_takes_none_from_another_job() {
     };
     let mut tasks = vec![task("S1", "api.shop", "shop/api"), task("S2", "shop/api", "shop/api")];
     tasks[1]["discovery"] = json!({ "name": "api.shop" });
-    for name in ["shop-api.jobs.mesos", "api-shop.jobs.mesos"] {
-        assert_eq!(addresses(&tasks, name), ["10.0.0.1", "10.0.0.2"]);
-    }
+    assert_eq!(addresses(&tasks, "shop-api.jobs.mesos"), ["10.0.0.1", "10.0.0.2"]);
+    assert!(addresses(&tasks, "api-shop.jobs.mesos").is_empty());
     tasks.push(task("S3", "shop-api", "shop-api"));
     assert_eq!(addresses(&tasks, "shop-api.jobs.mesos"), ["10.0.0.3"]);
     let similar = [task("S1", "b-c.a", "a/b-c"), task("S2", "c.a-b", "a-b/c")];
@@ -129,4 +128,20 @@ fn name_of_marathon_leads_to_the_leader_unless_a_framework_has_it() {
     };
     assert_eq!(address(json!([])), "10.0.0.1");
     assert_eq!(address(json!([{ "name": "marathon", "pid": "s@10.0.0.2:1" }])), "10.0.0.2");
+}
+
+#[test]
+fn app_of_marathon_leaves_a_native_job_its_dns_name() {
+    let task = |agent: &str, name: &str, key: &str, value: &str| {
+        let labels = json!([{ "key": key, "value": value }]);
+        json!({ "id": agent, "name": name, "state": "TASK_RUNNING", "slave_id": agent, "labels": labels })
+    };
+    let tasks =
+        [task("S1", "api.shop", "meseta.job", "shop/api"), task("S2", "shop.api", "meseta.api", "marathon")];
+    let agents = [1, 2].map(|n| json!({ "id": format!("S{n}"), "pid": format!("s@10.0.0.{n}:1") }));
+    let state = json!({ "slaves": agents, "frameworks": [{ "name": "jobs", "tasks": tasks }] });
+    let zone = DnsZone::new("mesos", 1, &serde_json::from_value(state).unwrap(), &[], &[].into());
+    for (name, ip) in [("shop-api.jobs.mesos", "10.0.0.1"), ("shop-api.marathon.mesos", "10.0.0.2")] {
+        assert_eq!(zone.ips(name).map(ToString::to_string).collect::<Vec<_>>(), [ip], "{name}");
+    }
 }

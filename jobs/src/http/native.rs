@@ -116,7 +116,7 @@ impl Caller<'_> {
             let is_listed = self.jobs.tables().jobs[name].ended_at.is_none()
                 && self.jobs.current(name).spec.kind() == JobKind::Service
                 && self.is_visible(name);
-            is_listed.then(|| views::endpoints(self.jobs, name))
+            if is_listed { self.jobs.try_view(|| views::endpoints(self.jobs, name)) } else { None }
         };
         if let Some(name) = &query.name {
             return Ok(self.find(name)?.iter().filter_map(describe).collect());
@@ -226,7 +226,7 @@ impl Caller<'_> {
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
         if action == JobAction::Trigger {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
-            receipt.number = self.jobs.find_current(&receipt.name).map_or(0, |run| *run.job_number);
+            receipt.number = self.jobs.find_current(&receipt.name).map_or(0, |run| run.job_number);
         }
         Ok(receipt)
     }
@@ -242,7 +242,7 @@ impl Caller<'_> {
         let version = self.jobs.current(name);
         JobReceipt {
             name: name.clone(),
-            number: *version.job_number,
+            number: version.job_number,
             version: version.number,
             changed,
             warning: None,
@@ -272,13 +272,14 @@ impl Caller<'_> {
     }
 
     fn act(&mut self, part: &JobPart, action: JobAction) -> Result<(), Refusal> {
+        let _focus = self.jobs.focus_on(&part.name);
         let name = &part.name;
         let suits_tasks = matches!(
             action,
             JobAction::Stop | JobAction::Requeue | JobAction::Signal(_) | JobAction::SignalTo { .. }
         );
         if part.elements.is_some() && !suits_tasks {
-            let number = *self.jobs.current(name).job_number;
+            let number = self.jobs.current(name).job_number;
             return Err(Refusal::Invalid(format!(
                 "'{}' applies only to a whole array; name the job {number}",
                 action.name()

@@ -57,7 +57,7 @@ impl Caller<'_> {
                 waiting += usize::from(self.jobs.waits_for_resources(name));
                 let depth =
                     if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
-                page.jobs.push(views::summary(self.jobs, name, depth));
+                page.jobs.push(views::list_entry(self.jobs, name, depth));
             }
         }
         Ok(page)
@@ -109,7 +109,7 @@ impl Caller<'_> {
             user: Some(version.principal.as_ref().unwrap_or(&spec.user).clone()),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             waiting: self.jobs.why_waiting(name).map_or(WaitReason::Dependency, |wait| wait.reason),
-            number: *version.job_number,
+            number: version.job_number,
             team: name.team(),
             name: Some(name.clone()),
             tasks: (self.jobs.size(name) as usize).saturating_sub(started),

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use api::job_file::{Array, JobId, JobKind};
 use api::jobs::{
-    EventReport, JobDetails, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
+    EventReport, JobDetails, JobState, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
 };
 use api::scaling::IngressScaling;
 use protocol::TaskState;
 
-use crate::core::{Instance, Jobs, Wait};
+use crate::core::{Instance, Jobs, PanicSite, Wait};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 
@@ -23,7 +23,45 @@ pub(crate) enum Depth {
     RecordsOnly,
 }
 
+/// Returns the summary of a job, or a placeholder if that panics, so that one job cannot break a list.
+pub(crate) fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+    if let Some(entry) = jobs.try_view(|| summary(jobs, name, depth)) {
+        return entry;
+    }
+    let job = &jobs.tables().jobs[name];
+    let version = jobs.current(name);
+    JobSummary {
+        name: name.clone(),
+        number: version.job_number,
+        title: None,
+        team: name.team(),
+        submitter: version.principal.clone(),
+        kind: version.spec.kind(),
+        state: jobs.try_view(|| jobs.state(name)).unwrap_or(JobState::Paused),
+        user: version.spec.user.clone(),
+        version: job.version,
+        desired: 0,
+        running: 0,
+        healthy: 0,
+        pending: 0,
+        succeeded: job.tally.succeeded,
+        failed: job.tally.failed,
+        failed_indices: String::new(),
+        exit_status: job.tally.exit_status,
+        update_failure: None,
+        overdue: false,
+        attached: version.lease.is_some(),
+        submitted_at: seconds(job.submitted_at),
+        ended_at: job.ended_at.map(seconds),
+        waiting: None,
+        queue: None,
+        held: job.hold.is_some(),
+        message: "cannot be shown because of an internal error of the scheduler".to_owned(),
+    }
+}
+
 pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+    jobs.panic_if_planted(name, PanicSite::View);
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
@@ -38,8 +76,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     };
     JobSummary {
         name: name.clone(),
-        number: *version.job_number,
-        title: Option::clone(&spec.title),
+        number: version.job_number,
+        title: spec.title.clone(),
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
@@ -136,7 +174,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let runs = jobs.runs(name);
     let run_summary = |run| {
         let depth = if Some(run) == runs.last() { Depth::InspectAgents } else { Depth::RecordsOnly };
-        summary(jobs, run, depth)
+        list_entry(jobs, run, depth)
     };
     let events = jobs.tables().jobs[name].events.iter();
     JobDetails {

@@ -88,7 +88,8 @@ pub(crate) fn sidecar_discovery_name(job: &JobId, sidecar: &Sidecar) -> String {
     format!("{}.{}", sidecar.name, job.discovery_name())
 }
 
-/// Returns the same text for `shop-web` and `shop_web`. A job can have tasks with both kinds of IDs after an upgrade.
+/// Returns the same text for `shop-web` and `shop_web`. The task IDs of native jobs have hyphens, and those of the
+/// other APIs have underscores.
 pub(crate) fn comparable_id(text: &str) -> String {
     text.replace('_', "-")
 }
@@ -148,7 +149,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
     let mut task = Instance::new("task".into(), "framework".into(), "agent".into(), &version);
     task.ports = (1..).take(spec.ports.len()).collect();
     if spec.resources.gpus.is_part() {
-        *task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
+        task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
     }
     let mut parts = sizes(spec);
     parts[0] += port_resources(&task.ports);
@@ -314,7 +315,7 @@ impl TaskContext<'_> {
         self.add_workplace(&mut task);
         TaskInfo {
             resources,
-            files: self.files.as_ref().filter(|_| member.is_own).cloned().into(),
+            files: self.files.as_ref().filter(|_| member.is_own).cloned(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
             ..task
@@ -333,7 +334,7 @@ impl TaskContext<'_> {
         if let Some(signal) = &self.version.spec.signal {
             labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
         }
-        if *self.version.spec.every_agent {
+        if self.version.spec.every_agent {
             labels.insert(protocol::planning::RESIDENT_LABEL.to_owned(), "true".to_owned());
         } else if self.version.spec.kind() == api::job_file::JobKind::Service
             && !self.version.spec.is_exclusive()

@@ -12,14 +12,12 @@ use libactor::{Context, Install, Node, SpawnError};
 use tokio::sync::oneshot;
 
 use super::server::ServerInput;
+use super::supervisor::{client_error, contain_future};
 use super::{Destination, JobsService};
 use crate::delivery::SecretReader;
 use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
 use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
 use crate::uploads::{ChunkResponse, TeamUploads, Uploads};
-
-/// The actor of the paths that the API had before it got versions.
-const OLD_ACTOR: &str = "jobs";
 
 /// An actor that only has HTTP routes.
 #[derive(Debug)]
@@ -78,12 +76,6 @@ impl JobsService {
             install.route("/v1/jobs", "services and jobs; see docs/openapi.json", serve);
         };
         RouteActor::spawn(&self.node, native)?;
-        let moved = |install: &mut Install<RouteActor>| {
-            install.route("/", "moved to /meseta/v1/jobs", |_| {
-                std::future::ready(router::moved(api::jobs::LIST))
-            });
-        };
-        self.node.spawn_with(OLD_ACTOR, |_| RouteActor, moved)?;
         for (adapter, factory) in self.config.adapters.iter().enumerate() {
             for route in factory.routes {
                 let service = self.clone();
@@ -153,7 +145,12 @@ impl JobsService {
         let permits = if may_wait { &self.watches } else { &self.requests };
         let response = match permits.try_acquire(http::subject_of(&request)) {
             Some(_permit) => match self.pass_on(request).await {
-                Passed::Here(request) => return router::serve(routes, request).await,
+                Passed::Here(request) => match contain_future(router::serve(routes, request)).await {
+                    Ok(response) => return response,
+                    Err(panic) => {
+                        HttpResponse::text(StatusCode::INTERNAL_SERVER_ERROR, client_error(&panic.message))
+                    }
+                },
                 Passed::Answered(response) => response,
             },
             None => Unavailable::Overloaded.response(),

@@ -5,14 +5,18 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use access::SharedPolicy;
-use libactor::http::{HttpRequest, HttpResponse};
+use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use libactor::panics::contain;
 use libactor::sync::lock;
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use crate::core::{CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output};
+use super::supervisor::client_error;
+use crate::core::{
+    CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
+};
 use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
 
 pub(super) enum ServerInput {
@@ -59,6 +63,8 @@ pub(super) struct JobsServer {
     /// Responses that wait until the state that they show is durable.
     responses: BTreeMap<RequestId, ErrandReply>,
     last_request: u64,
+    /// The panic after which this machine must be discarded.
+    pub(super) panic: Option<SchedulerPanic>,
 }
 
 impl JobsServer {
@@ -76,23 +82,52 @@ impl JobsServer {
             watchers: Vec::new(),
             responses: BTreeMap::new(),
             last_request: 0,
+            panic: None,
         }
     }
 
     /// Runs an errand, or lets it wait for a change of its job.
-    fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
+    fn attend(&mut self, mut errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
-        if let Some(remaining) = errand.remaining_wait(&self.jobs, waited) {
+        let remaining = match contain(|| errand.remaining_wait(&self.jobs, waited)) {
+            Ok(remaining) => remaining,
+            Err(panic) => return report_panic(errand.on_panic.take(), &panic.message),
+        };
+        if let Some(remaining) = remaining {
             self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
-        let delivery = errand.run(self.jobs.at(now), &self.policy.current(), Some(self.courier.clone()));
+        let on_panic = errand.on_panic.take();
+        let run = |server: &mut Self| {
+            errand.run(&mut server.jobs, &server.policy.current(), Some(server.courier.clone()))
+        };
+        let delivery = match self.contain_request(now, run) {
+            Ok(delivery) => delivery,
+            Err(panic) => return report_panic(on_panic, &panic.message),
+        };
         if responds_at_once {
             delivery();
         } else {
             self.deliver_when_durable(delivery, now, out);
         }
+    }
+
+    /// Runs a request. The machine survives its panic if the request has changed nothing, so that
+    /// a client cannot restart the scheduler again and again with a query or with an invalid job.
+    fn contain_request<T>(
+        &mut self,
+        now: Time,
+        request: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, SchedulerPanic> {
+        let edits = self.jobs.at(now).edits();
+        contain(|| request(self)).map_err(|panic| {
+            let panic = self.jobs.describe_panic(&panic, now);
+            if self.jobs.edits() != edits {
+                self.panic = Some(panic.clone());
+            }
+            panic
+        })
     }
 
     fn deliver_when_durable(&mut self, delivery: ErrandReply, now: Time, out: &mut Vec<Output>) {
@@ -107,7 +142,7 @@ impl JobsServer {
         for output in out {
             if let Output::Notify(event) = output {
                 for adapter in &mut self.adapters {
-                    adapter.publish(&self.jobs, &self.policy.current(), event);
+                    self.jobs.try_view(|| adapter.publish(&self.jobs, &self.policy.current(), event));
                 }
             } else if let Output::Persist(changes) = output {
                 lock(&self.holders).apply(&self.jobs, changes);
@@ -117,6 +152,13 @@ impl JobsServer {
                 delivery();
             }
         }
+    }
+}
+
+fn report_panic(client: Option<oneshot::Sender<String>>, message: &str) {
+    if let Some(client) = client {
+        // An error means that the client has left.
+        drop(client.send(client_error(message)));
     }
 }
 
@@ -140,16 +182,29 @@ impl Machine for JobsServer {
                 self.jobs.ingress.authority = authority;
             }
             ServerInput::Native(mut errand) => {
-                errand.resolve_watch(self.jobs.at(now), &self.policy.current());
-                self.attend(errand, now, now, out);
+                let policy = self.policy.current();
+                match self.contain_request(now, |server| errand.resolve_watch(&mut server.jobs, &policy)) {
+                    Ok(()) => self.attend(errand, now, now, out),
+                    Err(panic) => report_panic(errand.on_panic.take(), &panic.message),
+                }
             }
             ServerInput::Adapted { adapter, request, client } => {
-                let policy = self.policy.current();
-                let mut caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));
-                caller.courier = Some(self.courier.clone());
-                let response = self.adapters[adapter].respond(caller, &request, self.address);
-                // An error means that the client has left.
-                self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out);
+                let respond = |server: &mut Self| {
+                    let policy = server.policy.current();
+                    let mut caller = Caller::new(&mut server.jobs, &policy, subject_of(&request));
+                    caller.courier = Some(server.courier.clone());
+                    server.adapters[adapter].respond(caller, &request, server.address)
+                };
+                // A failure to send means that the client has left.
+                match self.contain_request(now, respond) {
+                    Ok(response) => {
+                        self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out)
+                    }
+                    Err(panic) => {
+                        let text = client_error(&panic.message);
+                        drop(client.send(HttpResponse::text(StatusCode::INTERNAL_SERVER_ERROR, text)));
+                    }
+                }
             }
         }
         self.serve_clients(&out[earlier..]);
@@ -168,7 +223,7 @@ impl Machine for JobsServer {
         }
         self.jobs.tick(now, out);
         for WaitingWatch { errand, since, .. } in std::mem::take(&mut self.watchers) {
-            if !errand.is_abandoned() {
+            if self.panic.is_none() && !errand.is_abandoned() {
                 self.attend(errand, since, now, out);
             }
         }

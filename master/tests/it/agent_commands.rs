@@ -27,6 +27,10 @@ impl Script {
             ["register", host, resources] => {
                 AgentCall::Register { agent: self.agent_info(None, host, resources)?, version }
             }
+            ["register_mesos", host, resources] => {
+                let version = protocol::version::NodeVersion::of_mesos("1.11.0".to_owned());
+                AgentCall::Register { agent: self.agent_info(None, host, resources)?, version }
+            }
             ["register", host, resources, place] => {
                 let mut agent = self.agent_info(None, host, resources)?;
                 match place.strip_prefix("domain=") {
@@ -67,7 +71,7 @@ impl Script {
             ["unhealthy", problem] => AgentCall::Health { problem: Some((*problem).to_owned()) },
             ["healthy"] => AgentCall::Health { problem: None },
             ["resources", total] => {
-                AgentCall::UpdateResources { total: commands::resources(total)?, gpus: Vec::new().into() }
+                AgentCall::UpdateResources { total: commands::resources(total)?, gpus: Vec::new() }
             }
             // The result of an operation: `operation u1 finished 0000/id cpus:1`, or `-` instead of the ID.
             ["operation", uuid, outcome, id, total] => AgentCall::OperationStatus {

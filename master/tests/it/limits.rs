@@ -81,3 +81,45 @@ fn large_records_of_tasks_are_charged_to_their_team() {
     let output = feed("s1 0000 accept O3 t@S0{cpus:0.1}");
     assert!(output.contains("run 0000/t"), "{output}");
 }
+
+#[test]
+fn invalid_role_of_a_reported_framework_is_ignored() {
+    let mut script = Script::new();
+    let role = "a/".repeat(200) + "a";
+    let line = format!("a1 reregister =S77 h1 cpus:4 framework==G:{role} task==G/t1:RUNNING{{cpus:1}}");
+    script.feed(&line).expect("a valid line");
+    let framework = script.master.frameworks().values().next().expect("the framework of the task");
+    assert!(framework.info.roles.iter().all(protocol::Role::is_default));
+}
+
+#[test]
+fn long_reason_is_not_copied_for_each_task() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line");
+    feed("s1 subscribe roles=a suppressed=a multi_role partition_aware meseta.planning=true");
+    feed("a1 register h1 cpus:8");
+    let duplicates = many(2, |_| "x".repeat(100_000) + "@S0{cpus:1}");
+    let output = feed(&format!("s1 0000 accept direct:S0/a {duplicates} short@S0{{cpus:1}}"));
+    let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
+    assert!(status.contains("duplicate ID") && status.len() < 5_000, "{status:.200}");
+}
+
+#[test]
+fn framework_with_a_large_description_launches_fewer_tasks_in_a_call() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line");
+    feed(&format!("s1 subscribe name={}", "x".repeat(250_000)));
+    feed("a1 register h1 cpus:4;mem:1024");
+    let tasks = many(1_100, |number| format!("t{number}@S0{{cpus:0.001}}"));
+    let output = feed(&format!("s1 0000 accept O0 {tasks}"));
+    assert_eq!(output.iter().filter(|line| line.contains("use several calls")).count(), 1_100);
+}
+
+#[test]
+fn long_reason_is_not_copied_for_each_member_of_a_group() {
+    let tasks = format!("short@S0{{cpus:1}} problem={} bad@S0{{cpus:1}}", "x".repeat(100_000));
+    let output = ready().feed(&format!("s1 0000 accept O0 group+e1{{cpus:0.5;mem:64;disk:10}} {tasks}"));
+    let output = output.expect("a valid line");
+    let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
+    assert!(status.contains("xxx") && status.len() < 5_000, "{status:.200}");
+}

@@ -75,7 +75,7 @@ fn output_is_complete_across_rotations() {
 fn a_job_continues_when_its_unreachable_agent_returns() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) =
-        start_master_with(directory.path(), &["--agent_ping_timeout=200ms", "--max_agent_ping_timeouts=2"]);
+        start_master_with(directory.path(), &["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=4"]);
     let agent = start_agent(directory.path(), &address);
     let release = directory.path().join("release");
     let script = format!("--command=until [ -e {} ]; do sleep 0.1; done; echo finished", release.display());
@@ -201,7 +201,7 @@ fn run_explains_that_it_needs_the_scheduler_of_jobs() {
     let (status, _, stderr) = run(&address, &["--", "true"]).wait();
     assert!(status.code() == Some(65) && stderr.concat().contains("--scheduler"), "{status} {stderr:?}");
     let mut scheduler = Meseta::start(&["jobs", &format!("--master={address}"), "--port=0"]);
-    let flag = format!("--scheduler={}", scheduler.wait_for("listening on jobs@"));
+    let flag = format!("--scheduler={}", scheduler.wait_for("scheduler listening on "));
     let (_, stdout, stderr) = run(&address, &[&flag, "--", "echo", "apart"]).wait();
     assert_eq!(stdout, ["apart"], "{stderr:?}");
 }

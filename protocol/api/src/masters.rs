@@ -53,10 +53,10 @@ pub struct MasterStatus {
     pub answered_at: String,
     /// The number of this master.
     pub id: MemberId,
-    /// The release that this master runs. Absent before 0.2.0.
-    pub version: Option<String>,
-    /// The newest protocol version that this master understands. Absent before 0.2.0.
-    pub protocol: Option<u32>,
+    /// The release that this master runs.
+    pub version: String,
+    /// The newest protocol version that this master understands.
+    pub protocol: u32,
     /// The ID of the cluster. Absent until the master belongs to one.
     #[serde(with = "crate::text::optional_uuid")]
     pub cluster: Option<Uuid>,
@@ -105,7 +105,7 @@ pub struct Member {
     pub id: MemberId,
     /// `host:port`, as registered.
     pub address: String,
-    /// Short ID of the registered disk. Older masters do not report it.
+    /// Short ID of the registered disk. Absent until the master has contacted a leader.
     pub disk: Option<String>,
     /// Its part in elections.
     pub role: MemberRole,
@@ -205,7 +205,7 @@ mod tests {
         let page = r#"{
             "cluster": "0123abcd-0000-4000-8000-00000000ffff", "id": 2, "leader": 1, "term": 3, "commit": 9,
             "applied": 8, "log": { "first": 1, "last": 9 }, "snapshot": { "index": 0, "bytes": 0 },
-            "change": null,
+            "change": null, "version": "0.2.0", "protocol": 1,
             "masters": [{ "id": 1, "address": "a:5050", "role": "leader", "matched": null, "active": null }]
         }"#;
         let status: MasterStatus = serde_json::from_str(page).unwrap();

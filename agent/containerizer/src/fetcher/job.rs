@@ -42,7 +42,6 @@ pub(crate) struct Job {
     pub(super) target: Target,
     /// Expected SHA-256 checksum, in lower case.
     pub(super) sha256: Option<String>,
-    #[serde(rename = "bounds")]
     pub(super) limits: Limits,
 }
 
@@ -68,7 +67,6 @@ pub(super) struct Limits {
     /// Maximum time without progress.
     pub(super) stall_timeout: Duration,
     /// Maximum sum of the pauses after passing errors.
-    #[serde(default)]
     pub(super) retry_time: Duration,
 }
 

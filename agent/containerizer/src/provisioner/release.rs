@@ -15,9 +15,7 @@ use super::error::ProvisionError;
 use super::image::store::catalog::StoredImage;
 use super::network::NetworkSettings;
 use super::network::container::ContainerNetwork;
-use super::state::{
-    DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, IMAGES_FILE, Provisioner, recorded_host_id,
-};
+use super::state::{DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, Provisioner, recorded_host_id};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, executor_socket};
 use crate::host::os;
@@ -61,7 +59,7 @@ impl Provisioner {
         let has_disk = self.containers().get(&container_id)?.has_disk;
         let (sender, first_attempt) = oneshot::channel();
         let provisioner = Arc::downgrade(&self);
-        tokio::spawn(async move {
+        libactor::task::spawn(async move {
             let mut sender = Some(sender);
             let mut pause = FIRST_RETRY;
             while let Some(this) = provisioner.upgrade() {
@@ -124,13 +122,13 @@ impl Provisioner {
             .join_all()
             .await;
         let collect = |this: &Self| this.store.restore_headroom().during("cannot remove unused images");
-        tokio::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
+        libactor::task::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
         if self.daemon.is_some() {
             let expire = |this: &Self| this.remove_expired().during("cannot remove exited Docker containers");
-            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, expire));
+            libactor::task::spawn(repeat(Arc::downgrade(self), MAX_RETRY, expire));
         }
         if self.settings().docker.as_ref().is_some_and(|docker| docker.kill_orphans) {
-            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
+            libactor::task::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
         }
     }
 
@@ -169,9 +167,7 @@ impl Provisioner {
         images: &[StoredImage],
     ) -> Result<Holdings, StepError> {
         let directory = &self.directory(container_id);
-        let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
-        let images = of_older_agent.unwrap_or_else(|| images.to_vec());
-        let leases: io::Result<Vec<_>> = images.into_iter().map(|image| self.store.lease(image)).collect();
+        let leases: io::Result<Vec<_>> = images.iter().map(|image| self.store.lease(image.clone())).collect();
         Ok(Holdings {
             slirp: None,
             images: leases.during("cannot protect its images")?,

@@ -98,8 +98,7 @@ pub struct AgentRecord {
     pub info: AgentInfo,
     /// `/proc/sys/kernel/random/boot_id` of the host at the time of writing.
     pub boot_id: String,
-    /// Settings that its running containers depend on. Absent in records of older versions.
-    #[serde(default)]
+    /// Settings that its running containers depend on. Absent for the agents of a local cluster.
     pub containers: Option<ContainerSettings>,
 }
 
@@ -135,16 +134,12 @@ pub struct ExecutorRecord {
     /// Relative to the agent's work directory.
     pub sandbox: PathBuf,
     /// Whether it has ever subscribed. No task is delivered before that.
-    #[serde(default)]
     pub subscribed: bool,
     /// Whether it replaces a run that a previous agent process requested and that never subscribed.
-    #[serde(default)]
     pub relaunched: bool,
-    /// Address at which it expects the agent. Absent in records of older versions.
-    #[serde(default)]
-    pub agent_address: Option<SocketAddr>,
+    /// Address at which it expects the agent.
+    pub agent_address: SocketAddr,
     /// Persistent volumes of its container.
-    #[serde(default)]
     pub volumes: Resources,
 }
 
@@ -155,11 +150,9 @@ pub struct TaskRecord {
     pub task: Task,
     /// As sent by the framework. Present as long as the task may have to be delivered to its executor.
     pub info: Option<TaskInfo>,
-    /// All tasks of its task group, itself included; empty if it was not launched in a group.
-    #[serde(default)]
-    pub group: Vec<TaskId>,
+    /// Position in its task group, whose tasks have the same `order`. Absent if it was not launched in a group.
+    pub group_position: Option<u32>,
     /// Tasks are delivered to executors in this order.
-    #[serde(default)]
     pub order: u64,
 }
 

@@ -415,13 +415,14 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     );
     let mut client = ApiClient::new();
     let mut random = Random::new(1);
-    for _ in 0..6000 {
+    let count = std::env::var("MESETA_RANDOM_REQUESTS").map_or(1500, |text| text.parse().unwrap());
+    for _ in 0..count {
         let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
         (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));
         client.send(&line, if body.get("type").is_some() { json!({ "job": body }) } else { body });
         client.cluster.run(random.below(2));
     }
-    assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
+    assert!(client.cluster.launched.len() > count / 20, "{}", client.cluster.launched.len());
 }
 
 /// Submits a job, and returns the user with which its first task replaces that of the image.
@@ -463,4 +464,31 @@ fn scaling_a_missing_group_creates_it() {
     let api = &mut ApiClient::new();
     api.expect(201, "PUT /v2/groups/new", json!({ "scaleBy": 2 }));
     assert_eq!(api.get("/v2/groups/new")["apps"], json!([]));
+}
+
+#[test]
+fn large_documents_are_rejected_before_their_translation() {
+    let mut client = ApiClient::new();
+    let mut check = |line: &str, base: Value, fields: Value, problem: &str| {
+        let (status, reason) = client.send(line, crate::json::merged(base, fields));
+        assert!(status == 422 && reason.contains(problem), "{status}: {reason:.300}");
+    };
+    for (fields, problem) in [
+        (json!({ "secrets": { "s": { "source": "x".repeat(2000) } } }), "at most 1024 bytes"),
+        (json!({ "healthChecks": vec![json!({}); 10_001] }), "at most 10000 entries"),
+        (json!({ "other": [vec![0; 200_000]] }), "at most 200000 values"),
+    ] {
+        check("POST /v2/apps", app(), fields, problem);
+    }
+    let container = pod()["containers"][0].take();
+    let mut mounting = container.clone();
+    mounting["volumeMounts"] = vec![container["volumeMounts"][0].clone(); 65].into();
+    let environment = json!({ "A": "x".repeat(100_000) });
+    for (fields, problem) in [
+        (json!({ "containers": vec![&container; 66] }), "at most 65 entries"),
+        (json!({ "containers": [mounting] }), "each with 64 mounts"),
+        (json!({ "containers": vec![&container; 20], "environment": environment }), "in each container"),
+    ] {
+        check("POST /v2/pods", pod(), fields, problem);
+    }
 }

@@ -22,6 +22,7 @@ use protocol::task_files::TemplateNeeds;
 use serde::{Deserialize, Serialize};
 
 pub use secrets::SecretIndex;
+pub(super) use templates::address_bytes;
 
 use super::{Alarm, JobVersion, Jobs, Submission};
 use crate::launch::json_hash;
@@ -74,10 +75,10 @@ impl Jobs {
         let version = self.current(name).clone();
         let spec = &version.spec;
         let has_inputs = !spec.files.is_empty() || spec.startup_secrets().next().is_some();
-        if !has_inputs || *spec.on_change == ChangeReaction::Ignore {
+        if !has_inputs || spec.on_change == ChangeReaction::Ignore {
             self.configuration.watches.remove(name);
             if self.tables.jobs[name].inputs.is_some() {
-                *self.tables.jobs.edit(name).inputs = None;
+                self.tables.jobs.edit(name).inputs = None;
             }
             return;
         }
@@ -152,7 +153,7 @@ impl Jobs {
             new.cause = cause;
         }
         if new != old {
-            *self.tables.jobs.edit(name).inputs = Some(Box::new(new));
+            self.tables.jobs.edit(name).inputs = Some(Box::new(new));
         }
     }
 

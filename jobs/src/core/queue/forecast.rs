@@ -190,6 +190,7 @@ impl<'a> Forecaster<'a> {
             return known.clone();
         }
         let jobs = self.jobs;
+        let _focus = jobs.focus_on(demand.name());
         let shape = demand.shape();
         let placer = Placer::new(jobs, demand.version(), jobs.tasks(demand.name()));
         let search = HostSearch::new(jobs, demand, &placer);
@@ -362,7 +363,7 @@ impl Jobs {
             waiting: forecast.starts[demand.name()].reason,
             team: demand.name().team(),
             name: Some(demand.name().clone()),
-            number: *demand.version().job_number,
+            number: demand.version().job_number,
             tasks: demand.wanted.count,
             resources: demand.shape().size.to_string(),
             submitted_at: seconds(demand.rank.queued_at),

@@ -90,7 +90,7 @@ impl Jobs {
     /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
     /// anyway, so the changes of that time share one pass.
     pub(in crate::core) fn run_queue(&mut self) {
-        let can_launch = self.subscription.connected && !self.is_retiring() && self.writing.is_none();
+        let can_launch = self.subscription.connected && self.writing.is_none();
         if !can_launch || !self.queue.needs_pass {
             return;
         }
@@ -176,6 +176,7 @@ impl Jobs {
             && let Some(turn) = lineup.next_turn(self)
         {
             let Some(demand) = self.queue.demands.get(&turn.rank.job).cloned() else { continue };
+            let _focus = self.focus_on(demand.name());
             if !self.takes_turn(&demand) {
                 continue;
             }
@@ -225,6 +226,7 @@ impl Jobs {
 
     /// Reports whether a job may start or get a reservation in this pass.
     fn takes_turn(&self, demand: &Demand) -> bool {
+        let _focus = self.focus_on(demand.name());
         self.subscription.roles.contains_key(&demand.standing().role)
             && !self.pause_of(demand).is_some_and(ConflictPause::is_lasting)
             && self.queue.plan.of(demand.name()).is_none()
@@ -247,6 +249,7 @@ impl Jobs {
 
     /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
     fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
+        let _focus = self.focus_on(demand.name());
         let name = demand.name();
         if self.known_outlook(demand) == Some(false) || self.pause_of(demand).is_some() {
             return false;
@@ -276,7 +279,7 @@ impl Jobs {
         pass.launched += placements.len();
         pass.bytes += self.launch_bytes(demand.version()) * placements.len() as u64;
         pass.previous.forget(name);
-        self.launch(demand.version(), placements);
+        pass.bytes += self.launch(demand.version(), placements);
         self.end_firm_reservation(name);
         self.remove_demand(name);
         if rest.count > 0 && demand.group.starts_job {

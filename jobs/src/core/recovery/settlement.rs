@@ -138,7 +138,7 @@ impl Jobs {
         let ends: BTreeMap<_, _> =
             self.recovery.ends(name).iter().map(|end| (end.suffix(), *end.entry)).collect();
         for key in keys {
-            let Some(mut task) = self.tables.tasks.remove(&key) else { continue };
+            let Some(mut task) = self.remove_task(&key) else { continue };
             let end = ends.get(suffix_of(&task));
             (task.state, task.exit_status) = match end.map(|end| end.result) {
                 Some(WorkResult::Succeeded) => (TaskState::Finished, Some(0)),
@@ -153,8 +153,6 @@ impl Jobs {
             task.ready_since = None;
             task.ended_at = Some(self.now);
             task.revision = self.revisions.advance();
-            self.task_keys.remove(&task.id);
-            self.unbook_task(&key);
             self.held
                 .push(Output::Notify(JobEvent::Task(self.version(name, task.version).clone(), task.clone())));
             self.retire_member(&key, &task);
@@ -233,12 +231,12 @@ impl Jobs {
             fingerprint: (!is_identified).then_some(work.fingerprint),
             host: agent.info.hostname.clone(),
             ip: ip_of(&agent.address),
-            agent_address: Some(agent.address.clone()),
+            agent_address: agent.address.clone(),
             ports: task.origin.ports.clone(),
             position: task.origin.position,
             launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),
             special_resources: Some(task.resources),
-            gpus: task.gpus.0.into(),
+            gpus: task.gpus,
             confirmed: false,
             // A sidecar that has ended already will not report that again.
             sidecars: Vec::new(),

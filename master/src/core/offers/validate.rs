@@ -13,7 +13,7 @@ use protocol::{CommandInfo, ExecutorInfo, Resource, Resources, Role, Scalar, Tas
 
 use crate::core::agents::Agent;
 use crate::core::frameworks::{Framework, NamedOwner};
-use crate::core::limits::{MIN_GROUP_CPUS, MIN_GROUP_MEM};
+use crate::core::limits::{MAX_REASON_CHARS, MIN_GROUP_CPUS, MIN_GROUP_MEM};
 
 /// State that a launch is checked against.
 #[derive(Clone, Copy, Debug)]
@@ -38,8 +38,17 @@ pub(super) struct TaskResources {
 
 /// Shortens an ID for an error message. Longer IDs are invalid, and the message may be sent for many tasks.
 pub(super) fn truncated(id: &str) -> &str {
-    let end = id.char_indices().nth(MAX_ID_BYTES).map(|(end, _)| end);
-    end.and_then(|end| id.get(..end)).unwrap_or(id)
+    prefix(id, MAX_ID_BYTES)
+}
+
+/// Shortens the reason for a rejection. It may quote the call, and is copied for each task.
+pub(in crate::core) fn brief_reason(reason: &str) -> &str {
+    prefix(reason, MAX_REASON_CHARS)
+}
+
+fn prefix(text: &str, chars: usize) -> &str {
+    let end = text.char_indices().nth(chars).map(|(end, _)| end);
+    end.and_then(|end| text.get(..end)).unwrap_or(text)
 }
 
 /// Checks a single task.
@@ -85,6 +94,12 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
     let LaunchContext { framework, agent, role, max_tasks, .. } = context;
     if let Some(problem) = &task.problem {
         return Err(Invalid(problem.clone()));
+    }
+    if task.files.is_some() && !agent.version.writes_task_files() {
+        return Err(Invalid(format!(
+            "Task has files, which the agent of Apache Mesos on {} cannot write",
+            agent.info.hostname
+        )));
     }
     if !protocol::version::understands(agent.version.protocol, &(task, &framework.info)) {
         return Err(Invalid(format!(

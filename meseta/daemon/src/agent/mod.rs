@@ -59,6 +59,7 @@ use crate::node::policy::LoginRules;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
 use crate::process::signals::{SurvivedSignals, TerminationSignals, UnregisterSignal};
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
 use crate::program::Program;
@@ -72,6 +73,7 @@ pub const ACTOR: &str = "slave(1)";
 /// The agent cannot start, or fails.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
+        libactor::task::retain_blocking_thread();
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals =
@@ -181,7 +183,7 @@ async fn serve(
         listen.advertise_ip = detect::local_ip_towards(&source.route_targets(&masters)).await;
     }
     let oversubscription = flags.oversubscription.select()?;
-    let locked = WorkDir::lock(&flags.work_dir, "agent")?;
+    let locked = WorkDir::lock(&flags.work_dir, StateKind::Agent)?;
     let work_dir = locked.path();
     let log = flags.log.own.start_in(work_dir, "agent")?;
     let mut run = RecordedRun::begin(run_record(&flags, values, program)?, work_dir, "agent");
@@ -189,6 +191,7 @@ async fn serve(
     survived.handle(&log);
 
     let mut containers = containerizer_config(&flags, work_dir)?;
+    StateKind::Runtime.check(&containers.runtime_dir)?;
     let claim = identity::claim(work_dir, &containers.runtime_dir)?;
     make_room_to_start(work_dir, &containers.runtime_dir);
     let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
@@ -234,11 +237,11 @@ async fn serve(
     let handle = start(&node, config, containers, checkpoint, cluster, info, program)?;
     node.readiness().set_starting(false);
     if let Some(keys) = signing_keys {
-        tokio::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
     }
     oversubscription.start(&handle, node.clock());
     if let Some(health) = flags.health.program() {
-        tokio::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
     }
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();

@@ -34,6 +34,7 @@ use crate::node::listen::ListenConfig;
 use crate::node::report::{ProcessInfo, adjust_log_over_http};
 use crate::process::log_store::LogDirectory;
 use crate::process::logging::LogControl;
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::create_public;
 use crate::process::{journal, random_seed};
 use crate::program::Program;
@@ -158,6 +159,10 @@ impl LocalCluster {
         adjust_log_over_http(&master, log.clone());
         let master_dir = &master_directory(directory);
         fs::create_dir_all(master_dir)?;
+        if flags.work_dir.is_some() {
+            // `meseta masters log` can read this directory.
+            StateKind::Master.record(master_dir)?;
+        }
         RunRecord::new(program).serve(&master, master_dir, LogDirectory::new(master_dir, "master"))?;
         // Other threads prepare the next agent while this one starts the master or the previous agent.
         let mut prepared =
@@ -207,9 +212,10 @@ impl LocalCluster {
         let mut exits = JoinSet::new();
         for agent in &self.agents {
             let handle = agent.handle.clone();
-            exits.spawn_local(
-                async move { tracing::warn!("agent stopped: {}", handle.exited().await.message) },
-            );
+            exits.spawn_local(async move {
+                let ended = handle.exited().await;
+                tracing::warn!("agent stopped: {}", ended.message);
+            });
         }
         tokio::select! {
             ended = self.group.ended() => anyhow!("the master has stopped: {}", ended.message),
@@ -277,7 +283,18 @@ fn share(total: &Resources, index: u64, agents: u64) -> Resources {
 fn split(ranges: &Ranges, index: u64, agents: u64) -> Ranges {
     let split = |(first, last): (u64, u64)| {
         let length = (last - first).saturating_add(1) / agents;
-        (length > 0).then(|| (first + index * length, first + (index + 1) * length - 1))
+        (length > 0).then(|| (first + index * length, first + ((index + 1) * length - 1)))
     };
     ranges.iter().filter_map(split).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Ranges, split};
+
+    #[test]
+    fn range_up_to_the_largest_number_is_split() {
+        let ranges: Ranges = [(1, u64::MAX)].into_iter().collect();
+        assert_eq!(split(&ranges, 0, 1), ranges);
+    }
 }

@@ -64,6 +64,7 @@ use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
 use crate::process::signals::{SurvivedSignals, TerminationSignals};
+use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
 use crate::program::{Plugins, Program};
@@ -77,6 +78,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The master cannot start.
 pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
     process::block_on(async {
+        libactor::task::retain_blocking_thread();
         // Installed first, so that a signal during the start ends the master in the same way as later.
         let survived = SurvivedSignals::listen(false)?;
         let signals = TerminationSignals::listen()?;
@@ -190,7 +192,7 @@ async fn serve(
     let flags: MasterFlags = values.parse()?;
     let MasterSetup { mut listen, join_token, membership, mut master, provider, mut authorizer } =
         MasterSetup::new(&flags, values, program)?;
-    let work_dir = WorkDir::lock(&flags.work_dir, "master")?;
+    let work_dir = WorkDir::lock(&flags.work_dir, StateKind::Master)?;
     let log = flags.log.own.start_in(work_dir.path(), "master")?;
     let mut run = RecordedRun::begin(run_record(&flags, values, program), work_dir.path(), "master");
     survived.handle(&log);
@@ -226,7 +228,7 @@ async fn serve(
     }
     let handle = start_group(&node, replica, opened, master)?;
     if let Some(authorizer) = authorizer {
-        tokio::task::spawn_local(authorizer.follow(handle.policy(), node.clock().clone()));
+        libactor::task::spawn_local(authorizer.follow(handle.policy(), node.clock().clone()));
     }
     if let Some(policy) = &policy {
         access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
@@ -236,7 +238,7 @@ async fn serve(
         admission.use_registry(&node, &handle, &membership, join_token);
     }
     if let Some(publisher) = publisher {
-        tokio::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
+        libactor::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
     }
     flags.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), Some(backups)).await?;
     node.readiness().set_starting(false);

@@ -7,6 +7,7 @@ pub mod log_store;
 pub mod logging;
 pub mod memory;
 pub mod signals;
+pub mod state_format;
 pub mod work_dir;
 
 use std::io;
@@ -61,4 +62,35 @@ pub fn raise_open_file_limit() {
 /// The system has no source of randomness.
 pub fn random_seed() -> anyhow::Result<u64> {
     getrandom::u64().map_err(|error| anyhow!("cannot read random numbers from the system: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use net_client::blocking::{HttpOptions, Timeouts};
+    use nix::unistd::{Uid, setuid};
+
+    use super::*;
+
+    #[test]
+    fn lack_of_pids_causes_no_panic() {
+        if std::env::var_os("TEST_WITHOUT_PIDS").is_none() {
+            let mut child = std::process::Command::new("/proc/self/exe");
+            let output =
+                child.arg("lack_of_pids_causes_no_panic").env("TEST_WITHOUT_PIDS", "1").output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+            return;
+        }
+        // The limit does not apply to root.
+        if Uid::current().is_root() {
+            setuid(Uid::from_raw(65534)).unwrap();
+        }
+        runtime().unwrap().block_on(async {
+            libactor::task::retain_blocking_thread();
+            setrlimit(Resource::RLIMIT_NPROC, 0, 0).unwrap();
+            assert!(std::thread::Builder::new().spawn(|| ()).is_err());
+            tokio::task::spawn_blocking(|| ()).await.unwrap();
+        });
+        let client = HttpOptions::new(Timeouts::Stall(std::time::Duration::from_secs(5))).agent();
+        assert!(client.get("http://localhost:1/").call().is_err());
+    }
 }

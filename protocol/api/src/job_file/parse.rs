@@ -2,12 +2,20 @@
 
 use std::sync::LazyLock;
 
-use serde::{Serialize, Serializer};
+use protocol::resources::bounded;
+use serde::{Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::diagnose::malformed;
+use super::limits::MAX_LIST_ITEMS;
+use super::nesting::from_toml;
 use super::outline::is_json;
-use super::{JobFileError, JobSpec};
+use super::{JobFileError, JobSpec, Sidecar};
+
+/// Stops at the first sidecar above the limit, because a sidecar needs far more memory than its text.
+pub(super) fn read_sidecars<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sidecar>, D::Error> {
+    bounded(deserializer, MAX_LIST_ITEMS, "sidecars")
+}
 
 static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobSpec::default().to_complete_json());
 
@@ -30,7 +38,7 @@ impl JobSpec {
         if is_json(text) {
             serde_json::from_str(text).map_err(|error| json_error(text, &error))
         } else {
-            toml::from_str(text).map_err(|error| malformed(text, error.message(), error.span()))
+            from_toml(text).map_err(|error| malformed(text, error.message(), error.span()))
         }
     }
 
@@ -47,17 +55,7 @@ impl JobSpec {
     /// # Errors
     /// The serializer fails.
     pub fn serialize_briefly<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut job = self.to_json();
-        // Release 0.2.0 would run an array of gangs as one gang. A field that it does not know freezes the job instead.
-        if self.array.is_some()
-            && self.nodes.is_some()
-            && let Value::Object(fields) = &mut job
-            && !fields.contains_key("queue")
-            && self.validate().is_ok()
-        {
-            fields.insert("queue".to_owned(), serde_json::Map::new().into());
-        }
-        job.serialize(serializer)
+        self.to_json().serialize(serializer)
     }
 
     pub(super) fn to_complete_json(&self) -> Value {

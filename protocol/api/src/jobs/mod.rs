@@ -477,7 +477,7 @@ pub enum WaitReason {
     FrameworkRejected,
     /// The job uses the account of a submitter who has left its team.
     SubmitterLeft,
-    /// A stored record of the job cannot be read, so the scheduler leaves the job as it is.
+    /// A stored record of the job cannot be read, or the job has caused a panic, so the scheduler leaves the job as it is.
     Unreadable,
     /// The job needs resources. A long list does not inspect the agents for the exact reason.
     Resources,
@@ -720,8 +720,8 @@ pub struct TaskReport {
     /// The agent that runs the task.
     #[schema(value_type = String)]
     pub agent_id: AgentId,
-    /// The agent's address at launch time, as `ip:port`. Absent for tasks launched by an older release.
-    pub agent_address: Option<String>,
+    /// The agent's address at launch time, as `ip:port`.
+    pub agent_address: String,
     /// The agent's host name.
     pub host: String,
     /// The host port for each port of the job.

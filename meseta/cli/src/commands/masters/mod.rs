@@ -23,7 +23,6 @@ use crate::output::{print, print_progress};
 #[derive(Debug, Subcommand)]
 pub enum MastersVerb {
     /// List the masters; this is the default
-    #[command(alias = "status")]
     List(ViewArgs),
     /// Add a master that was started with --join
     Add {
@@ -161,7 +160,7 @@ mod tests {
         assert!(matches!(verb("transfer"), MastersVerb::Transfer { id: None, .. }));
         assert!(matches!(verb("transfer 4"), MastersVerb::Transfer { id: Some(MemberId(4)), .. }));
         assert!(matches!(verb(""), MastersVerb::List(_)));
-        assert!(matches!(verb("status"), MastersVerb::List(_)));
+        assert!(matches!(verb("list"), MastersVerb::List(_)));
     }
 
     #[test]

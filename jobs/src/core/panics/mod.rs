@@ -1,0 +1,15 @@
+//! Jobs that have made the scheduler panic. `docs/internals/panics.md` has the design.
+//!
+//! ```text
+//!   panic ──► JobFocus names the job ──► the machine is discarded ──► PanicMark is stored ──► the job is frozen
+//! ```
+
+mod focus;
+mod marks;
+mod refusals;
+mod upkeep;
+
+pub(crate) use focus::{JobFocus, PanicSite};
+pub use marks::PanicMark;
+pub(crate) use marks::SchedulerPanic;
+pub(crate) use refusals::RecentPanics;
