@@ -11,6 +11,7 @@ use std::time::SystemTime;
 
 use libactor::Clock;
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use crate::http::TIMEOUT;
@@ -120,6 +121,18 @@ impl Daemon {
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(self.child.id().try_into().expect("a process ID must fit"));
         kill(pid, signal).expect("the process must exist");
+    }
+
+    /// Copies a directory of the daemon as a snapshot of its disk would. The daemon is suspended meanwhile, because it
+    /// could rename a file that `cp` has already listed.
+    pub(crate) fn snapshot(&self, directory: &Path, copy: &Path) {
+        let pid = Pid::from_raw(self.pid().try_into().unwrap());
+        self.signal(Signal::SIGSTOP);
+        let state = waitpid(pid, Some(WaitPidFlag::WUNTRACED));
+        assert_eq!(state, Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
+        let status = Command::new("cp").arg("-a").args([directory, copy]).status().unwrap();
+        self.signal(Signal::SIGCONT);
+        assert!(status.success());
     }
 
     pub(crate) fn has_exited(&mut self) -> bool {

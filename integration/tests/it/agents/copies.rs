@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
 use nix::sys::signal::Signal;
 
@@ -38,7 +37,8 @@ fn copy_of_a_work_directory_does_not_take_the_place_of_its_agent() {
     framework.wait_running("t");
     let id = agent_id(cluster.agent());
     let copy = cluster.shared_dir().join("copy");
-    assert!(Command::new("cp").arg("-a").args([&cluster.work_dir(), &copy]).status().unwrap().success());
+    let work_dir = cluster.work_dir();
+    cluster.agent().snapshot(&work_dir, &copy);
     let mut second = start(&cluster, &copy);
     second.wait_for("registered ");
     assert_ne!(agent_id(&mut second), id);

@@ -65,10 +65,11 @@ fn agent_with_the_same_path_in_another_mount_namespace_kills_no_task() {
 #[test]
 #[ignore = "system test: needs root"]
 fn copy_at_the_same_path_in_another_mount_namespace_starts_as_a_new_agent() {
-    let cluster = TestCluster::start();
+    let mut cluster = TestCluster::start();
     let framework = launch_task(&cluster);
     let copy = cluster.shared_dir().join("copy");
-    run(Command::new("cp").arg("-a").arg(cluster.work_dir()).arg(&copy));
+    let work_dir = cluster.work_dir();
+    cluster.agent().snapshot(&work_dir, &copy);
     let mut second = start_at_the_same_path(&cluster, &copy);
     assert!(has_logged(&mut second, "this work directory is a copy"), "{:#?}", second.log());
     assert_task_is_unharmed(&framework);

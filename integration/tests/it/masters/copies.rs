@@ -1,7 +1,5 @@
 //! Masters with copies of one work directory, on different hosts.
 
-use std::process::Command;
-
 use super::hosts::NetworkHosts;
 use crate::daemons::Daemon;
 
@@ -18,7 +16,7 @@ fn master_with_a_copied_work_directory_does_not_start() {
     let mut first = start(1, "first");
     first.wait_for("elected as the leading master");
     let [from, to] = ["first", "copy"].map(|name| directory.path().join(name));
-    assert!(Command::new("cp").arg("-a").args([&from, &to]).status().unwrap().success());
+    first.snapshot(&from, &to);
     let exit = start(2, "copy").wait();
     let expected = format!("master 1 is already running at {}:5050", hosts.address(1));
     assert!(exit.log.last().is_some_and(|last| last.contains(&expected)), "{:#?}", exit.log);
