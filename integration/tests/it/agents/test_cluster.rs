@@ -221,10 +221,26 @@ impl TestCluster {
         let root = self.root.path().display().to_string();
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         leftovers.extend(mounts.lines().filter(|line| line.contains(&root)).map(ToOwned::to_owned));
-        if let Ok(records) = fs::read_dir(self.work_dir().join("run/containers")) {
-            leftovers.extend(records.flatten().map(|entry| entry.path().display().to_string()));
-        }
+        leftovers.extend(self.recorded_containers().iter().map(|id| format!("record of container {id}")));
         leftovers
+    }
+
+    /// Returns the IDs of the containers that are running according to the agent's records.
+    fn recorded_containers(&self) -> BTreeSet<String> {
+        let text = fs::read_to_string(self.work_dir().join("run/containers")).unwrap();
+        let mut running = BTreeSet::new();
+        // The agent may be writing the last line.
+        for line in text.split_inclusive('\n').filter(|line| line.ends_with('\n')) {
+            let line: serde_json::Value = serde_json::from_str(line).unwrap();
+            match line.get("container") {
+                Some(record) if record["result"].is_null() => {
+                    running.insert(record["container_id"].to_string())
+                }
+                Some(record) => running.remove(&record["container_id"].to_string()),
+                None => running.remove(&line["removed"].to_string()),
+            };
+        }
+        running
     }
 
     /// Waits until nothing is left of any container.
