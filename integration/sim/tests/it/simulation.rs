@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_sim::SimulatedCluster;
 use cluster_sim::history::ExcuseCounts;
+use libactor::panics::contain;
 use protocol::TaskState;
 
 /// Seeds of an ordinary run. `MESETA_SIM_SEEDS` overrides them with their number, or with a range such as
@@ -40,15 +40,11 @@ fn run(seed: u64, keep: usize) -> (SimulatedCluster, Result<u64, String>) {
     let build =
         if seed.is_multiple_of(STATEFUL_EVERY) { SimulatedCluster::stateful } else { SimulatedCluster::new };
     let mut cluster = build(seed, keep, number("MESETA_SIM_APART").is_none());
-    let result = catch_unwind(AssertUnwindSafe(|| {
+    let result = contain(|| {
         cluster.run();
         cluster.sim().trace().hash()
-    }));
-    let result = result.map_err(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
     });
-    (cluster, result)
+    (cluster, result.map_err(|panic| panic.message))
 }
 
 /// Describes a failure: how to repeat it, and the last lines of the trace.
@@ -184,7 +180,7 @@ fn run_with_jobs(build: fn(u64, usize) -> SimulatedCluster) -> BTreeMap<&'static
     let mut excuses = ExcuseCounts::default();
     for seed in seeds(0..3) {
         let mut cluster = build(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
-        if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
+        if contain(|| cluster.run()).is_err() {
             cluster.sim().trace().lines().for_each(|line| println!("{line}"));
             failed.push(seed);
         }

@@ -91,14 +91,8 @@ fn seeds() -> std::ops::Range<u64> {
 fn acknowledged_operations_survive_random_faults() {
     let failed: Vec<(u64, String)> = seeds()
         .filter_map(|seed| {
-            let result = std::panic::catch_unwind(|| run(seed));
-            let error = result.err()?;
-            let text = error.downcast_ref::<String>().cloned();
-            Some((
-                seed,
-                text.or_else(|| error.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-                    .unwrap_or_default(),
-            ))
+            let panic = libactor::panics::contain(|| run(seed)).err()?;
+            Some((seed, panic.message))
         })
         .collect();
     assert!(
