@@ -549,6 +549,9 @@ pub(crate) fn with_priority<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Restores the default actions of ignored signals, and unblocks all signals. `exec` keeps both.
+///
+/// SIGPIPE stays ignored, as in every Rust program: executors, loggers and monitors are forks of the caller, and expect
+/// an error from a closed pipe. [`std::process::Command`] restores its default for the programs that they start.
 pub(crate) fn reset_signals() -> io::Result<()> {
     const MASK_BYTES: usize = size_of::<u64>();
     let null = std::ptr::null_mut::<SignalAction>();
@@ -556,7 +559,7 @@ pub(crate) fn reset_signals() -> io::Result<()> {
         let mut current = SignalAction::default();
         // SAFETY: `current` outlives the call; the null pointer means that the action is not changed.
         unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, null, &raw mut current, MASK_BYTES) };
-        if current.handler == libc::SIG_IGN {
+        if current.handler == libc::SIG_IGN && signal != libc::SIGPIPE {
             let default = SignalAction::default();
             // SAFETY: `default` outlives the call; the null pointer means that the old action is not returned.
             unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, &raw const default, null, MASK_BYTES) };

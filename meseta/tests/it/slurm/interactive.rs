@@ -25,6 +25,16 @@ fn run_passes_its_input_and_loses_no_output_of_a_terminal() {
     assert_eq!(output, "200000\ny\n50000\nshort\n7\n64");
 }
 
+/// The executor gets this signal when it passes input to a task that has stopped reading.
+#[test]
+fn executor_survives_sigpipe_and_its_task_does_not() {
+    let output = Site::start().run(
+        "meseta run sh -c 'kill -PIPE $PPID; echo alive'
+         meseta run sh -c 'kill -PIPE $$' || echo $?",
+    );
+    assert_eq!(output, "alive\n141");
+}
+
 #[test]
 fn ssh_starts_with_the_directory_and_the_variables_of_its_rank() {
     let site = Site::start();

@@ -11,7 +11,6 @@ use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use nix::sys::signal::{SigSet, Signal};
 use nix::sys::stat::{Mode, umask};
 use protocol::Command;
 use protocol::interactive::{
@@ -69,15 +68,10 @@ fn run_shell(mut arguments: Vec<String>, mut environment: Vec<(String, String)>)
 
 /// Gives up the capabilities and the descriptors that `exec` would remove, runs a tool, and exits.
 fn run_built_in(tool: impl FnOnce() -> io::Result<()>) -> LaunchError {
-    let prepare = || -> io::Result<()> {
-        // Root already has exactly the capabilities of its container.
-        if !nix::unistd::geteuid().is_root() {
-            syscalls::set_capabilities(0, 0)?;
-        }
-        SigSet::from(Signal::SIGPIPE).thread_block()?;
-        Ok(())
-    };
-    if let Err(error) = prepare() {
+    // Root already has exactly the capabilities of its container.
+    if !nix::unistd::geteuid().is_root()
+        && let Err(error) = syscalls::set_capabilities(0, 0)
+    {
         return LaunchError::Session(error);
     }
     LaunchError::Session(syscalls::exit_after_closing_files(|| {
