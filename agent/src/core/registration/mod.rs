@@ -206,7 +206,10 @@ impl Agent {
         if !self.accept_agent_id(&agent_id, out) {
             return;
         }
-        tracing::info!(%agent_id, "registered");
+        // A slow master also answers the repetitions of the request.
+        if !self.registration.accepted {
+            tracing::info!(%agent_id, "registered");
+        }
         self.registration_accepted(now, ping_timeout, out);
     }
 
