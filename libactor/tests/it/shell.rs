@@ -238,10 +238,11 @@ async fn replacement_leaves_no_gap_without_an_actor() {
         }
         received.sort_unstable();
         assert_eq!(received, [(1, None), (2, None), (3, Some(7))]);
-        assert!(first.try_feed(1).is_err());
         for (_, events) in &mut watchers {
             assert_eq!(events.recv().await, Some(Event::Exited(pid.clone())));
         }
+        // The mailbox closes after `stopped`, but before the links report the exit.
+        assert!(first.try_feed(1).is_err());
         // A new link refers to the newest actor and is not affected by the ends of the others.
         here.tell(&watchers[0].0, Order::Link(pid.clone())).unwrap();
         until(&here, "links_out", 1.0).await;

@@ -189,7 +189,9 @@ fn environment_is_never_wrong_during_an_exec() {
     let child = TestProcess::start(&mut command);
     let mut available = 0;
     let mut unavailable = 0;
-    while available < 2_000 {
+    // On a busy host, the child may not run at all during thousands of reads.
+    while available < 2_000 || unavailable == 0 {
+        assert!(available < 1_000_000, "no read coincided with an exec");
         match Environment::read(&child.stat()) {
             Environment::Unavailable => unavailable += 1,
             // Before its first exec the child is a copy of this process.
@@ -197,7 +199,6 @@ fn environment_is_never_wrong_during_an_exec() {
             _ => available += 1,
         }
     }
-    assert!(unavailable > 0, "no read coincided with an exec");
 }
 
 #[test]

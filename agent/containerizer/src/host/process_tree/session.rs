@@ -335,12 +335,22 @@ fn has_id(environment: &Environment, container_id: &ContainerId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use std::process::{Child, Command, Stdio};
 
     use super::*;
 
     fn sessions() -> Sessions {
         Sessions { owner: Owner::of("/".as_ref()).unwrap(), state: Arc::default() }
+    }
+
+    /// Starts a process that no other test reaps as an orphan.
+    fn spawn(command: &mut Command) -> Child {
+        start_awaited(|| {
+            let child = command.spawn()?;
+            let pid = child.id().cast_signed();
+            Ok::<_, io::Error>((child, pid))
+        })
+        .unwrap()
     }
 
     /// A daemon in a session whose leader has exited. Killed when the test ends.
@@ -349,7 +359,11 @@ mod tests {
     impl Daemon {
         fn start(variables: Vec<(String, String)>) -> Self {
             let script = "sleep 1000 >/dev/null 2>&1 & echo $!";
-            let output = Command::new("setsid").args(["sh", "-c", script]).envs(variables).output().unwrap();
+            let mut command = Command::new("setsid");
+            let leader = spawn(command.args(["sh", "-c", script]).envs(variables).stdout(Stdio::piped()));
+            let leader_pid = leader.id().cast_signed();
+            let output = leader.wait_with_output().unwrap();
+            remove_awaited(leader_pid);
             let pid = str::from_utf8(&output.stdout).unwrap().trim().parse().unwrap();
             Self(Stat::read(pid).unwrap())
         }
@@ -413,12 +427,7 @@ mod tests {
     /// The kernel may reuse the ID of a main process before its container has been torn down.
     #[tokio::test]
     async fn process_that_reuses_the_id_of_a_reaped_main_process_survives() {
-        let mut other = start_awaited(|| {
-            let child = Command::new("setsid").args(["sleep", "1000"]).spawn()?;
-            let pid = child.id().cast_signed();
-            Ok::<_, io::Error>((child, pid))
-        })
-        .unwrap();
+        let mut other = spawn(Command::new("setsid").args(["sleep", "1000"]));
         let pid = other.id().cast_signed();
         let sessions = sessions();
         sessions.kill_remaining(&"none".into(), pid).await.unwrap();
