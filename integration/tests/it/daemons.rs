@@ -123,16 +123,21 @@ impl Daemon {
         kill(pid, signal).expect("the process must exist");
     }
 
-    /// Copies a directory of the daemon as a snapshot of its disk would. The daemon is suspended meanwhile, because it
-    /// could rename a file that `cp` has already listed.
+    /// Copies a directory of the daemon as a snapshot of its disk would.
     pub(crate) fn snapshot(&self, directory: &Path, copy: &Path) {
+        let status = self.while_suspended(|| Command::new("cp").arg("-a").args([directory, copy]).status());
+        assert!(status.unwrap().success());
+    }
+
+    /// Suspends the daemon during an action, so that it renames no file which the action has already listed.
+    pub(crate) fn while_suspended<T>(&self, action: impl FnOnce() -> T) -> T {
         let pid = Pid::from_raw(self.pid().try_into().unwrap());
         self.signal(Signal::SIGSTOP);
         let state = waitpid(pid, Some(WaitPidFlag::WUNTRACED));
         assert_eq!(state, Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
-        let status = Command::new("cp").arg("-a").args([directory, copy]).status().unwrap();
+        let result = action();
         self.signal(Signal::SIGCONT);
-        assert!(status.success());
+        result
     }
 
     pub(crate) fn has_exited(&mut self) -> bool {

@@ -241,14 +241,14 @@ async fn replacement_leaves_no_gap_without_an_actor() {
         for (_, events) in &mut watchers {
             assert_eq!(events.recv().await, Some(Event::Exited(pid.clone())));
         }
-        // The mailbox closes after `stopped`, but before the links report the exit.
-        assert!(first.try_feed(1).is_err());
         // A new link refers to the newest actor and is not affected by the ends of the others.
         here.tell(&watchers[0].0, Order::Link(pid.clone())).unwrap();
         until(&here, "links_out", 1.0).await;
         here.stop("tally");
         assert_eq!(watchers[0].1.recv().await, Some(Event::Exited(pid)));
         assert_eq!(reports.recv().await, Some((3, None)));
+        // A mailbox closes only after `stopped`. The actors share a thread, so that of the first is closed by now.
+        assert!(first.try_feed(1).is_err());
         there.shutdown().await;
         here.shutdown().await;
     })

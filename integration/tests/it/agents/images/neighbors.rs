@@ -53,7 +53,7 @@ fn standalone_containers_of_two_agents_can_have_the_same_id() {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn agent_in_a_copy_of_a_work_directory_removes_no_network_of_the_original() {
-    let test = ImageCluster::start("", &[]);
+    let mut test = ImageCluster::start("", &[]);
     let server = in_image("busybox", SERVER)
         .with("container.network_infos", mapped(31000))
         .with("health_check", health_check("http", json!({"port": 80})));
@@ -62,11 +62,12 @@ fn agent_in_a_copy_of_a_work_directory_removes_no_network_of_the_original() {
     let copy = test.cluster.shared_dir().join("copy");
     // The mount of the network namespace cannot be copied.
     let original = test.cluster.work_dir();
-    shell(&format!(
+    let script = format!(
         "mkdir {0}; tar -C {1} --exclude=network -c . | tar -C {0} -x",
         copy.display(),
         original.display()
-    ));
+    );
+    test.cluster.agent().while_suspended(|| shell(&script));
     let mut second = test.cluster.spawn_neighbor(&copy, &[]);
     second.wait_for("registered ");
     assert_eq!(download("127.0.0.1:31000"), "hello");
