@@ -12,7 +12,7 @@
 //! first process, or a negative error number, in four bytes.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
@@ -179,23 +179,47 @@ impl OutcomeReport {
     }
 }
 
+/// Holds the first process back until the monitor has closed its copies of the container's streams.
+///
+/// The agent reads these streams to their ends. A command that stops its monitor at once could otherwise keep them open.
+struct StartGate {
+    reader: io::PipeReader,
+    writer: io::PipeWriter,
+}
+
+impl StartGate {
+    fn new() -> io::Result<Self> {
+        let (reader, writer) = io::pipe()?;
+        Ok(Self { reader, writer })
+    }
+
+    /// Blocks until the monitor has dropped its copy of the gate.
+    fn wait(mut self) -> io::Result<()> {
+        drop(self.writer);
+        self.reader.read_to_end(&mut Vec::new())?;
+        Ok(())
+    }
+}
+
 /// Makes this process a monitor. Returns only in the first process.
 pub(super) fn fork(
     mut stream: UnixStream,
     pipes: Option<PipeEnds>,
 ) -> (UnixStream, io::Result<Surroundings>, OutcomeReport) {
-    let forked = Monitor::prepare(&stream, pipes)
-        .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
+    let forked = Monitor::prepare(&stream, pipes).and_then(|monitor| {
+        let gate = StartGate::new()?;
+        Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor, gate))
+    });
     // Without an agent that reads the reply, the first process exits.
     match forked {
-        Ok((None, mut monitor)) => {
+        Ok((None, mut monitor, gate)) => {
             let outcome = std::mem::take(&mut monitor.outcome);
-            (stream, monitor.leave(), outcome)
+            (stream, gate.wait().and_then(|()| monitor.leave()), outcome)
         }
-        Ok((Some(first), monitor)) => {
+        Ok((Some(first), monitor, gate)) => {
             let _ = stream.write_all(&first.to_le_bytes());
             drop(stream);
-            monitor.run(first)
+            monitor.run(first, gate)
         }
         Err(error) => {
             let _ =
@@ -264,11 +288,12 @@ impl Monitor {
     }
 
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
-    fn run(mut self, first: i32) -> ! {
+    fn run(mut self, first: i32, gate: StartGate) -> ! {
         let is_interactive =
             self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);
         self.streams.clear();
         self.surroundings.pipes = None;
+        drop(gate);
         let status = self.wait(first, is_interactive);
         init::kill_remaining();
         if let Some(switchboard) = &mut self.switchboard {
