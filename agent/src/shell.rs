@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, watch};
 use crate::checkpoint::{OpenCheckpoint, Store, StoreStatus};
 use crate::core::{Agent, AgentConfig, Found, IncompatibleConfig, Input, Output};
 use crate::edge::api::Api;
-use crate::edge::consumption::UsageLabels;
+use crate::edge::consumption::UsageSource;
 use crate::edge::libprocess::AgentWire;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS, MAX_TRANSFERS};
 use crate::edge::metrics::AgentMetrics;
@@ -178,7 +178,7 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
         streams: streams::streams(feeder.clone(), node),
     });
     let pipes =
-        Arc::new(Pipes::new(feeder.clone(), node.address(), UsageLabels(options.containerizer.meter())));
+        Arc::new(Pipes::new(feeder.clone(), node.address(), UsageSource(options.containerizer.meter())));
     let volumes = Volumes::new(options.work_dir.clone(), feeder, &machine.config().info.resources);
     sandboxes.recover(&machine);
     let collector_name = format!("{name}-sandbox-gc");
@@ -307,7 +307,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
             pipes: self.pipes.clone(),
             sandbox_gc: self.sandbox_gc.clone(),
             destroy_errors: self.destroy_errors.clone(),
-            usage: UsageLabels(self.containerizer.meter()),
+            usage: UsageSource(self.containerizer.meter()),
             recovery,
         };
         self.tasks.spawn(crate::edge::idleness::watch(self.api.clone()));
@@ -421,7 +421,7 @@ impl<C: Containerizer> Accept<AgentEvent, Agent> for AgentEdge<C> {
 impl<C: Containerizer> Accept<ExecutorCall, Agent> for AgentEdge<C> {
     fn input(&mut self, from: Pid, mut call: ExecutorCall) -> Option<Input> {
         pipes::reach_crash_point(&call);
-        UsageLabels(self.containerizer.meter()).add_to(&mut call);
+        UsageSource(self.containerizer.meter()).add_to(&mut call);
         Some(Input::Executor { from, call })
     }
 
@@ -441,7 +441,7 @@ struct ContainerReporter {
     pipes: Arc<Pipes>,
     sandbox_gc: Arc<Collector>,
     destroy_errors: Counter,
-    usage: UsageLabels,
+    usage: UsageSource,
     recovery: RecoveryTime,
 }
 
@@ -480,7 +480,7 @@ impl ContainerReporter {
                 Input::ContainerLaunched { container_id, result }
             }
             ContainerEvent::Exited { container_id, mut end } => {
-                end.usage = self.usage.label(&container_id);
+                end.usage = self.usage.latest(&container_id);
                 crash_points::reached("container-exited");
                 self.destroy_errors.add(u64::from(end.message.is_some()));
                 self.sandbox_gc.run_ended(&container_id);
@@ -509,7 +509,7 @@ impl ContainerReporter {
 fn crash_point_of(event: &ExecutorEvent) -> Option<&'static str> {
     match event {
         ExecutorEvent::Subscribed { .. } => Some("subscribed"),
-        ExecutorEvent::Launch(_) | ExecutorEvent::LaunchGroup(_) => Some("task-delivered"),
+        ExecutorEvent::Launch(_) => Some("task-delivered"),
         ExecutorEvent::Acknowledged { .. } => Some("update-accepted"),
         _ => None,
     }

@@ -171,7 +171,11 @@ impl Receive<AgentEvent> for SimulatedAgent {
             AgentEvent::RunTask { framework, task, .. } => {
                 let Some(framework_id) = framework.id else { return };
                 self.updates += 1;
-                let mut status = TaskStatus::new(task.task_id, TaskState::Running, Source::Executor);
+                let mut status = TaskStatus::new(
+                    task.containers()[0].task_id.clone(),
+                    TaskState::Running,
+                    Source::Executor,
+                );
                 status.uuid =
                     Some(Uuid::from_random(((self.index as u128) << 64) | u128::from(self.updates)));
                 status.agent_id = self.agent_id.clone();

@@ -19,8 +19,7 @@ pub(crate) struct Countdown {
 
 impl Countdown {
     pub(crate) fn start(task: &TaskInfo, now: Time) -> Self {
-        // The master has validated the label.
-        let warning = WarningSignal::from_labels(&task.labels).unwrap_or_default();
+        let warning = task.execution.warning;
         Self { started_at: now, limit: task.max_completion_time, serial: 0, warning, has_warned: false }
     }
 

@@ -4,6 +4,7 @@ use std::io;
 
 use protocol::MissingSecret;
 use protocol::container::TaskRuntime;
+use protocol::task::StatusCause;
 
 use crate::environment::EnvironmentError;
 
@@ -61,8 +62,8 @@ pub(crate) enum LaunchFailure {
     #[error("cannot link the sandbox of the task: {0}")]
     LinkSandbox(io::Error),
     /// The agent has rejected the container of a task of a pod, with this explanation.
-    #[error("{0}")]
-    Rejected(String),
+    #[error("{message}")]
+    Rejected { message: String, cause: Option<StatusCause> },
     #[error("cannot create a socket: {0}")]
     ProxySocket(io::Error),
     #[error("the agent has named no proxy for Docker")]

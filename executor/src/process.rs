@@ -154,12 +154,6 @@ pub(crate) fn become_subreaper() -> Result<(), Errno> {
     nix::sys::prctl::set_child_subreaper(true)
 }
 
-/// Reports whether a task expects the behavior of a Docker container.
-pub(crate) fn has_docker_defaults(task: &protocol::TaskInfo) -> bool {
-    protocol::container_options::ContainerOptions::from_labels(&task.labels)
-        .is_ok_and(|options| options.docker_defaults)
-}
-
 fn signal_or_default(stop_signal: Option<i32>) -> Signal {
     stop_signal.and_then(|number| number.try_into().ok()).unwrap_or(Signal::SIGTERM)
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use libactor::Clock;
-use protocol::serving::{SERVING_LABEL, SERVING_SOCKET, Serving};
+use protocol::serving::{SERVING_SOCKET, Serving};
 use protocol::{TaskId, TaskInfo, TaskState, TaskStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -26,15 +26,15 @@ struct ServedTask {
 }
 
 impl ServingReporter {
-    /// Starts to report on a task, if its labels request that.
+    /// Starts to report on a task, if it requests that.
     pub(crate) fn follow(&mut self, task: &TaskInfo, clock: &Clock) {
-        let Some(label) = task.labels.iter().find(|label| label.key == SERVING_LABEL) else { return };
+        let Some(statuses) = task.execution.serving_statuses.clone() else { return };
         let (state, changes) = watch::channel(Serving::NotReady);
         libactor::task::spawn(report(changes, clock.clone()));
         self.0 = Some(ServedTask {
             id: task.task_id.clone(),
             has_health_check: task.details().health_check.is_some(),
-            statuses: label.value.as_deref().unwrap_or_default().split(',').flat_map(str::parse).collect(),
+            statuses,
             is_observable: true,
             state,
         });

@@ -33,8 +33,8 @@ pub fn formats(list: &mut impl FormatList) {
         fingerprint: crate::launch::fingerprint(&spec),
         ..Work::default()
     };
-    let label = TaskOrigin { work, position: 3, serial: 4, ports: vec![5, 6] }.to_label();
-    list.constant("jobs: origin of a task", &label.value.unwrap_or_default());
+    let origin = TaskOrigin { work, position: 3, serial: 4, ports: vec![5, 6] };
+    list.constant("jobs: origin of a task", &protocol::wire::convert::origin_text(&origin));
     let job = "web".into();
     list.constant("jobs: key of a version", &VersionKey::new(&job, 7).to_string());
     list.constant("jobs: key of a task", &TaskKey { job: job.clone(), serial: 7 }.to_string());

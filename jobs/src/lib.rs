@@ -39,6 +39,9 @@ pub mod core;
 pub mod delivery;
 pub mod discovery;
 mod formats;
+#[cfg(test)]
+#[path = "../../libactor/tests/support/golden.rs"]
+mod golden;
 pub mod http;
 pub mod ingress;
 mod launch;

@@ -6,7 +6,7 @@ use libactor::Time;
 use protocol::user::user_of;
 use protocol::{Resource, Resources};
 
-use crate::core::{Instance, JobRecord, JobVersion};
+use crate::core::{Attempt, JobRecord, JobVersion};
 use crate::launch;
 
 /// Returns seconds since 1970 with whole milliseconds, which pass through JSON unchanged.
@@ -15,7 +15,7 @@ pub(crate) fn seconds(time: Time) -> f64 {
 }
 
 /// Returns the scalar resources of a task with its sidecars. A task with a whole agent has more than its job requests.
-pub(crate) fn size_of_instance(spec: &JobSpec, task: &Instance) -> Resources {
+pub(crate) fn size_of_instance(spec: &JobSpec, task: &Attempt) -> Resources {
     let size: Resources = launch::sizes(spec).iter().sum();
     match task.special_resources.as_ref().filter(|_| spec.queue.exclusive) {
         Some(exact) => raised_to(&size, exact),
@@ -30,7 +30,7 @@ pub(crate) fn raised_to(size: &Resources, other: &Resources) -> Resources {
 }
 
 /// Returns the end of a task of which the scheduler learns `now`.
-pub(crate) fn end_of(task: &Instance, now: Time) -> Time {
+pub(crate) fn end_of(task: &Attempt, now: Time) -> Time {
     // The agent's time excludes an outage of the masters, but its clock may be wrong.
     let reported_at = task.final_report.as_ref().and_then(|report| report.at);
     let plausible = reported_at.filter(|at| task.state.is_terminal() && (task.launched_at..now).contains(at));
@@ -38,7 +38,7 @@ pub(crate) fn end_of(task: &Instance, now: Time) -> Time {
 }
 
 /// Returns the record of a task whose end the scheduler learns `now`.
-pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Instance, now: Time) -> EndedTask {
+pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Attempt, now: Time) -> EndedTask {
     let spec = &version.spec;
     let report = task.final_report.as_deref().copied().unwrap_or_default();
     let ended_at = end_of(task, now);
@@ -68,7 +68,7 @@ pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Instance, now
         state: verdict.state,
         reason: verdict.reason.map(|reason| reason.name().to_owned()),
         exit_status: verdict.exit_status,
-        failed: task.failed,
+        failed: task.has_failed(),
         used: report.used,
     }
 }

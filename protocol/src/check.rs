@@ -2,16 +2,10 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
-use crate::wire::v1;
-use crate::{CommandInfo, Label};
+use serde::{Deserialize, Serialize};
 
-/// The label of a task with [`ReadinessPolicy::unready_interval`].
-const UNREADY_INTERVAL_LABEL: &str = "meseta.check.unready_interval_ms";
-/// The label of a task with [`ReadinessPolicy::tolerated_failures`].
-const TOLERATED_FAILURES_LABEL: &str = "meseta.check.tolerated_failures";
-/// The label of a task with [`ReadinessPolicy::from_image`].
-const FROM_IMAGE_LABEL: &str = "meseta.check.from_image";
+use crate::CommandInfo;
+use crate::wire::v1;
 
 /// A health check. A task that fails it several times in a row is killed. Source: Mesos `HealthCheck`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +30,7 @@ pub struct Check {
 }
 
 /// Settings for a general check that decides whether a task gets traffic. The default is the behavior of Mesos.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadinessPolicy {
     /// Replaces the interval of the check while the task is not ready.
     pub unready_interval: Option<Duration>,
@@ -44,41 +38,6 @@ pub struct ReadinessPolicy {
     pub tolerated_failures: u32,
     /// Whether the `HEALTHCHECK` of the task's image replaces the command of the check.
     pub from_image: bool,
-}
-
-impl ReadinessPolicy {
-    /// Returns the labels that carry the policy in a task.
-    pub fn to_labels(self) -> Vec<Label> {
-        let label = |key: &str, number: u32| Label { key: key.to_owned(), value: Some(number.to_string()) };
-        let mut labels = Vec::new();
-        if let Some(interval) = self.unready_interval {
-            labels.push(label(UNREADY_INTERVAL_LABEL, interval.as_millis().try_into().unwrap_or(u32::MAX)));
-        }
-        if self.tolerated_failures > 0 {
-            labels.push(label(TOLERATED_FAILURES_LABEL, self.tolerated_failures));
-        }
-        if self.from_image {
-            labels.push(label(FROM_IMAGE_LABEL, 1));
-        }
-        labels
-    }
-
-    /// Reads the policy from the labels of a task.
-    ///
-    /// # Errors
-    /// The value of one of the labels is not a number.
-    pub fn from_labels(labels: &[Label]) -> Result<Self, Invalid> {
-        let number = |key: &str| {
-            let label = labels.iter().find(|label| label.key == key);
-            let parsed = label.map(|label| label.value.as_deref().unwrap_or_default().parse::<u32>());
-            parsed.transpose().map_err(|_| Invalid(format!("The label '{key}' must be a number")))
-        };
-        Ok(Self {
-            unready_interval: number(UNREADY_INTERVAL_LABEL)?.map(u64::from).map(Duration::from_millis),
-            tolerated_failures: number(TOLERATED_FAILURES_LABEL)?.unwrap_or(0),
-            from_image: number(FROM_IMAGE_LABEL)?.is_some_and(|value| value > 0),
-        })
-    }
 }
 
 /// A way to determine the condition of a task.

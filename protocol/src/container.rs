@@ -4,7 +4,7 @@ use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1::{self, container_info::Type};
-use crate::{Carried, Command, Label};
+use crate::{Carried, Command};
 
 /// Name of the network of the agent's host.
 pub const HOST_NETWORK: &str = "host";
@@ -79,8 +79,8 @@ pub fn retains_image_user(command: &crate::CommandInfo) -> bool {
     image_user(command) == Some("")
 }
 
-/// The build to which an agent has resolved the tag of an image. Status updates carry it as a label.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The build to which an agent has resolved the tag of an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolvedImage {
     /// The name of the image as the task has it, without a digest.
     pub name: String,
@@ -89,24 +89,9 @@ pub struct ResolvedImage {
 }
 
 impl ResolvedImage {
-    /// Key of the label, whose value is [`Self::pinned_name`].
-    pub const LABEL: &str = "meseta.image";
-
     /// Returns `NAME@DIGEST`, which names this build wherever the tag moves.
     pub fn pinned_name(&self) -> String {
         format!("{}@{}", self.name, self.digest)
-    }
-
-    /// Returns the label for a status update.
-    pub fn to_label(&self) -> Label {
-        Label { key: Self::LABEL.to_owned(), value: Some(self.pinned_name()) }
-    }
-
-    /// Reads a label of a status update. Returns `None` for other labels, and for invalid digests.
-    pub fn from_label(label: &Label) -> Option<Self> {
-        let value = label.value.as_deref().filter(|_| label.key == Self::LABEL)?;
-        let (name, digest) = value.split_once('@')?;
-        is_digest(digest).then(|| Self { name: name.to_owned(), digest: digest.to_owned() })
     }
 }
 

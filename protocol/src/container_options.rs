@@ -5,12 +5,9 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Label;
 use crate::invalid::Invalid;
 use crate::wire::v1::capability_info::Capability;
 
-/// The label of a command task with its [`ContainerOptions`] as JSON.
-const OPTIONS_LABEL: &str = "meseta.container_options";
 /// Stands for every capability in a list.
 pub const ALL_CAPABILITIES: &str = "ALL";
 /// Stands for the address of the agent in [`ContainerOptions::extra_hosts`]. Source: Docker.
@@ -48,7 +45,7 @@ const HARMLESS_SYSCTLS: &str = "fs.mqueue. kernel.msg kernel.sem kernel.shm net.
 
 /// The options of a command task with an image. The table `runtime` of the job file describes most fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub struct ContainerOptions {
     /// Whether Docker's defaults apply to arguments, the working directory, secret files and host paths.
     pub docker_defaults: bool,
@@ -82,7 +79,6 @@ pub struct ContainerOptions {
 
 /// The first content of an empty directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct VolumeSeed {
     /// The directory, relative to the sandbox. It may be in a named volume that is mounted there.
     pub directory: String,
@@ -170,27 +166,6 @@ fn check_list<'a>(
 }
 
 impl ContainerOptions {
-    /// Returns the label that requests these options, unless they are the defaults.
-    pub fn to_label(&self) -> Option<Label> {
-        let value = || serde_json::to_string(self).expect("the options must have a JSON form");
-        (*self != Self::default()).then(|| Label { key: OPTIONS_LABEL.to_owned(), value: Some(value()) })
-    }
-
-    /// Returns the options that labels request.
-    ///
-    /// # Errors
-    /// The label has an invalid value.
-    pub fn from_labels(labels: &[Label]) -> Result<Self, Invalid> {
-        let Some(label) = labels.iter().find(|label| label.key == OPTIONS_LABEL) else {
-            return Ok(Self::default());
-        };
-        let options: Self =
-            serde_json::from_str(label.value.as_deref().unwrap_or_default()).map_err(|error| {
-                Invalid(format!("The label '{OPTIONS_LABEL}' is invalid: {:.200}", error.to_string()))
-            })?;
-        options.validate().map(|()| options)
-    }
-
     /// Checks everything that does not depend on the rest of the container.
     ///
     /// # Errors
@@ -258,10 +233,8 @@ mod tests {
     use super::*;
 
     fn read(json: &str) -> Result<ContainerOptions, Invalid> {
-        ContainerOptions::from_labels(&[Label {
-            key: OPTIONS_LABEL.to_owned(),
-            value: Some(json.to_owned()),
-        }])
+        let options: ContainerOptions = serde_json::from_str(json).unwrap();
+        options.validate().map(|()| options)
     }
 
     #[test]

@@ -9,7 +9,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::v1::{Label, Labels, NetworkInfo};
 use crate::{AgentId, TeamName};
 
 /// The receiver of updates, and the sender of receipts. No real executor has a slash in its ID.
@@ -18,8 +17,6 @@ pub const DIRECTORY_EXECUTOR: &str = "meseta/directory";
 pub const SERVICE_DOMAIN: &str = "meseta.internal";
 /// The domain of the names in Marathon's `VIP_n` labels. Source: DC/OS.
 pub const VIP_DOMAIN: &str = "marathon.l4lb.thisdcos.directory";
-/// The label of a network whose value is a [`ServiceMembership`] in JSON.
-const MEMBERSHIP_LABEL: &str = "meseta.member";
 
 /// The facts with which an agent applies for the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,20 +152,6 @@ pub struct ServiceMembership {
     pub service: Option<String>,
     /// The number of the instance.
     pub index: u32,
-}
-
-impl ServiceMembership {
-    /// Returns the labels for the request to join the network.
-    pub fn to_labels(&self) -> Labels {
-        let value = serde_json::to_string(self).expect("a membership must be valid JSON");
-        Labels { labels: vec![Label { key: MEMBERSHIP_LABEL.to_owned(), value: Some(value) }] }
-    }
-
-    /// Returns the membership in a request to join the network, if it has a valid one.
-    pub fn of(network: &NetworkInfo) -> Option<Self> {
-        let label = network.labels.as_ref()?.labels.iter().find(|label| label.key == MEMBERSHIP_LABEL)?;
-        serde_json::from_str(label.value.as_deref()?).ok()
-    }
 }
 
 /// The differences between two directories.

@@ -5,12 +5,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Label, Resources, Scalar};
+use crate::{Resources, Scalar};
 
 /// One GPU, in thousandths.
 pub const WHOLE_GPU: u64 = 1000;
-/// The label of a task or an executor with its [`GpuPlan`].
-pub const PLAN_LABEL: &str = "meseta.gpus";
 /// Maximum number of models that a master accepts from one agent.
 pub const MAX_MODELS: usize = 32;
 /// Maximum length of the name of a model, in bytes.
@@ -115,17 +113,9 @@ pub struct GpuPlan {
 }
 
 impl GpuPlan {
-    /// Returns the label for a task or an executor.
-    pub fn to_label(&self) -> Label {
-        let value = serde_json::to_string(self).expect("a plan has only texts and numbers");
-        Label { key: PLAN_LABEL.to_owned(), value: Some(value) }
-    }
-
-    /// Reads the label, unless it is absent or malformed.
-    pub fn from_labels(labels: &[Label]) -> Option<Self> {
-        let label = labels.iter().find(|label| label.key == PLAN_LABEL)?;
-        let plan: Self = serde_json::from_str(label.value.as_ref()?).ok()?;
-        (plan.models.len() <= MAX_MODELS).then_some(plan)
+    /// Reports whether an agent can have as many models as the plan names.
+    pub fn is_valid(&self) -> bool {
+        self.models.len() <= MAX_MODELS
     }
 }
 
@@ -139,9 +129,9 @@ pub struct SharedGpus {
 
 impl SharedGpus {
     /// Adds a task. A part without a plan counts as having a device of its own.
-    pub fn add(&mut self, resources: &Resources, labels: &[Label]) {
+    pub fn add(&mut self, resources: &Resources, plan: Option<&GpuPlan>) {
         if is_part(resources.gpus()) {
-            let share = GpuPlan::from_labels(labels).and_then(|plan| plan.share);
+            let share = plan.and_then(|plan| plan.share);
             self.devices += u64::from(share.is_none_or(|share| self.shares.insert(share)));
             self.used_millis += resources.gpus().millis();
         }

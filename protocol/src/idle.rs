@@ -5,10 +5,6 @@ use std::time::Duration;
 
 /// Longest interval between two samples of an agent, and between its reports about an idle task.
 pub const MAX_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-/// The label by which the scheduler marks the tasks of an interactive session.
-pub const SESSION_LABEL: &str = "meseta.session";
-/// The label by which the scheduler requests a [`LoadSample`] of a task in each interval.
-pub const LOAD_LABEL: &str = "meseta.load";
 /// Start of a message whose rest the command executor adds to the standard error of its task.
 pub const NOTICE_PREFIX: &str = "meseta: ";
 

@@ -17,10 +17,6 @@ pub const VARIABLES: [&str; 4] = [KEY_VARIABLE, TOKEN_VARIABLE, MASTERS_VARIABLE
 
 /// Start of the header `Authorization` with the token of a task.
 pub const SCHEME: &str = "Job ";
-/// The label of a command task that needs Meseta's program in its container.
-pub const PROGRAM_LABEL: &str = "meseta.program";
-/// The label of a task that may listen on any port of its host, as the ingress does. Only administrators may set it.
-pub const ANY_PORT_LABEL: &str = "meseta.any_port";
 /// The names under which the program acts as one of Slurm's commands.
 pub const SLURM_COMMANDS: [&str; 10] =
     ["sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun", "sshare"];

@@ -8,18 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::features::MissingFeatures;
 use crate::gpus::GpuStock;
+use crate::task::{OnDrain, StatusCause};
 use crate::{AgentId, AgentInfo, Amounts, Label, OfferId, Resources, Role, TaskStatus, Unavailability};
 
 /// The label of a framework that launches directly and reserves agents. Its value is `true`.
 pub const PLANNING_LABEL: &str = "meseta.planning";
-/// The label of a task that its planning framework moves off a draining agent. The drain waits for the task's end.
-pub const MOVABLE_LABEL: &str = "meseta.movable";
-/// The label of a planning framework's task that serves its host. A drain neither kills the task nor waits for it.
-pub const RESIDENT_LABEL: &str = "meseta.resident";
 /// The start of an ID that names an agent and a role in place of an offer.
 const DIRECT_PREFIX: &str = "direct:";
-/// The label of a status update with a [`LaunchConflict`].
-const CONFLICT_LABEL: &str = "meseta.conflict";
 
 /// The source of the resources of a direct launch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +39,7 @@ impl DirectOffer {
 }
 
 /// The reason why the master has dropped a valid task of a direct launch. The task has reached no agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaunchConflict {
     /// The task's agent is not available, or its resources are not what the framework has assumed.
     Agent,
@@ -55,24 +50,11 @@ pub enum LaunchConflict {
 }
 
 impl LaunchConflict {
-    /// Returns the label for the status update.
-    pub fn to_label(self) -> Label {
-        let value = match self {
-            Self::Agent => "agent",
-            Self::Role => "role",
-            Self::Sibling => "sibling",
-        };
-        Label { key: CONFLICT_LABEL.to_owned(), value: Some(value.to_owned()) }
-    }
-
     /// Returns the conflict that the master reports in a status update.
     pub fn of(status: &TaskStatus) -> Option<Self> {
-        if status.source != crate::Source::Master || status.state != crate::TaskState::Dropped {
-            return None;
-        }
-        [Self::Agent, Self::Role, Self::Sibling]
-            .into_iter()
-            .find(|one| status.labels.contains(&one.to_label()))
+        let Some(StatusCause::Conflict(conflict)) = status.cause else { return None };
+        (status.source == crate::Source::Master && status.state == crate::TaskState::Dropped)
+            .then_some(conflict)
     }
 }
 
@@ -168,5 +150,5 @@ pub struct RolePolicy {
 /// Reports whether a task stays on a drained agent. Only a planning framework, which needs a privilege, can ask for that.
 pub fn is_resident(framework: &crate::FrameworkInfo, task: &crate::Task) -> bool {
     let is_planning = |label: &Label| label.key == PLANNING_LABEL && label.value.as_deref() == Some("true");
-    task.labels.iter().any(|label| label.key == RESIDENT_LABEL) && framework.labels.iter().any(is_planning)
+    task.supervision.on_drain == OnDrain::Stay && framework.labels.iter().any(is_planning)
 }

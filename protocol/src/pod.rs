@@ -1,21 +1,15 @@
-//! Pods: task groups that the default executor runs. Labels give their tasks properties that Mesos has no fields for.
+//! Pods: task groups that the default executor runs.
 
-use crate::invalid::Invalid;
-use crate::validate::excerpt;
+use serde::{Deserialize, Serialize};
+
 use crate::wire::v1;
-use crate::{CommandInfo, ExecutorId, ExecutorInfo, Label, Resources};
+use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources};
 
-/// Label with the [`MemberKind`] of a task: `main`, `init` or `sidecar`.
-pub const KIND_LABEL: &str = "meseta.pod.kind";
-/// Label with the effect of a task's failure or kill on its group: `kill_group` or `continue`.
-pub const ON_FAILURE_LABEL: &str = "meseta.pod.on_failure";
-/// Label with the [`Readiness`] of a task: `check` or `health_check`.
-pub const READINESS_LABEL: &str = "meseta.pod.readiness";
 /// Socket in an agent's work directory on which default executors make calls on their containers.
 pub const EXECUTOR_SOCKET: &str = "executors.sock";
 
 /// The part that a task has in its group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberKind {
     /// Does the work of the group.
     #[default]
@@ -27,7 +21,7 @@ pub enum MemberKind {
 }
 
 /// The check of a task that must pass before its group is reported as running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Readiness {
     /// The task's general check.
     Check,
@@ -36,7 +30,7 @@ pub enum Readiness {
 }
 
 /// The properties of a task in a pod.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberPolicy {
     /// Determines when the task starts and stops.
     pub kind: MemberKind,
@@ -44,36 +38,6 @@ pub struct MemberPolicy {
     pub may_fail: bool,
     /// Absent if the task is ready as soon as it runs.
     pub readiness: Option<Readiness>,
-}
-
-impl MemberPolicy {
-    /// Reads the labels of a task.
-    ///
-    /// # Errors
-    /// A label that starts with `meseta.pod.` is unknown, or has an unknown value.
-    pub fn from_labels(labels: &[Label]) -> Result<Self, Invalid> {
-        let mut policy = Self::default();
-        for label in labels.iter().filter(|label| label.key.starts_with("meseta.pod.")) {
-            match (label.key.as_str(), label.value.as_deref().unwrap_or_default()) {
-                (KIND_LABEL, "main") => policy.kind = MemberKind::Main,
-                (KIND_LABEL, "init") => policy.kind = MemberKind::Init,
-                (KIND_LABEL, "sidecar") => policy.kind = MemberKind::Sidecar,
-                (ON_FAILURE_LABEL, "kill_group") => policy.may_fail = false,
-                (ON_FAILURE_LABEL, "continue") => policy.may_fail = true,
-                (READINESS_LABEL, "check") => policy.readiness = Some(Readiness::Check),
-                (READINESS_LABEL, "health_check") => policy.readiness = Some(Readiness::HealthCheck),
-                (key, value) => {
-                    return Err(Invalid(format!(
-                        "Unknown label '{}={}': use {KIND_LABEL}=main|init|sidecar, \
-                         {ON_FAILURE_LABEL}=kill_group|continue or {READINESS_LABEL}=check|health_check",
-                        excerpt(key),
-                        excerpt(value)
-                    )));
-                }
-            }
-        }
-        Ok(policy)
-    }
 }
 
 impl ExecutorInfo {

@@ -46,30 +46,61 @@ impl ResourceLimits {
         limits: &BTreeMap<String, v1::value::Scalar>,
         requested: &Resources,
     ) -> Result<Self, Invalid> {
+        let limits = Self::parse(limits)?;
+        limits.check(requested).map(|()| limits)
+    }
+
+    /// Converts limits without comparing them to any resources.
+    pub(crate) fn parse(limits: &BTreeMap<String, v1::value::Scalar>) -> Result<Self, Invalid> {
         if limits.keys().any(|name| !matches!(name.as_str(), "cpus" | "mem")) {
             return Err(Invalid("Only cpus and mem may be included in a task's resource limits".to_owned()));
         }
-        let find = |name, noun: &str, requested: Scalar| {
-            let Some(limit) = limits.get(name) else { return Ok(None) };
-            if requested == Scalar::ZERO {
-                return Err(format!(
-                    "When a {noun} limit is specified, a {noun} request must also be specified"
-                ));
-            }
-            let noun = noun.to_lowercase();
-            let limit = match limit.value {
-                f64::INFINITY => Limit::Infinite,
-                number => Limit::Amount(Scalar::from_f64(number).map_err(|error| error.to_string())?),
-            };
-            if limit < Limit::Amount(requested) {
-                return Err(format!("The {noun} limit must be greater than or equal to the {noun} request"));
-            }
-            Ok(Some(limit))
+        let parse = |limit: &v1::value::Scalar| match limit.value {
+            f64::INFINITY => Ok(Limit::Infinite),
+            number => Scalar::from_f64(number).map(Limit::Amount).map_err(|error| error.to_string()),
         };
         Ok(Self {
-            cpus: find("cpus", "CPU", requested.cpus())?,
-            mem: find("mem", "memory", requested.mem())?,
+            cpus: limits.get("cpus").map(parse).transpose()?,
+            mem: limits.get("mem").map(parse).transpose()?,
         })
+    }
+
+    /// Checks that each limit is at least the requested amount. Source of the messages: Mesos.
+    pub(crate) fn check(self, requested: &Resources) -> Result<(), Invalid> {
+        for (limit, noun, amount) in
+            [(self.cpus, "CPU", requested.cpus()), (self.mem, "memory", requested.mem())]
+        {
+            let Some(limit) = limit else { continue };
+            if amount == Scalar::ZERO {
+                return Err(Invalid(format!(
+                    "When a {noun} limit is specified, a {noun} request must also be specified"
+                )));
+            }
+            if limit < Limit::Amount(amount) {
+                let noun = noun.to_lowercase();
+                return Err(Invalid(format!(
+                    "The {noun} limit must be greater than or equal to the {noun} request"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts to Mesos's map.
+    pub fn to_wire(self) -> BTreeMap<String, v1::value::Scalar> {
+        let entry = |name: &str, limit: Option<Limit>| {
+            let value = match limit? {
+                Limit::Amount(amount) => amount.as_f64(),
+                Limit::Infinite => f64::INFINITY,
+            };
+            Some((name.to_owned(), v1::value::Scalar { value }))
+        };
+        entry("cpus", self.cpus).into_iter().chain(entry("mem", self.mem)).collect()
+    }
+
+    /// Reports whether no limit is set.
+    pub fn is_empty(self) -> bool {
+        self == Self::default()
     }
 
     /// Raises the limits by these resources.

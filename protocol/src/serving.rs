@@ -3,9 +3,6 @@
 //!
 //! Executors outlive upgrades, so these values must never change.
 
-/// The label of the task that an executor reports on. Its value lists the HTTP statuses of the task's check that mean
-/// ready, separated by commas; it is empty for 200 to 399.
-pub const SERVING_LABEL: &str = "meseta.serving";
 /// The abstract Unix socket in the container's network namespace. The executor writes one byte for each change.
 pub const SERVING_SOCKET: &str = "\0meseta-serving";
 /// The framework message after which a task gets no new connections. The task itself continues.

@@ -7,10 +7,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Label, TaskInfo};
-
-/// The label of a task whose data is a [`TaskSetup`] in JSON.
-const SETUP_LABEL: &str = "meseta.setup";
 /// The start of a working directory in an image that is relative to the sandbox, whose path only the agent knows.
 pub const IN_SANDBOX: &str = "$MESOS_SANDBOX";
 /// The start of an argument that names one of [`TaskSetup::scripts`]. The executor inserts the sandbox.
@@ -18,7 +14,6 @@ pub const SCRIPT_PREFIX: &str = "$MESOS_SANDBOX/";
 
 /// The directory and the files of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
 pub struct TaskSetup {
     /// Executable files to create in the sandbox, by their names.
     pub scripts: BTreeMap<String, String>,
@@ -56,21 +51,4 @@ pub enum WriteMode {
     Append,
     /// The task appends to a file that tasks on other hosts write at the same time.
     Share,
-}
-
-impl TaskSetup {
-    /// Adds the setup to a command task.
-    pub fn attach(&self, task: &mut TaskInfo) {
-        task.labels.push(Label { key: SETUP_LABEL.to_owned(), value: None });
-        task.data = serde_json::to_vec(self).expect("the names of scripts must be texts").into();
-    }
-
-    /// Returns the setup of a task, if it has one.
-    ///
-    /// # Errors
-    /// The task has the label, but its data is no setup.
-    pub fn of(task: &TaskInfo) -> Result<Option<Self>, serde_json::Error> {
-        let has_label = task.labels.iter().any(|label| label.key == SETUP_LABEL);
-        has_label.then(|| serde_json::from_slice(&task.data)).transpose()
-    }
 }

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::container::{ResolvedImage, is_digest};
+use crate::task::{StatusCause, TaskUsage};
 use crate::{
     AgentId, Carried, CheckStatus, ExecutorId, FrameworkId, Label, TaskId, TaskState, UnixTime, Uuid, wire,
 };
@@ -41,6 +43,12 @@ pub struct TaskStatus {
     pub unreachable_time: Option<UnixTime>,
     /// The exit status of the task's process, or 128 + the signal that killed it. Mesos has it only in `message`.
     pub exit_status: Option<i32>,
+    /// Refines the `reason` of a terminal state. Not in Mesos.
+    pub cause: Option<StatusCause>,
+    /// The consumption of a task that has ended. The agent sets it. Not in Mesos.
+    pub usage: Option<Box<TaskUsage>>,
+    /// The builds that the containers of the task's executor run. The agent sets them. Not in Mesos.
+    pub images: Vec<ResolvedImage>,
     /// The result of the task's check, the status of its container, and the resource limit that it exceeded.
     pub details: Option<Carried<wire::v1::TaskStatus>>,
 }
@@ -63,6 +71,9 @@ impl TaskStatus {
             labels: Vec::new(),
             unreachable_time: None,
             exit_status: None,
+            cause: None,
+            usage: None,
+            images: Vec::new(),
             details: None,
         }
     }
@@ -86,6 +97,11 @@ impl TaskStatus {
                 || result.command.is_some_and(|command| command.exit_code == Some(0))
                 || result.tcp.is_some_and(|tcp| tcp.succeeded == Some(true)),
         )
+    }
+
+    /// Returns the reported images whose digests are well-formed.
+    pub fn valid_images(&self) -> impl Iterator<Item = &ResolvedImage> {
+        self.images.iter().filter(|image| is_digest(&image.digest))
     }
 
     /// Sets the last result of the task's check.

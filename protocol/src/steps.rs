@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-/// The label of a task whose command runs under a step server.
-pub const SERVER_LABEL: &str = "meseta.steps";
 /// The hidden command of the program that runs a step server. The task's command follows as further arguments.
 pub const SERVER_COMMAND: &str = "step-server";
 /// The variable with the descriptor from which the server reads one [`ServerOrder`] per line.

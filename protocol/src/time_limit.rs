@@ -4,34 +4,45 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::Label;
+use serde::{Deserialize, Serialize};
+
 use crate::notation::Span;
 use crate::validate::Invalid;
 
-/// The label of a task with a [`WarningSignal`].
-pub const WARNING_LABEL: &str = "meseta.warning_signal";
-/// The signals that can serve as a warning, without `SIG`.
-const SIGNALS: [&str; 8] = ["USR1", "USR2", "TERM", "INT", "HUP", "QUIT", "URG", "XCPU"];
 /// Default time between a warning and the time limit. Source: Slurm.
 const DEFAULT_NOTICE: Duration = Duration::from_secs(60);
 
 /// A signal that a task gets some time before its time limit, such as `USR1@120`. Source: Slurm's `--signal`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WarningSignal {
-    /// The name of the signal, without `SIG`.
-    pub name: &'static str,
+    /// The signal to send.
+    pub name: WarningName,
     /// The time between the signal and the limit.
     pub notice: Duration,
 }
 
-impl WarningSignal {
-    /// Returns the warning that the labels of a task request.
-    ///
-    /// # Errors
-    /// The label has an invalid value.
-    pub fn from_labels(labels: &[Label]) -> Result<Option<Self>, Invalid> {
-        let label = labels.iter().find(|label| label.key == WARNING_LABEL);
-        label.map(|label| label.value.as_deref().unwrap_or_default().parse()).transpose()
+/// A signal that can serve as a warning. It is displayed without `SIG`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants are the signals of POSIX")]
+pub enum WarningName {
+    Usr1,
+    Usr2,
+    Term,
+    Int,
+    Hup,
+    Quit,
+    Urg,
+    Xcpu,
+}
+
+impl WarningName {
+    const ALL: [Self; 8] =
+        [Self::Usr1, Self::Usr2, Self::Term, Self::Int, Self::Hup, Self::Quit, Self::Urg, Self::Xcpu];
+}
+
+impl fmt::Display for WarningName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_ascii_uppercase())
     }
 }
 
@@ -40,7 +51,7 @@ impl FromStr for WarningSignal {
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let invalid = || {
-            let names = SIGNALS.join(", ");
+            let names = WarningName::ALL.map(|name| name.to_string()).join(", ");
             Invalid(format!("'{text}' is not a signal with a time, such as USR1@2m; the signals are {names}"))
         };
         let (name, notice) = match text.split_once('@') {
@@ -48,7 +59,7 @@ impl FromStr for WarningSignal {
             None => (text, DEFAULT_NOTICE),
         };
         let name = name.strip_prefix("SIG").unwrap_or(name);
-        let known = SIGNALS.into_iter().find(|known| *known == name && !notice.is_zero());
+        let known = WarningName::ALL.into_iter().find(|known| known.to_string() == name && !notice.is_zero());
         Ok(Self { name: known.ok_or_else(invalid)?, notice })
     }
 }

@@ -5,24 +5,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::validate::Invalid;
-use crate::{Label, Resource, Resources, Role, Scalar, TaskInfo};
+use crate::{Resource, Resources, Role, Scalar, TaskInfo};
 
-/// The label of a command task with a JSON list of [`BorrowedVolume`].
-const BORROWED_LABEL: &str = "meseta.borrowed_volumes";
 /// The label of a reservation whose disk space counts for a volume of the same role. Its value is the volume's ID.
 pub const ADDITION_LABEL: &str = "meseta.addition";
 /// The label of the reservation of a named volume. Its value is the volume's full name.
 pub const NAME_LABEL: &str = "meseta.name";
 /// The label of the reservation of a named volume without a size. Such a volume reserves only a token amount.
 pub const UNLIMITED_LABEL: &str = "meseta.unlimited";
-/// The label of a command task whose CSI volume is a disk that its scheduler has attached for it. The value is the
-/// plugin's `publish_context` as JSON. `docs/internals/disks.md` has the design.
-pub const DISK_LABEL: &str = "meseta.disk";
-
-/// Returns the value of the [`DISK_LABEL`] among these labels.
-pub fn disk_label(labels: &[Label]) -> Option<&str> {
-    labels.iter().find(|label| label.key == DISK_LABEL)?.value.as_deref()
-}
 
 /// Returns the name of the attribute with an agent's node ID in a CSI plugin. The attributes with the node's topology
 /// have this name, a slash, and the key of a segment.
@@ -32,7 +22,6 @@ pub fn node_attribute(plugin: &str) -> String {
 
 /// A volume that a task mounts without having it among its resources. Another task may use the volume meanwhile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct BorrowedVolume {
     /// The role of the volume, which must be the role of the task.
     pub role: Role,
@@ -45,32 +34,13 @@ pub struct BorrowedVolume {
 }
 
 impl BorrowedVolume {
-    /// Returns the label that requests these volumes, unless there are none.
-    pub fn label(volumes: &[Self]) -> Option<Label> {
-        let value = || serde_json::to_string(volumes).expect("a volume must have a JSON form");
-        (!volumes.is_empty()).then(|| Label { key: BORROWED_LABEL.to_owned(), value: Some(value()) })
-    }
-
-    /// Returns the volumes that labels request.
-    ///
-    /// # Errors
-    /// The label has an invalid value.
-    pub fn from_labels(labels: &[Label]) -> Result<Vec<Self>, Invalid> {
-        let Some(label) = labels.iter().find(|label| label.key == BORROWED_LABEL) else {
-            return Ok(Vec::new());
-        };
-        serde_json::from_str(label.value.as_deref().unwrap_or_default()).map_err(|error| {
-            Invalid(format!("The label '{BORROWED_LABEL}' is invalid: {:.200}", error.to_string()))
-        })
-    }
-
     /// Returns the volumes that a task borrows from the `total` resources of its agent, as its container mounts them.
     ///
     /// # Errors
-    /// The label is invalid, a volume is missing or named twice, or the task has an executor of its own.
+    /// A volume is missing or named twice, or the task has an executor of its own.
     pub fn resolve(task: &TaskInfo, total: &Resources) -> Result<Resources, Invalid> {
         let mut mounted = Resources::new();
-        for Self { role, id, container_path, read_only } in Self::from_labels(&task.labels)? {
+        for Self { role, id, container_path, read_only } in task.needs.borrowed_volumes.iter().cloned() {
             let refusal = |reason: &str| Invalid(format!("cannot borrow the volume '{id:.200}': {reason}"));
             if task.executor.is_some() {
                 return Err(refusal("only a command task can borrow volumes"));

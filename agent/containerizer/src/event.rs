@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use protocol::{ContainerId, Resources};
 
-use crate::plan::{ContainerEnd, ContainerReport, Found};
+use crate::plan::{ContainerEnd, ContainerReport, Found, PreparationError};
 
 /// An event that a containerizer reports. The shell turns it into an input of the agent machine.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub enum ContainerEvent {
     Launched {
         container_id: ContainerId,
         /// Process ID of the container's main process, or why the launch failed.
-        result: Result<u32, String>,
+        result: Result<u32, PreparationError>,
     },
     /// The main process has exited and no process of the container is left. Reported once for every
     /// successful launch and for every container that was recovered as running.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use libactor::codec::FormatList;
 use protocol::TeamName;
-use protocol::container_options::ContainerOptions;
 
 use crate::containers::records::Line;
 use crate::fetcher::job::Job;
@@ -36,7 +35,6 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<CpusetState>("container: cpuset");
     list.json::<OwnPidsLimit>("container: limit of processes");
     list.json::<RequestedDevices>("container: devices");
-    list.json::<ContainerOptions>("options of a container");
     list.json::<Assignment>("container: GPUs");
     list.json::<DockerDaemon>("container: Docker daemon");
     list.json::<Vec<Attachment>>("container: networks");

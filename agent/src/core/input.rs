@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use containerizer::plan::PreparationError;
 use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found};
 use libactor::Pid;
 use libactor::detect::Leader;
@@ -55,7 +56,7 @@ pub enum Input {
     ContainerLaunched {
         container_id: ContainerId,
         /// Process id of the executor, or the reason for the failure.
-        result: Result<u32, String>,
+        result: Result<u32, PreparationError>,
     },
     /// The executor's process has exited and no process of its container is left. Sent once for every successful
     /// launch.

@@ -1,10 +1,9 @@
 //! Invariants of the agent machine, checked after every input in tests and simulation.
 
-use protocol::{TaskId, TaskState};
+use protocol::{TaskId, TaskSpec, TaskState};
 
 use super::registration::RegistrationPhase;
 use super::state::{Agent, ExecutorState, Timer};
-use super::tasks::TaskOrGroup;
 
 impl Agent {
     pub(super) fn check_invariants(&self) {
@@ -98,7 +97,8 @@ impl Agent {
                     live,
                     "the sum of {executor_id}'s tasks is up to date"
                 );
-                for queued in executor.queued.iter().chain(&executor.delivered).flat_map(TaskOrGroup::tasks) {
+                for queued in executor.queued.iter().chain(&executor.delivered).flat_map(TaskSpec::containers)
+                {
                     let task = framework.tasks.get(&queued.task_id);
                     assert!(
                         task.is_some_and(|task| task.state == TaskState::Staging),
@@ -116,7 +116,7 @@ impl Agent {
                     assert!(can_be_delivered(&task.task_id), "{} can be delivered again", task.task_id);
                 }
                 assert!(
-                    executor.queued.iter().all(|queued| !queued.tasks().is_empty()),
+                    executor.queued.iter().all(|queued| !queued.containers().is_empty()),
                     "a group is never empty"
                 );
             }

@@ -93,7 +93,6 @@ pub use input::{Input, Output, Rejection, RequestId};
 pub use registration::RegistrationPhase;
 pub use registration::reconfiguration::IncompatibleConfig;
 pub use state::{Agent, Counters, Executor, ExecutorState, Framework};
-pub use tasks::TaskOrGroup;
 
 impl Agent {
     /// Creates an agent without records of a previous process. The same seed gives the same container ids and backoff
@@ -195,11 +194,7 @@ impl Agent {
             }
             AgentEvent::Ping { connected } => self.ping(now, connected, out),
             AgentEvent::RunTask { framework, task, launch_executor } => {
-                self.run_tasks(now, framework, TaskOrGroup::Task(task), launch_executor, out);
-            }
-            AgentEvent::RunTaskGroup { framework, executor, mut tasks, launch_executor } => {
-                tasks.iter_mut().for_each(|task| task.executor = Some((*executor).clone()));
-                self.run_tasks(now, framework, TaskOrGroup::Group(tasks), launch_executor, out);
+                self.run_tasks(now, framework, task, launch_executor, out);
             }
             AgentEvent::KillTask { framework_id, task_id, kill_policy } => {
                 self.kill_task(now, framework_id, task_id, kill_policy, out);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use libactor::{Pid, Random, Time, Timers};
 use protocol::{
     AgentId, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy, Reason,
-    Resources, Task, TaskId, Uuid,
+    Resources, Task, TaskId, TaskSpec, Uuid,
 };
 
 use super::checkpoint::{CheckpointBarrier, DrainRecord, RecordKey};
@@ -20,7 +20,6 @@ use super::recovery::Recovery;
 use super::registration::Registration;
 use super::shutdown::Shutdown;
 use super::status_updates::UpdateStream;
-use super::tasks::TaskOrGroup;
 use super::{AgentConfig, Output};
 
 /// The agent machine. Fields are read through its methods; only inputs change it.
@@ -121,7 +120,7 @@ pub struct Executor {
     /// Builds of the images of its containers, for the labels of status updates. Not recorded: frameworks need them only once.
     pub images: Vec<protocol::container::ResolvedImage>,
     /// Tasks that wait for the executor to subscribe, in order. They are also in [`Framework::tasks`].
-    pub queued: VecDeque<TaskOrGroup>,
+    pub queued: VecDeque<TaskSpec>,
     /// Tasks whose terminal update is acknowledged, oldest first.
     pub completed_tasks: VecDeque<Arc<Task>>,
     /// Reason for the terminal updates of its tasks, if the agent killed the executor for a reason of its own.
@@ -136,7 +135,7 @@ pub struct Executor {
     pub agent_address: SocketAddr,
     /// Tasks delivered to the executor for which it has sent no status update yet, in order. They are delivered again
     /// if the executor reconnects and does not know them.
-    pub delivered: VecDeque<TaskOrGroup>,
+    pub delivered: VecDeque<TaskSpec>,
     /// Kills that the executor may have missed. They are sent when it reconnects.
     pub pending_kills: BTreeMap<TaskId, Option<KillPolicy>>,
     /// How long the executor may stay disconnected.

@@ -128,7 +128,7 @@ mod tests {
         let mut task =
             TaskInfo::with_executor(TaskId::from(task_id), "S".into(), "cpus:0.1".parse().unwrap(), executor);
         task.labels = vec![Label { key: "k".to_owned(), value: Some("x".repeat(bytes)) }];
-        harness.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+        harness.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
         harness.agent.executor(&user.into(), &user.into()).unwrap().container_id.clone()
     }
 

@@ -160,7 +160,9 @@ impl ViewRights {
         framework.tasks.retain(|_, task| self.0.task(info, task));
         framework.executors.retain(|_, executor| self.0.executor(info, &executor.info));
         for executor in framework.executors.values_mut() {
-            executor.queued.retain(|work| work.tasks().iter().all(|task| self.0.queued_task(info, task)));
+            executor
+                .queued
+                .retain(|work| work.containers().iter().all(|task| self.0.queued_task(info, task)));
             executor.completed_tasks.retain(|task| self.0.task(info, task));
         }
         framework.completed_executors = self.completed(info, &framework.completed_executors);

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::usage::MeasuredUse;
 use containerizer::Meter;
 use protocol::messages::{ExecutorCall, ExecutorCallKind};
-use protocol::{ContainerId, Label, TaskStatus};
+use protocol::task::TaskUsage;
+use protocol::{ContainerId, TaskStatus};
 
 /// Time that an update waits for a measurement. An executor waits at least one second for the acknowledgement.
 const FINAL_MEASUREMENT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The source of the label [`MeasuredUse::LABEL`]. Without a meter, it adds none.
+/// The source of [`TaskStatus::usage`]. Without a meter, it adds none.
 #[derive(Clone, Default)]
-pub(crate) struct UsageLabels(pub(crate) Option<Arc<dyn Meter>>);
+pub(crate) struct UsageSource(pub(crate) Option<Arc<dyn Meter>>);
 
-impl std::fmt::Debug for UsageLabels {
+impl std::fmt::Debug for UsageSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("UsageLabels").finish_non_exhaustive()
+        f.debug_struct("UsageSource").finish_non_exhaustive()
     }
 }
 
@@ -33,17 +33,16 @@ fn terminal_updates(call: &mut ExecutorCallKind) -> Vec<&mut TaskStatus> {
     statuses
 }
 
-impl UsageLabels {
-    /// Returns the label for the last measurement of a container.
-    pub(crate) fn label(&self, container_id: &ContainerId) -> Option<Label> {
+impl UsageSource {
+    /// Returns the last measurement of a container.
+    pub(crate) fn latest(&self, container_id: &ContainerId) -> Option<TaskUsage> {
         let total = self.0.as_ref()?.consumption(container_id)?;
-        let used = MeasuredUse {
+        Some(TaskUsage {
             cpu_ms: total.cpu_time.and_then(|time| time.as_millis().try_into().ok()),
             peak_mem_bytes: total.peak_mem_bytes,
             gpu_percent: total.gpu_percent(),
             peak_gpu_mem_bytes: total.peak_gpu_mem_bytes,
-        };
-        Some(used.to_label())
+        })
     }
 
     /// Measures containers now. If that takes too long, their last samples count.
@@ -60,8 +59,7 @@ impl UsageLabels {
     /// Adds the last measurement to the terminal updates in a call, in place of any claim of the executor.
     pub(crate) fn add_to(&self, call: &mut ExecutorCall) {
         for status in terminal_updates(&mut call.call) {
-            status.labels.retain(|label| label.key != MeasuredUse::LABEL);
-            status.labels.extend(self.label(&call.container_id));
+            status.usage = self.latest(&call.container_id).map(Box::new);
         }
     }
 

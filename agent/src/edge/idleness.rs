@@ -11,7 +11,7 @@ use access::IdleLimits;
 use containerizer::plan::Usage;
 use libactor::Time;
 use libactor::sync::lock;
-use protocol::idle::{IdleReport, LOAD_LABEL, LoadSample, MAX_SAMPLE_INTERVAL};
+use protocol::idle::{IdleReport, LoadSample, MAX_SAMPLE_INTERVAL};
 use protocol::{ContainerId, Owner};
 
 use super::api::Api;
@@ -110,10 +110,8 @@ fn sampled_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, S
             let has_gpus = run.resources().scalar("gpus").millis() > 0;
             let mut limits = IdleLimits::of(&directory, &Owner::of(&run.info.labels, view.info));
             limits.gpus.take_if(|_| !has_gpus);
-            limits
-                .session
-                .take_if(|_| !labels.clone().any(|label| label.key == protocol::idle::SESSION_LABEL));
-            let reports_load = labels.clone().any(|label| label.key == LOAD_LABEL);
+            limits.session.take_if(|_| !run.launched.iter().any(|task| task.supervision.is_session));
+            let reports_load = run.launched.iter().any(|task| task.supervision.reports_load);
             if let Some(pid) = run.os_pid
                 && (reports_load || limits.shortest().is_some())
                 && labels.any(|label| label.key == ::api::jobs::JOB_LABEL)

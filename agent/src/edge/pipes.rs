@@ -17,7 +17,7 @@ use protocol::ContainerId;
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use tokio::sync::Notify;
 
-use super::consumption::UsageLabels;
+use super::consumption::UsageSource;
 use super::view::Feeder;
 use crate::core::Input;
 
@@ -26,7 +26,7 @@ use crate::core::Input;
 pub(crate) struct Pipes {
     feeder: Arc<Feeder>,
     node: SocketAddr,
-    usage: UsageLabels,
+    usage: UsageSource,
     connections: Mutex<BTreeMap<Pid, Arc<Connection>>>,
 }
 
@@ -48,7 +48,7 @@ impl Connection {
 
 impl Pipes {
     /// Creates an empty set of sockets. `node` is the listen address of the agent's node.
-    pub(crate) fn new(feeder: Arc<Feeder>, node: SocketAddr, usage: UsageLabels) -> Self {
+    pub(crate) fn new(feeder: Arc<Feeder>, node: SocketAddr, usage: UsageSource) -> Self {
         Self { feeder, node, usage, connections: Mutex::default() }
     }
 
@@ -198,7 +198,7 @@ mod tests {
     /// Returns the open sockets, the executor's end of one of them, and the executor's pid.
     fn connect() -> (Arc<Pipes>, (PipeSender, PipeReceiver), Pid) {
         let pipes =
-            Arc::new(Pipes::new(Arc::default(), "127.0.0.1:5051".parse().unwrap(), UsageLabels::default()));
+            Arc::new(Pipes::new(Arc::default(), "127.0.0.1:5051".parse().unwrap(), UsageSource::default()));
         let (agent_end, executor_end) = UnixStream::pair().unwrap();
         pipes.open("c".into(), agent_end);
         (pipes, pipe::pipe(executor_end).unwrap(), "executor-c@127.0.0.1:5051".parse().unwrap())

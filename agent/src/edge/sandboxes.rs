@@ -218,6 +218,8 @@ mod tests {
             team: Default::default(),
             executor: ExecutorInfo::new("e", CommandInfo::shell("")),
             command_executor: false,
+            needs: Box::default(),
+            gpus: None,
             sandbox: PathBuf::from("executors/e/runs").join(run),
             user: None,
             environment: Vec::new(),

@@ -150,12 +150,8 @@ async fn assert_rejected_as_root(user: &str, options: ContainerOptions) {
             ..FrameworkInfo::new("f")
         };
         let mut task = TestCluster::task("t1");
-        task.labels.extend(options.to_label());
-        cluster.send_from_master(AgentEvent::RunTask {
-            framework,
-            task: Box::new(task),
-            launch_executor: true,
-        });
+        task.needs.options = options;
+        cluster.send_from_master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
         let (_, AgentCall::Update(update)) = next(&mut cluster.master_inbox).await else {
             panic!("the task must be rejected")
         };

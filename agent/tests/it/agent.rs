@@ -23,7 +23,7 @@ async fn run_a_task() {
     let mut framework = FrameworkInfo::new("f");
     framework.id = Some("F".into());
     let task = TaskInfo::command("T", "S0".into(), "cpus:1".parse().unwrap(), CommandInfo::shell("true"));
-    cluster.send_from_master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+    cluster.send_from_master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
     let ContainerizerCall::Launch(spec) = next(&mut cluster.containerizer_calls).await else {
         panic!("expected a launch")
     };

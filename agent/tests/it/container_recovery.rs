@@ -67,6 +67,8 @@ fn execute(containerizer: &mut ProcessContainerizer, line: &str) {
             environment: vec![("MESOS_CONTAINER_ID".into(), id.into())],
             executor: ExecutorInfo::new("e", CommandInfo::shell(script)),
             command_executor: false,
+            needs: Box::default(),
+            gpus: None,
             sandbox: PathBuf::from("slaves/a/frameworks/F/executors/e/runs").join(id),
             user: None,
             resources: Resources::new(),

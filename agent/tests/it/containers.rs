@@ -11,6 +11,7 @@ use agent::containerizer::{
     ContainerEvent, Containerizer, ContainerizerError, LauncherKind, ProcessConfig, ProcessContainerizer,
 };
 use agent::core::{ContainerEnd, ContainerSpec};
+use containerizer::plan::PreparationError;
 use libactor::{Node, NodeConfig};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
 use tokio::sync::mpsc::Receiver;
@@ -76,7 +77,7 @@ impl TestContainerizer {
 
     pub(crate) async fn launched(&mut self) -> Result<u32, String> {
         match self.event().await {
-            ContainerEvent::Launched { result, .. } => result,
+            ContainerEvent::Launched { result, .. } => result.map_err(|error| error.message),
             other => panic!("{other:?}"),
         }
     }
@@ -119,6 +120,8 @@ pub(crate) fn spec(id: &str, command: CommandInfo) -> ContainerSpec {
         environment: vec![("MESOS_CONTAINER_ID".into(), id.into()), ("COLOUR".into(), "red".into())],
         executor: ExecutorInfo::new("e", command),
         command_executor: false,
+        needs: Box::default(),
+        gpus: None,
         sandbox: PathBuf::from("executors/e/runs").join(id),
         user: None,
         resources: Resources::new(),
@@ -319,7 +322,7 @@ async fn concurrent_launches_and_kills_all_finish() {
         while failed + exited < ids.len() {
             match containers.event().await {
                 ContainerEvent::Launched { result: Ok(_), .. } => started += 1,
-                ContainerEvent::Launched { result: Err(message), .. } => {
+                ContainerEvent::Launched { result: Err(PreparationError { message, .. }), .. } => {
                     assert_eq!(message, "killed while it was being launched");
                     failed += 1;
                 }
@@ -394,7 +397,11 @@ async fn missing_launcher_is_reported() {
     config.kind = LauncherKind::Posix;
     let (mut containerizer, mut events) = spawn_containerizer(config).unwrap();
     containerizer.launch(spec(&unique("launcher"), CommandInfo::shell("true")));
-    let Some(ContainerEvent::Launched { result: Err(message), .. }) = events.recv().await else { panic!() };
+    let Some(ContainerEvent::Launched { result: Err(PreparationError { message, .. }), .. }) =
+        events.recv().await
+    else {
+        panic!()
+    };
     assert!(message.starts_with("cannot start the launcher '/no/such/launcher'"), "{message}");
 }
 

@@ -238,7 +238,7 @@ impl TestCluster {
         info.user = "root".into();
         self.send_from_master(AgentEvent::RunTask {
             framework: info,
-            task: Box::new(task),
+            task: task.into(),
             launch_executor: true,
         });
         let ContainerizerCall::Launch(spec) = next(&mut self.containerizer_calls).await else {

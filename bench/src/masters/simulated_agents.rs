@@ -168,7 +168,7 @@ impl Receive<AgentEvent> for Agent {
                 self.report_registered();
             }
             AgentEvent::Reregistered { .. } => self.report_registered(),
-            AgentEvent::RunTask { framework, task, .. } => self.run(framework, &task),
+            AgentEvent::RunTask { framework, task, .. } => self.run(framework, &task.containers()[0]),
             AgentEvent::Ping { connected: true } => self.send(AgentCall::Pong),
             AgentEvent::Ping { connected: false } => self.register(),
             _ => {}

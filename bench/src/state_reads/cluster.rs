@@ -190,7 +190,7 @@ impl Receive<AgentEvent> for Agent {
             }
             AgentEvent::RunTask { framework, task, .. } => {
                 let Some(framework_id) = framework.id else { return };
-                let status = self.status(task.task_id);
+                let status = self.status(task.containers()[0].task_id.clone());
                 let update = StatusUpdate { framework_id, status, latest_state: TaskState::Running };
                 self.send(AgentCall::Update(update));
             }

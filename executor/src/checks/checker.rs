@@ -35,8 +35,7 @@ impl TaskChecks {
         let general = details.check.as_ref().map(convert::check).transpose();
         Ok(Self {
             health: health.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
-            policy: ReadinessPolicy::from_labels(&task.labels)
-                .map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
+            policy: task.execution.readiness,
             general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
         })
     }

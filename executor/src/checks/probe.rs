@@ -129,7 +129,7 @@ pub(crate) fn command_result(status: Option<ExitStatus>) -> ProbeResult {
 async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> ProbeResult {
     // Identifies the processes of the check, also those that have left its process group.
     let mark = ("MESETA_CHECK", format!("{:016x}", seed()));
-    let is_quiet = crate::process::has_docker_defaults(&prober.task);
+    let is_quiet = prober.task.needs.options.docker_defaults;
     let mut launched = match launch_check(&info, &prober.task, &prober.context, &mark, is_quiet) {
         Ok(launched) => launched,
         Err(error) => return ProbeResult::Failed(error.to_string()),

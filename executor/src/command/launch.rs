@@ -10,7 +10,6 @@ use std::process::{ExitStatus, Stdio};
 
 use protocol::container::{MARK_VARIABLE, ProxyRequest, SpawnRequest, TaskRuntime};
 use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
-use protocol::steps::SERVER_LABEL;
 use protocol::{Command, CommandInfo, TaskInfo};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
@@ -56,7 +55,7 @@ pub(crate) struct LaunchContext {
 impl LaunchContext {
     /// Returns the spawner that starts the processes of a task. The command of a step server cannot be process 1.
     pub(crate) fn spawner_for(&self, task: &TaskInfo) -> Option<&UnixStream> {
-        self.spawner.as_ref().filter(|_| task.labels.iter().all(|label| label.key != SERVER_LABEL))
+        self.spawner.as_ref().filter(|_| !task.execution.has_steps)
     }
 }
 

@@ -384,7 +384,7 @@ impl Runner {
         let pid = task.process.pid;
         match &self.context.runtime {
             TaskRuntime::Host => process::terminate(pid, &self.scope, None),
-            TaskRuntime::Image(image) if process::has_docker_defaults(&task.info) => {
+            TaskRuntime::Image(image) if task.info.needs.options.docker_defaults => {
                 process::terminate_first(pid, image.stop_signal)
             }
             TaskRuntime::Image(image) => process::terminate(pid, &self.scope, image.stop_signal),

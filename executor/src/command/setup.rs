@@ -23,8 +23,6 @@ const REPLACEABLE: [&str; 3] = ["PATH", "LD_LIBRARY_PATH", "HOME"];
 /// The reason why a command cannot start in its place.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SetupError {
-    #[error("the setup of the task is invalid: {0}")]
-    Invalid(serde_json::Error),
     #[error(
         "this agent runs the task in Docker or another runtime, where it can use neither a shared workplace nor \
          files for its streams; use volumes and the redirections of a shell"
@@ -59,7 +57,7 @@ impl CommandPlace {
         task: &mut TaskInfo,
         context: &LaunchContext,
     ) -> Result<(), LaunchFailure> {
-        let Some(setup) = TaskSetup::of(task).map_err(SetupError::Invalid)? else { return Ok(()) };
+        let Some(setup) = task.execution.setup.clone() else { return Ok(()) };
         let command = task.command.as_mut().ok_or(LaunchFailure::NoCommand)?;
         if !has_rights_of(command, context)? {
             return Err(SetupError::OtherRights.into());

@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use protocol::container::TaskRuntime;
 use protocol::job_access::PROGRAM_VARIABLE;
-use protocol::steps::{ORDERS_VARIABLE, SERVER_COMMAND, SERVER_LABEL, ServerOrder};
+use protocol::steps::{ORDERS_VARIABLE, SERVER_COMMAND, ServerOrder};
 use protocol::{Command, CommandInfo, TaskInfo};
 
 use super::launch::{LaunchContext, SHELL};
@@ -26,7 +26,7 @@ pub(super) struct StepServer {
 impl StepServer {
     /// Returns `None` for a task without steps.
     pub(super) fn of(task: &TaskInfo, context: &LaunchContext) -> Result<Option<Self>, LaunchFailure> {
-        if !task.labels.iter().any(|label| label.key == SERVER_LABEL) {
+        if !task.execution.has_steps {
             return Ok(None);
         }
         let variable = context.environment.iter().rfind(|(name, _)| name == PROGRAM_VARIABLE);

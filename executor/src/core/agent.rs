@@ -122,14 +122,13 @@ impl Session {
                 self.send_newer_updates(out);
             }
             ExecutorEvent::Launch(task) if takes_tasks => {
-                if self.add_task(&task) {
-                    self.push(Callback::Launch(task), out);
-                }
-            }
-            ExecutorEvent::LaunchGroup(mut tasks) if takes_tasks => {
-                tasks.retain(|task| self.add_task(task));
-                if !tasks.is_empty() {
-                    self.push(Callback::LaunchGroup(tasks), out);
+                let Some(new) = task.filter(|container| self.add_task(container)) else { return };
+                if new.is_group() {
+                    self.push(Callback::LaunchGroup(new.into_containers()), out);
+                } else {
+                    for container in new.into_containers() {
+                        self.push(Callback::Launch(container), out);
+                    }
                 }
             }
             ExecutorEvent::Kill { task_id, kill_policy } if takes_tasks => {
@@ -137,7 +136,6 @@ impl Session {
             }
             ExecutorEvent::Message(data) if takes_tasks => self.push(Callback::Message(data), out),
             ExecutorEvent::Launch(_)
-            | ExecutorEvent::LaunchGroup(_)
             | ExecutorEvent::Kill { .. }
             | ExecutorEvent::Message(_)
             | ExecutorEvent::Heartbeat => {}

@@ -101,7 +101,7 @@ impl ExecutorScript {
                     id: None,
                 },
             }),
-            "launch" => from_agent(ExecutorEvent::Launch(task(words[1]))),
+            "launch" => from_agent(ExecutorEvent::Launch(task(words[1]).into())),
             "kill" => from_agent(ExecutorEvent::Kill { task_id: words[1].into(), kill_policy: None }),
             "message" => from_agent(ExecutorEvent::Message(Bytes::from_static(b"hello"))),
             "shutdown" => from_agent(ExecutorEvent::Shutdown),

@@ -24,6 +24,8 @@ const MAX_RECORD_BYTES: usize = 1 << 20;
 const UNAVAILABLE: u16 = 503;
 /// Status for a container that the agent does not have.
 pub(super) const NOT_FOUND: u16 = 404;
+/// Status for a launch that has failed because a registry or another server is in trouble.
+pub(super) const BAD_GATEWAY: u16 = 502;
 
 pub(super) struct AgentClient {
     /// Open, because the mounts of the container may hide its path.

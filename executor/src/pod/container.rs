@@ -10,6 +10,7 @@ use driver::seed;
 use libactor::Clock;
 use linux::task_dir::{Create, TaskDir};
 use nix::sys::signal::Signal;
+use protocol::task::StatusCause;
 use protocol::time_limit::WarningSignal;
 use protocol::wire::v1::agent::call::{self, Type};
 use protocol::wire::v1::agent::response::WaitContainer;
@@ -18,7 +19,7 @@ use protocol::wire::{self, Format, convert};
 use protocol::{CommandInfo, ContainerId, TaskInfo};
 use tokio::sync::{mpsc, watch};
 
-use super::client::{AgentClient, NOT_FOUND, RejectedCall};
+use super::client::{AgentClient, BAD_GATEWAY, NOT_FOUND, RejectedCall};
 use super::group::{MemberEvent, StopSignal};
 use crate::checks::{Checker, ProbeResult, ProbeTarget, RunningProbe, TaskChecks, Timeout, command_result};
 use crate::command::config_files::TaskFilesError;
@@ -59,7 +60,10 @@ impl TaskContainer {
     ) -> MemberEvent {
         let checks = match self.launch(task, environment).await {
             Ok(checks) => checks,
-            Err(error) => return MemberEvent::LaunchFailed(error.to_string()),
+            Err(LaunchFailure::Rejected { message, cause }) => {
+                return MemberEvent::LaunchFailed { message, cause };
+            }
+            Err(error) => return MemberEvent::LaunchFailed { message: error.to_string(), cause: None },
         };
         self.report(MemberEvent::Launched).await;
         let checking = async {
@@ -110,10 +114,13 @@ impl TaskContainer {
             command: Some(convert::command_to_wire(&command)),
             resources: convert::resources_to_wire(&task.resources, None, true),
             container: fields.container,
-            limits: fields.limits,
+            limits: task.limits.to_wire(),
         });
         let launched = self.agent.call(Call { launch_container, ..of_type(Type::LaunchContainer) }).await;
-        launched.map(|_| checks).map_err(|rejected| LaunchFailure::Rejected(rejected.text))
+        launched.map(|_| checks).map_err(|rejected| LaunchFailure::Rejected {
+            message: rejected.text,
+            cause: (rejected.status == BAD_GATEWAY).then_some(StatusCause::TemporaryError),
+        })
     }
 
     /// Makes the sandbox of a task available as `tasks/<task ID>` in that of the executor. Source: Mesos.

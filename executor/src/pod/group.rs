@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::task::StatusCause;
 use protocol::time_limit::{NewTimeLimit, WarningSignal};
 use protocol::wire::v1;
 use protocol::wire::v1::agent::response::WaitContainer;
@@ -49,7 +50,7 @@ pub(super) enum Input {
 #[derive(Clone, Debug)]
 pub(super) enum MemberEvent {
     Launched,
-    LaunchFailed(String),
+    LaunchFailed { message: String, cause: Option<StatusCause> },
     Checked(CheckReport),
     Exited(WaitContainer),
 }
@@ -134,9 +135,9 @@ enum StopCause {
 impl PodGroup {
     pub(super) fn new(tasks: impl IntoIterator<Item = (ContainerId, TaskInfo)>) -> Self {
         let member = |(container_id, task): (ContainerId, TaskInfo)| {
-            // The agent has validated the labels, and the launch reports invalid checks.
-            let policy = MemberPolicy::from_labels(&task.labels).unwrap_or_default();
+            let policy = task.supervision.member;
             PodMember {
+                // The launch reports invalid checks.
                 check: TaskChecks::from_task(&task).ok().and_then(|checks| checks.initial_status()),
                 countdown: Countdown::start(&task, Time::default()),
                 task: Arc::new(task),
@@ -177,9 +178,10 @@ impl PodGroup {
         let status = match event {
             MemberEvent::Launched => return member.launched(now),
             MemberEvent::Checked(report) => return member.checked(now, report, out),
-            MemberEvent::LaunchFailed(_) if member.stopping.is_some() => member.stopped_before_start(),
-            MemberEvent::LaunchFailed(error) => {
-                member.status(TaskState::Failed).because(Reason::ContainerLaunchFailed, error)
+            MemberEvent::LaunchFailed { .. } if member.stopping.is_some() => member.stopped_before_start(),
+            MemberEvent::LaunchFailed { message, cause } => {
+                TaskStatus { cause, ..member.status(TaskState::Failed) }
+                    .because(Reason::ContainerLaunchFailed, message)
             }
             MemberEvent::Exited(end) => member.exit_status(end),
         };

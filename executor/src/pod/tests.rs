@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use libactor::{Machine, Time};
-use protocol::time_limit::{NewTimeLimit, WARNING_LABEL};
+use protocol::time_limit::NewTimeLimit;
+use protocol::wire::convert::member_policy;
 use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::{CheckStatus, CommandInfo, Label, Resources, TaskInfo};
 
@@ -18,12 +19,11 @@ fn task(text: &str) -> TaskInfo {
     for (key, value) in words.map(|word| word.split_once('=').unwrap()) {
         match key {
             "limit" => task.max_completion_time = Some(seconds(value)),
-            "warn" => {
-                task.labels.push(Label { key: WARNING_LABEL.to_owned(), value: Some(value.to_owned()) })
-            }
+            "warn" => task.execution.warning = Some(value.parse().unwrap()),
             _ => task.labels.push(Label { key: format!("meseta.pod.{key}"), value: Some(value.to_owned()) }),
         }
     }
+    task.supervision.member = member_policy(task.supervision.member, &task.labels).unwrap();
     task
 }
 
@@ -42,7 +42,7 @@ fn input(words: &[&str]) -> Input {
             return Input::Kill { task_id: name.into(), grace: words.get(2).copied().map(seconds) };
         }
         ["launched", _] => MemberEvent::Launched,
-        ["rejected", _] => MemberEvent::LaunchFailed("no".to_owned()),
+        ["rejected", _] => MemberEvent::LaunchFailed { message: "no".to_owned(), cause: None },
         ["checked", _, code] => {
             MemberEvent::Checked(CheckReport::Check(CheckStatus::Command(code.parse().ok())))
         }

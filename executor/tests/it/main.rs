@@ -116,7 +116,7 @@ impl Agent {
                 },
             },
         );
-        self.tell(&from, ExecutorEvent::Launch(task));
+        self.tell(&from, ExecutorEvent::Launch(task.into()));
         from
     }
 

@@ -58,12 +58,9 @@ fn shared_types(list: &mut FormatRecorder) {
     list.json::<api::masters::MasterStatus>("status of a master");
     list.json::<client::contexts::Contexts>("contexts of a user");
     list.json::<protocol::output::OutputPart>("part of a task's output");
-    list.json::<protocol::volumes::BorrowedVolume>("label of a borrowed volume");
-    list.json::<protocol::setup::TaskSetup>("setup of a command");
     list.json::<protocol::directory::NetworkDirectory>("directory");
     list.json::<protocol::directory::DirectoryUpdate>("directory: update");
     list.json::<protocol::directory::DirectoryReceipt>("directory: receipt");
-    list.json::<protocol::directory::ServiceMembership>("directory: membership");
     list.json::<protocol::task_files::FilesOrder>("files: order");
     list.json::<protocol::task_files::FilesReceipt>("files: receipt");
     list.json::<TaskRuntime>("input of the command executor");

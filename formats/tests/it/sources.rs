@@ -19,7 +19,7 @@ struct DeclaredType {
 }
 
 impl DeclaredType {
-    /// Reports whether a path in Rust, such as `jobs::core::records::Instance`, names this type.
+    /// Reports whether a path in Rust, such as `jobs::core::store::attempt::Attempt`, names this type.
     fn has_path(&self, path: &str) -> bool {
         let Some((package, file)) = self.file.split_once("/src/") else { return false };
         let library = package.rsplit('/').next().unwrap().replace('-', "_");

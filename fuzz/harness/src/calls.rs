@@ -86,8 +86,10 @@ fn handle_message(master: &mut LazyMaster, record: &TitledRecord<'_>) -> Option<
     let mut is_accepted = matches!(executors::read_call(name, body), Ok(Some(_)));
     if let Ok(Some((event, _))) = masters::read_event(name, body) {
         is_accepted = match event {
-            AgentEvent::RunTask { task, .. } => validate::task(&task).is_ok(),
-            AgentEvent::RunTaskGroup { executor, tasks, .. } => validate::group(&executor, &tasks).is_ok(),
+            AgentEvent::RunTask { task, .. } => match task.executor().filter(|_| task.is_group()) {
+                Some(executor) => validate::group(executor, task.containers()).is_ok(),
+                None => task.containers().iter().all(|one| validate::task(one).is_ok()),
+            },
             _ => true,
         };
     }

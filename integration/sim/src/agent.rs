@@ -288,7 +288,7 @@ impl AgentHost {
                 let executor = (cx.me().clone(), config.framework_id, config.executor_id);
                 self.setup.history.borrow_mut().launch_failed(executor);
             }
-            let result = Err("simulated launch failure".to_owned());
+            let result = Err("simulated launch failure".into());
             return self.feed(now, Input::ContainerLaunched { container_id, result }, cx);
         }
         self.next_os_pid += 1;

@@ -39,7 +39,7 @@ impl JobParts {
         // A restored cluster refuses both requests until its recovery is confirmed.
         if jobs.stop_part(&part).is_ok()
             && self.requeues < REQUEUES
-            && jobs.tasks(&name).any(|task| task.kill_at.is_none())
+            && jobs.tasks(&name).any(|task| !task.is_stopping())
         {
             self.requeues += u32::from(jobs.requeue(&name.into()).is_ok());
         }

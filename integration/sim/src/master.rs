@@ -125,7 +125,9 @@ impl Host for Standby {
 /// Adds the values of secrets to a launch, as the edge of a real master does.
 fn reveal_secrets(event: &mut AgentEvent) {
     if let AgentEvent::RunTask { task, .. } = event {
-        task.reveal_secrets(&mut |_| Ok("value".into())).expect("the value is a text");
+        for container in task.containers_mut() {
+            container.reveal_secrets(&mut |_| Ok("value".into())).expect("the value is a text");
+        }
     }
 }
 

@@ -101,7 +101,7 @@ impl Containerizer for InProcessContainerizer {
             let started = launch.start().await;
             let (result, running) = match started {
                 Ok(running) => (Ok(std::process::id()), Some(running)),
-                Err(error) => (Err(error), None),
+                Err(error) => (Err(error.as_str().into()), None),
             };
             if let Some(running) = &running {
                 let mut containers = lock(&containers);

@@ -150,25 +150,3 @@ fn planning_framework_launches_without_an_offer_and_learns_of_conflicts() {
     assert_eq!(conflict["state"], "TASK_DROPPED");
     assert_eq!(conflict["labels"], labels("meseta.conflict", "agent"));
 }
-
-#[test]
-fn task_borrows_only_existing_volumes_of_its_own_role() {
-    let cluster = Cluster::start(ClusterConfig::default()).unwrap();
-    for (role, reason) in [("db", "a volume of another role"), ("web", "the agent does not have it")] {
-        agent_of(cluster.master(0));
-        let mut scheduler = HttpScheduler::subscribe(cluster.master(0), framework());
-        let offer = scheduler.offers().remove(0);
-        let volumes =
-            json!([{ "role": role, "id": "../db/rows", "container_path": "data", "read_only": false }]);
-        let mut thief = task(&offer, "thief", "true");
-        thief["labels"]["labels"] =
-            json!([{ "key": "meseta.borrowed_volumes", "value": volumes.to_string() }]);
-        scheduler.call_ok(launch(&offer, &[thief]));
-        let status = scheduler.next_status("thief");
-        assert!(
-            status["state"] == "TASK_ERROR" && status["message"].as_str().unwrap().contains(reason),
-            "{status}"
-        );
-        scheduler.call_ok(json!({ "type": "TEARDOWN" }));
-    }
-}

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
 
 mod agents;
+mod borrowed_volumes;
 mod checks;
 mod clients;
 mod cluster;

@@ -12,97 +12,47 @@
 //! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is
 //! launched, and its end before it is acknowledged.
 //!
-//! | module | content |
+//! A part imports only the parts above it in this table. [`Jobs`] owns the parts, and `flows` passes values between them.
+//!
+//! | part | content |
 //! |---|---|
-//! | `records`, `keys`, `table` | the durable state |
-//! | `loader`, `unreadable` | records that are damaged, or of a newer release |
-//! | `panics` | jobs that have made the scheduler panic |
-//! | `submissions`, `changes`, `deployments` | requests of users |
-//! | `adjustments`, `allowances` | holds and new time limits; the classes and times that teams may use |
-//! | `applications` | groups of jobs that change together |
-//! | `catalog` | indexes for lists and lookups |
-//! | `teams`, `claims`, `room` | the policy, the host names and ports of teams, and their limits |
-//! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
-//! | `every_agent`, `before_update`, `restarts` | services on all agents, migrations, and limits for restarts |
-//! | `dependencies` | the conditions for a job's entry into the queue |
-//! | `numbers`, `elements`, `rows` | job numbers; results, requeues and lists of single array tasks |
-//! | `backoff`, `faults` | delays after failures; faults of the cluster, and the quarantine of agents |
-//! | `leases`, `revisions` | clients that follow a job |
-//! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
-//! | `queue` | the order of waiting jobs, the choice of agents, reservations and launches |
-//! | `recovery` | the hold after a restore, and the adoption of tasks and volumes |
-//! | `volumes` | the creation and destruction of persistent volumes |
-//! | `inventory`, `volume_orders`, `borrowing` | the list of all volumes, their growth and removal, and their use by other jobs |
-//! | `disks` | network disks, which follow their instances |
-//! | `environments` | the variables that tasks inherit from their submitters |
-//! | `credentials` | the keys and tokens of jobs with steps |
-//! | `ingress` | the reports of load balancers, conflicts of routes, and the states of addresses |
-//! | `idleness` | the end of idle sessions, and of jobs with idle GPUs |
-//! | `autoscaler` | the number of instances that the load of a service needs |
-//! | `network` | subnets, virtual addresses, and the directory of the network `cluster` |
-//! | `configuration` | updates and new files after a change of secrets or addresses |
-//! | `digests` | the builds of images that versions record |
-//! | `explain` | reasons for waiting |
+//! | `store` | the records, their queries, and the pending write |
 //! | `events` | the log of events, and notifications |
-//! | `clock` | clocks that were wrong, or are set |
-//! | `history` | removal of old records |
+//! | `framework` | the subscription at the master, and its roles |
+//! | `attempts` | status updates, the cause of each end, retries, and the quarantine of agents |
+//! | `fleet` | the agents, and the resources that are booked on them |
+//! | `routing` | the network `cluster`, and the reports of the ingress |
+//! | `volumes` | persistent volumes, named volumes and network disks |
+//! | `placement` | the test whether a task fits on an agent |
+//! | `queue` | the order of waiting jobs, limits, reservations and preemption |
+//!
+//! These folders consist of methods of [`Jobs`], as do the changes of volumes:
+//!
+//! | folder | content |
+//! |---|---|
+//! | `admission` | requests of users, the checks of new versions, and the retention of old ones |
+//! | `reconcile` | the tasks that each kind of job should have, and the recovery after a restore |
+//! | `inputs` | load, secrets, addresses and images on which tasks depend |
+//! | `panics` | jobs that are frozen after a panic, or because of an unreadable record |
 
-mod adjustments;
-mod allowances;
-mod applications;
-mod autoscaler;
-mod backoff;
-mod batch;
-mod before_update;
-mod borrowing;
-mod catalog;
-mod changes;
-mod claims;
-mod clock;
-mod configuration;
-mod credentials;
-mod dependencies;
-mod deployments;
-mod digests;
-mod disks;
-mod elements;
-mod environments;
+mod admission;
+mod alarms;
+mod answers;
+mod attempts;
 mod events;
-mod every_agent;
-mod explain;
-mod faults;
+mod fleet;
+mod flows;
+mod focus;
 mod framework;
-mod history;
-mod idleness;
-mod ingress;
-mod inventory;
-mod keys;
-mod leases;
-mod loader;
-mod named_volumes;
-mod network;
-mod numbers;
+mod inputs;
 mod panics;
-mod pods;
+mod placement;
 mod queue;
-mod records;
-mod recovery;
-mod restarts;
-mod review;
-mod revisions;
-mod roles;
-mod room;
-mod rows;
-mod scheduled;
-mod service;
-mod submissions;
-mod table;
-mod teams;
+mod reconcile;
+mod routing;
+mod store;
 #[cfg(test)]
 mod tests;
-mod unreadable;
-mod updates;
-mod volume_orders;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,54 +60,53 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{AccessPolicy, Acls};
-use api::events::EventKind;
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::planning::ClusterUpdate;
+use protocol::recovery::Work;
 use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;
 
-pub use adjustments::Mandate;
-pub use catalog::JobCatalog;
-pub(crate) use catalog::{merge, responsible_team};
-pub use changes::Refusal;
-pub use configuration::SecretIndex;
-pub use credentials::MasterContact;
-pub(crate) use credentials::is_plain_script;
-pub use deployments::DeploymentStage;
-pub use digests::ImageDigests;
-pub(crate) use disks::DiskStep;
-pub use disks::{DiskCall, DiskClaim, DiskProfile, DiskReply, DiskZone, PluginVolume};
-pub use environments::{EnvironmentKey, EnvironmentParts, EnvironmentReference};
+pub(crate) use admission::merge;
+pub use admission::{DeploymentStage, EnvironmentParts, JobCatalog, JobPart, Submission};
+pub use answers::{Refusal, Wait};
 pub(crate) use events::TeamActivity;
-pub use events::{
-    DeliveryAbilities, DeliveryFailure, EventId, LoggedEvent, NoticeKey, Notification, ReceiverKey,
-    ReceiverRecord, Shortage,
-};
-pub use explain::Wait;
-pub use faults::Quarantine;
-pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
-pub use keys::{TaskKey, VersionKey, VolumeKey};
-pub(crate) use loader::TableLoader;
-pub(crate) use network::group_of;
-pub use network::{ClusterRange, InvalidClusterRange, SubnetLease};
-pub use numbers::{JobPart, NumberCounter};
-pub use panics::PanicMark;
-pub(crate) use panics::{JobFocus, PanicSite, RecentPanics, SchedulerPanic};
+pub use events::{DeliveryAbilities, DeliveryFailure, Notification};
+pub use fleet::Obstacle;
+pub(crate) use focus::{JobFocus, PanicSite};
+pub(crate) use inputs::is_plain_script;
+pub use inputs::{MasterContact, SecretIndex};
+pub(crate) use panics::{RecentPanics, SchedulerPanic};
 pub(crate) use queue::ShareBalance;
-pub use queue::{Obstacle, ShareKey, ShareRecord, ShareSettings, UnfitAgent};
-pub use records::{
-    AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, RecordChange, SidecarTask,
-    StoredRecord, Tables,
+pub use queue::{ShareSettings, UnfitAgent};
+pub(crate) use routing::{CertificateCondition, CertificateNeed, CertificateNeeds, group_of};
+pub use routing::{ClusterRange, InvalidClusterRange};
+pub use store::{
+    AppGroup, Attempt, AttemptEnd, ClusterFault, Deployment, DiskClaim, DiskZone, EndCause, EnvironmentKey,
+    EnvironmentReference, EventId, ImageDigests, JobOrigin, JobRecord, JobResult, JobVersion, LoggedEvent,
+    Mandate, NoticeKey, NumberCounter, PanicMark, PluginVolume, Quarantine, ReceiverKey, ReceiverRecord,
+    RecordChange, ShareKey, ShareRecord, Shortage, SidecarTask, StopCause, StopRequest, StoredRecord,
+    SubnetLease, Tables, TaskEnd, TaskKey, VersionKey, VolumeKey,
 };
-pub use submissions::Submission;
+pub(crate) use store::{TableLoader, responsible_team};
+pub(crate) use volumes::DiskStep;
+pub use volumes::{DiskCall, DiskProfile, DiskReply};
 
-use crate::limits::{MAX_CLOCK_SKEW, MAX_EVENTS, MAX_MESSAGE_CHARS};
+use crate::limits::MAX_CLOCK_SKEW;
+use admission::{ClaimIndex, HistoryIndex};
+use alarms::Alarm;
+use attempts::LaunchFaults;
+use events::EventLog;
+use fleet::Fleet;
 use framework::Subscription;
+use inputs::{Autoscaler, ConfigurationMemory, CredentialIssuer};
+use placement::Roster;
 use queue::JobQueue;
-use records::RecordedEvent;
-use revisions::Revisions;
+use reconcile::{RecoveryMemory, Replacements};
+use routing::{ClusterNetwork, IngressMemory};
+use store::{Revisions, WriteGate};
+use volumes::{DiskMemory, VolumeMemory};
 
 /// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
 #[derive(Clone, Debug)]
@@ -212,9 +161,9 @@ pub enum JobEvent {
     /// The job has a result, and no task left.
     Ended(Arc<JobVersion>),
     /// A task has another state, or is being stopped.
-    Task(Arc<JobVersion>, Instance),
+    Task(Arc<JobVersion>, Attempt),
     /// The health check of a task has another result.
-    Health(Arc<JobVersion>, Instance),
+    Health(Arc<JobVersion>, Attempt),
     /// A deployment has started or ended.
     Deployment {
         /// The ID of the deployment, with its team.
@@ -226,30 +175,12 @@ pub enum JobEvent {
     },
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Alarm {
-    Review(JobId),
-    Shortage(JobId),
-    Autoscale(JobId),
-    Delivery(ReceiverKey),
-    Mailbox(events::TeamMailbox),
-    Disk(VolumeKey),
-    Directory,
-    Subnets,
-    Inputs(JobId),
-    Pass,
-    Quarantine(protocol::AgentId),
-    Reconcile,
-    Subscribe,
-    Sweep,
-}
-
 /// The scheduler of all jobs.
 #[derive(Debug)]
 pub struct Jobs {
     tables: Tables,
     policy: AccessPolicy,
-    focus: JobFocus,
+    pub(crate) focus: JobFocus,
     pub(crate) recent_panics: RecentPanics,
     /// The unacknowledged ends of the tasks of marked jobs, until the thaw. Agents repeat them after a failover.
     deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
@@ -260,10 +191,9 @@ pub struct Jobs {
     /// The jobs that the present request removes from their application. Its other jobs may take their ports and names.
     leaving: BTreeSet<JobId>,
     catalog: JobCatalog,
-    claims: claims::ClaimIndex,
-    pub(crate) ingress: ingress::IngressMemory,
-    activity: BTreeMap<protocol::TeamName, TeamActivity>,
-    deliveries: events::DeliveryQueue,
+    claims: ClaimIndex,
+    pub(crate) ingress: IngressMemory,
+    events: EventLog,
     /// The settings by which new rules for notifications are checked.
     pub(crate) delivery_abilities: DeliveryAbilities,
     /// The settings that clients apply to their submissions.
@@ -274,7 +204,7 @@ pub struct Jobs {
     deployment_ids: BTreeMap<JobId, JobId>,
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
-    history_index: history::HistoryIndex,
+    history_index: HistoryIndex,
     /// The time of day. All times of records and alarms are on this scale.
     now: Time,
     /// The time of the last input, with its monotonic reading.
@@ -282,22 +212,23 @@ pub struct Jobs {
     /// The time from which history expires.
     clock_trusted_from: Time,
     random: Random,
-    pub(crate) issuer: credentials::CredentialIssuer,
+    pub(crate) issuer: CredentialIssuer,
     timers: Timers<Alarm>,
     subscription: Subscription,
-    faults: faults::FaultMemory,
-    autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
+    faults: LaunchFaults,
+    autoscalers: BTreeMap<JobId, Autoscaler>,
+    fleet: Fleet,
     queue: JobQueue,
+    /// The version of the last launch, so that an array does not hash its description for each task.
+    last_work: Work,
     /// The posts of the active services that run on every agent.
-    rosters: BTreeMap<JobId, every_agent::Roster>,
-    /// The changes of volumes that users wait for.
-    volume_orders: BTreeMap<api::volumes::VolumeAddress, volume_orders::VolumeOrder>,
-    disks: disks::DiskMemory,
-    network: network::NetworkMemory,
-    configuration: configuration::ConfigurationMemory,
-    recovery: recovery::RecoveryMemory,
-    /// The key of each active task.
-    task_keys: BTreeMap<TaskId, TaskKey>,
+    rosters: BTreeMap<JobId, Roster>,
+    replacements: Replacements,
+    volumes: VolumeMemory,
+    disks: DiskMemory,
+    network: ClusterNetwork,
+    configuration: ConfigurationMemory,
+    recovery: RecoveryMemory,
     /// Jobs that need a review.
     stale: BTreeSet<JobId>,
     /// Jobs that wait for another job, by its name.
@@ -310,12 +241,7 @@ pub struct Jobs {
     /// The newest protocol version that all masters understand.
     masters_protocol: u32,
     revisions: Revisions,
-    /// Outputs that wait for changes which are not being written yet.
-    held: Vec<Output>,
-    /// Outputs that wait for the pending write.
-    writing: Option<Vec<Output>>,
-    /// Write even without changes, to prove that no other scheduler has taken over.
-    must_write: bool,
+    held: WriteGate<Output>,
 }
 
 impl Jobs {
@@ -337,16 +263,18 @@ impl Jobs {
         let now = reading.time_of_day();
         let mut jobs = Self {
             subscription: Subscription::default(),
-            faults: faults::FaultMemory::default(),
+            faults: LaunchFaults::default(),
             autoscalers: BTreeMap::new(),
+            fleet: Fleet::default(),
+            last_work: Work::default(),
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
             rosters: BTreeMap::new(),
-            volume_orders: BTreeMap::new(),
-            disks: disks::DiskMemory::default(),
-            network: network::NetworkMemory::default(),
-            configuration: configuration::ConfigurationMemory::default(),
-            recovery: recovery::RecoveryMemory::default(),
-            task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
+            replacements: Replacements::default(),
+            volumes: VolumeMemory::default(),
+            disks: DiskMemory::default(),
+            network: ClusterNetwork::default(),
+            configuration: ConfigurationMemory::default(),
+            recovery: RecoveryMemory::default(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
             focus,
@@ -357,21 +285,20 @@ impl Jobs {
             grants_exception: false,
             leaving: BTreeSet::new(),
             catalog: JobCatalog::default(),
-            claims: claims::ClaimIndex::default(),
-            ingress: ingress::IngressMemory::new(reading),
-            activity: BTreeMap::new(),
-            deliveries: events::DeliveryQueue::default(),
+            claims: ClaimIndex::default(),
+            ingress: IngressMemory::new(reading),
+            events: EventLog::default(),
             delivery_abilities: DeliveryAbilities::default(),
             defaults: api::jobs::JobDefaults::default(),
             grown: BTreeSet::new(),
             deployment_ids: BTreeMap::new(),
             history,
-            history_index: history::HistoryIndex::default(),
+            history_index: HistoryIndex::default(),
             now,
             reading,
             clock_trusted_from: now,
             random: Random::new(seed),
-            issuer: credentials::CredentialIssuer::default(),
+            issuer: CredentialIssuer::default(),
             timers: Timers::default(),
             dependents: BTreeMap::new(),
             task_followers: BTreeMap::new(),
@@ -379,9 +306,7 @@ impl Jobs {
             stored_bytes: 0,
             masters_protocol: protocol::version::PROTOCOL,
             revisions: Revisions::new(now.as_nanos()),
-            held: Vec::new(),
-            writing: None,
-            must_write: false,
+            held: WriteGate::new(),
         };
         jobs.derive_from_records();
         jobs
@@ -393,8 +318,8 @@ impl Jobs {
             self.work_on(&name, |jobs| jobs.update_claims(&name));
         }
         self.finish_disk_releases();
-        self.index_events();
-        self.index_network();
+        self.event_writer().index_events();
+        self.network.index_network(&self.tables);
         self.index_deployments();
         self.index_history();
         self.check_stored_times(MAX_CLOCK_SKEW);
@@ -417,7 +342,7 @@ impl Jobs {
     /// Sets the time for the following changes and questions.
     pub fn at(&mut self, now: Time) -> &mut Self {
         self.read_clock(now);
-        self.expire_forecast();
+        self.queue.expire_forecast(self.now);
         self.is_due = true;
         // A request that has panicked has not reset these fields.
         self.grants_exception = false;
@@ -436,41 +361,6 @@ impl Jobs {
         &self.tables
     }
 
-    /// Returns the current version of an existing job.
-    pub fn current(&self, name: &JobId) -> &Arc<JobVersion> {
-        self.version(name, self.tables.jobs[name].version)
-    }
-
-    /// Returns a version that an existing job or one of its active tasks refers to.
-    pub fn version(&self, name: &JobId, number: u64) -> &Arc<JobVersion> {
-        &self.tables.versions[&VersionKey::new(name, number)]
-    }
-
-    /// Returns the current version of a job, unless there is no job with this name.
-    pub fn find_current(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
-        self.tables.jobs.get(name).map(|job| self.version(name, job.version))
-    }
-
-    /// Returns a version of a job, unless it has left the history.
-    pub fn find_version(&self, name: &JobId, number: u64) -> Option<&Arc<JobVersion>> {
-        self.tables.versions.get(&VersionKey::new(name, number))
-    }
-
-    /// Reports whether a job exists, and has no result yet.
-    pub fn is_active(&self, name: &JobId) -> bool {
-        self.tables.jobs.get(name).is_some_and(JobRecord::is_active)
-    }
-
-    /// Returns the active tasks of a job, the oldest first.
-    pub fn tasks(&self, name: &JobId) -> impl DoubleEndedIterator<Item = &Instance> + Clone + use<'_> {
-        self.tables.tasks.of(name).map(|(_, task)| task)
-    }
-
-    /// Returns an active task with the name of its job.
-    pub fn task(&self, id: &TaskId) -> Option<(&JobId, &Instance)> {
-        self.task_keys.get(id).map(|key| (&key.job, &self.tables.tasks[key]))
-    }
-
     /// Reports whether decisions depend on [`Input::Cluster`] at present.
     pub fn needs_agents(&self) -> bool {
         !self.queue.is_idle()
@@ -481,38 +371,7 @@ impl Jobs {
 
     /// Reports whether any volume or network disk exists or has been ordered.
     fn has_storage(&self) -> bool {
-        !(self.tables.volumes.is_empty() && self.volume_orders.is_empty() && self.tables.disks.is_empty())
-    }
-
-    fn record_event(&mut self, name: &JobId, message: String) {
-        self.record_event_as(name, EventKind::Info, &message);
-    }
-
-    /// Adds an event to the history of a job, and to the log of the cluster.
-    fn record_event_as(&mut self, name: &JobId, kind: EventKind, message: &str) {
-        self.publish(name, kind, message);
-        tracing::info!(job = name.as_str(), "job {message}");
-        let events = &mut self.tables.jobs.edit(name).events;
-        if events.len() >= MAX_EVENTS {
-            events.pop_front();
-        }
-        let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
-        // Most jobs have only one or two events.
-        events.reserve_exact(1);
-        events.push_back(RecordedEvent { at: self.now, message });
-    }
-
-    /// Starts the next write, or releases the held outputs if there is nothing to write.
-    fn flush(&mut self, out: &mut Vec<Output>) {
-        if self.must_write || self.tables.have_changed() {
-            if self.writing.is_none() {
-                self.must_write = false;
-                self.writing = Some(std::mem::take(&mut self.held));
-                out.push(Output::Persist(self.tables.take_changes()));
-            }
-        } else {
-            self.writing.as_mut().unwrap_or(out).append(&mut self.held);
-        }
+        !(self.tables.volumes.is_empty() && self.volumes.orders.is_empty() && self.tables.disks.is_empty())
     }
 }
 
@@ -527,9 +386,9 @@ impl Machine for Jobs {
             Input::Cluster(update) => self.follow_cluster(update),
             Input::Persisted { bytes } => {
                 self.stored_bytes = bytes;
-                out.extend(self.writing.take().unwrap_or_default());
+                out.extend(self.held.finish_write());
             }
-            Input::Delivered(key, result) => self.finish_delivery(&key, result),
+            Input::Delivered(key, result) => self.event_writer().finish_delivery(&key, result),
             Input::Disk(call, reply) => self.finish_disk_call(&call, reply),
             Input::Confirm(request_id) => self.held.push(Output::Durable(request_id)),
         }
@@ -558,13 +417,13 @@ impl Machine for Jobs {
                 Alarm::Autoscale(name) => {
                     self.work_on(&name, |jobs| jobs.autoscale(&name));
                 }
-                Alarm::Delivery(key) => self.end_delivery_pause(&key),
-                Alarm::Mailbox(mailbox) => self.deliveries.release_mailbox(&mailbox),
+                Alarm::Delivery(key) => self.event_writer().end_delivery_pause(&key),
+                Alarm::Mailbox(mailbox) => self.events.release_mailbox(&mailbox),
                 Alarm::Disk(key) => self.resume_disk(key),
-                Alarm::Directory => self.network.publication.start_round(),
-                Alarm::Subnets => self.network.is_outdated = true,
+                Alarm::Directory => self.network.start_round(),
+                Alarm::Subnets => self.network.reconsider_agents(),
                 Alarm::Inputs(name) => self.retry_inputs(name),
-                Alarm::Pass => self.queue.needs_pass = true,
+                Alarm::Pass => self.queue.request_pass(),
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => {
                     self.apply_deferred_ends(out);
@@ -579,22 +438,25 @@ impl Machine for Jobs {
         self.update_roles();
         self.advance_network();
         self.run_queue();
-        self.decline_offers();
+        self.held.extend(self.queue.decline_offers().map(Output::Call));
         self.review_stale();
         self.advance_network();
         self.advance_disks();
-        self.request_offers();
+        let requests = self.subscription.request_offers(&self.queue.contested_roles());
+        self.held.extend(requests.into_iter().map(Output::Call));
         self.finish_deployments();
         self.trim_grown_teams();
-        self.start_deliveries();
-        self.expire_forecast();
-        self.flush(out);
+        let notifications = self.event_writer().start_deliveries();
+        self.held.extend(notifications.into_iter().map(Output::Deliver));
+        self.queue.expire_forecast(self.now);
+        let write = self.held.flush(&mut self.tables, out);
+        out.extend(write.map(Output::Persist));
     }
 
     fn check(&self) {
-        assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
-        self.check_queue();
-        for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.is_marked(name)) {
+        assert_eq!(self.tables.task_keys().len(), self.tables.tasks.len(), "each task must have one key");
+        self.queue_view().check_queue();
+        for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.tables.is_marked(name)) {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),
@@ -605,11 +467,11 @@ impl Machine for Jobs {
         self.check_catalog();
         self.check_autoscalers();
         self.check_numbers();
-        self.check_network();
-        self.check_volume_hosts();
+        self.network.check_network(&self.tables);
+        self.volume_view().check_volume_hosts();
         self.check_posts();
         self.check_elements();
-        self.check_events();
+        self.events.check_events(&self.tables);
         self.check_environments();
         self.check_history_index();
         let mut positions = BTreeSet::new();

@@ -10,7 +10,7 @@ use libactor::http::LabeledMetrics;
 use protocol::{TaskState, TeamName};
 
 use super::Caller;
-use crate::core::{Instance, Jobs, TeamActivity};
+use crate::core::{Attempt, Jobs, TeamActivity};
 use crate::limits::{MAX_INSPECTED_WAITS, MAX_METRIC_JOBS, MAX_METRIC_TEAMS, MAX_TEAM_TARGETS};
 use crate::time::seconds;
 
@@ -55,7 +55,7 @@ impl Caller<'_> {
     }
 }
 
-fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Instance) -> impl Iterator<Item = TargetGroup> {
+fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Attempt) -> impl Iterator<Item = TargetGroup> {
     let ports = jobs.version(name, task.version).spec.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
         let path = port.metrics_path()?;

@@ -272,7 +272,7 @@ impl Caller<'_> {
     }
 
     fn act(&mut self, part: &JobPart, action: JobAction) -> Result<(), Refusal> {
-        let _focus = self.jobs.focus_on(&part.name);
+        let _focus = self.jobs.focus.on(&part.name);
         let name = &part.name;
         let suits_tasks = matches!(
             action,

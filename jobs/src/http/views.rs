@@ -10,7 +10,7 @@ use api::jobs::{
 use api::scaling::IngressScaling;
 use protocol::TaskState;
 
-use crate::core::{Instance, Jobs, PanicSite, Wait};
+use crate::core::{Attempt, Jobs, PanicSite, Wait};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 
@@ -109,7 +109,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     }
 }
 
-pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
+pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
     let version = jobs.find_version(name, task.version).unwrap_or_else(|| jobs.current(name));
     let sidecars = task.sidecars.iter().map(|sidecar| SidecarReport {
         id: sidecar_id(&task.id, &sidecar.name),
@@ -127,18 +127,19 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
         version: task.version,
         state: task.state,
         reason: task.reason,
-        healthy: task.ended_at.is_none().then(|| task.is_serving()),
+        healthy: task.ended_at().is_none().then(|| task.is_serving()),
         framework_id: task.framework_id.clone(),
         agent_id: task.agent_id.clone(),
         agent_address: task.agent_address.clone(),
         host: task.host.clone(),
         ports: task.ports.clone(),
         started_at: task.started_at.map(seconds),
-        ended_at: task.ended_at.map(seconds),
+        ended_at: task.ended_at().map(seconds),
         exit_status: task.exit_status,
-        failed: task.failed,
-        earlier: task.ended_at.is_some() && task.launched_at < jobs.tables().jobs[name].submitted_at,
-        outdated: task.ended_at.is_none() && task.template != jobs.current(name).template,
+        failed: task.has_failed(),
+        cause: task.end.map(|end| end.cause.rule().name.to_owned()),
+        earlier: task.ended_at().is_some() && task.launched_at < jobs.tables().jobs[name].submitted_at,
+        outdated: task.ended_at().is_none() && task.template != jobs.current(name).template,
         message: task.message.clone(),
         sidecars: sidecars.collect(),
     }
@@ -195,7 +196,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
 }
 
 /// Returns the address at which a task serves the port at a position of the current version.
-fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> Option<SocketAddr> {
+fn address(jobs: &Jobs, name: &JobId, task: &Attempt, mut position: usize) -> Option<SocketAddr> {
     let current = jobs.current(name);
     if task.template != current.template {
         // A task of an older version may have its ports in another order. The service port identifies them.

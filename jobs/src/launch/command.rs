@@ -6,10 +6,9 @@ use api::job_file::{CommandLine, FetchSpec, Sidecar};
 use api::jobs::exit_status::NOT_STARTED;
 use protocol::container::{IMAGE_USER_VARIABLE, host_account};
 use protocol::upload::ChunkHash;
-use protocol::wire::v1::environment::{Variable, variable};
-use protocol::wire::v1::{CommandInfo, Environment, command_info};
+use protocol::{Command, CommandInfo, Environment, SecretVariable, Uri};
 
-use super::{Member, TaskContext, secret};
+use super::{Member, TaskContext};
 
 /// Shell commands that run before the job's command, with the variables that carry their data.
 #[derive(Default)]
@@ -25,36 +24,24 @@ impl Preamble {
     }
 }
 
-fn uri(file: &FetchSpec) -> command_info::Uri {
-    command_info::Uri {
+fn uri(file: &FetchSpec) -> Uri {
+    Uri {
         value: file.uri.clone(),
-        executable: Some(file.executable),
-        extract: file.extract,
-        cache: Some(file.cache),
+        executable: file.executable,
+        extract: file.extract.unwrap_or(true),
+        cache: file.cache,
         output_file: file.output_file.clone(),
     }
 }
 
 /// Returns the download that unpacks a project or the files of a volume in the sandbox. The tasks on one agent share it through the cache.
-fn project_uri(project: &ChunkHash) -> command_info::Uri {
+fn project_uri(project: &ChunkHash) -> Uri {
     let output_file = Some(".meseta-project.tar".to_owned());
     uri(&FetchSpec { uri: project.to_uri(), cache: true, output_file, ..FetchSpec::default() })
 }
 
-fn environment(plain: BTreeMap<String, String>, secrets: &BTreeMap<String, String>) -> Environment {
-    let mut variables = Vec::new();
-    for (name, value) in plain {
-        variables.push(Variable { name, value: Some(value), ..Variable::default() });
-    }
-    for (name, source) in secrets {
-        variables.push(Variable {
-            name: name.clone(),
-            r#type: Some(variable::Type::Secret.into()),
-            secret: Some(secret(source)),
-            value: None,
-        });
-    }
-    Environment { variables }
+fn secret_variable((name, source): (&String, &String)) -> SecretVariable {
+    SecretVariable { name: name.clone(), reference: Some(source.clone()), value: None }
 }
 
 impl TaskContext<'_> {
@@ -78,14 +65,15 @@ impl TaskContext<'_> {
         let project = self.version.spec.project.as_deref().filter(|_| member.is_own);
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
-            environment: Some(environment(variables, &fields.secrets)),
+            environment: Environment(variables.into_iter().collect()),
+            secrets: fields.secrets.iter().map(secret_variable).collect(),
             uris: project
                 .into_iter()
                 .chain(mounted)
                 .map(project_uri)
                 .chain(fields.fetch.iter().map(uri))
                 .collect(),
-            ..self.program(member, &preamble.text)
+            command: self.program(member, &preamble.text),
         }
     }
 
@@ -135,32 +123,25 @@ impl TaskContext<'_> {
         preamble
     }
 
-    fn program(&self, member: Member<'_>, preamble: &str) -> CommandInfo {
+    fn program(&self, member: Member<'_>, preamble: &str) -> Command {
         let spec = &self.version.spec;
-        let without_shell = |value: Option<String>, arguments: Vec<String>| CommandInfo {
-            shell: Some(false),
-            value,
-            arguments,
-            ..CommandInfo::default()
-        };
         // Unlike the arguments of other containers, those of Docker do not start with the name of the
         // program.
         let skipped = usize::from(spec.docker.is_some() || spec.runtime.docker_defaults);
         match &member.fields.command {
-            Some(CommandLine::Shell(text)) => {
-                CommandInfo { value: Some(format!("{preamble}{text}")), ..CommandInfo::default() }
-            }
-            Some(CommandLine::Words(words)) if preamble.is_empty() => {
-                without_shell(words.first().cloned(), words.iter().skip(skipped).cloned().collect())
-            }
+            Some(CommandLine::Shell(text)) => Command::Shell(format!("{preamble}{text}")),
+            Some(CommandLine::Words(words)) if preamble.is_empty() => Command::Argv {
+                path: words.first().cloned().unwrap_or_default(),
+                arguments: words.iter().skip(skipped).cloned().collect(),
+            },
             Some(CommandLine::Words(words)) => {
                 let script = format!("{preamble}exec \"$@\"");
                 let shell = ["sh", "-c", &script, "sh"].map(str::to_owned);
                 let arguments = shell.into_iter().chain(words.iter().cloned()).skip(skipped);
-                without_shell(Some("/bin/sh".to_owned()), arguments.collect())
+                Command::Argv { path: "/bin/sh".to_owned(), arguments: arguments.collect() }
             }
-            None if member.is_own => without_shell(None, spec.args.clone()),
-            None => without_shell(None, Vec::new()),
+            None if member.is_own => Command::Argv { path: String::new(), arguments: spec.args.clone() },
+            None => Command::Argv { path: String::new(), arguments: Vec::new() },
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use api::job_file::{DockerSpec, JobSpec, VolumeSpec};
 use protocol::container::{self, BRIDGE_NETWORK};
-use protocol::directory::ServiceMembership;
 use protocol::wire::v1::container_info::docker_info::{self, Network};
 use protocol::wire::v1::container_info::{DockerInfo, MesosInfo, Type};
 use protocol::wire::v1::network_info::PortMapping;
@@ -87,11 +86,10 @@ impl TaskContext<'_> {
 
     fn outer_container(&self) -> ContainerInfo {
         let spec = &self.version.spec;
-        let first = spec.network.iter().map(|name| NetworkInfo {
-            port_mappings: self.port_mappings(),
-            labels: spec.joins_cluster_network().then(|| self.membership().to_labels()),
-            ..named_network(name)
-        });
+        let first = spec
+            .network
+            .iter()
+            .map(|name| NetworkInfo { port_mappings: self.port_mappings(), ..named_network(name) });
         let others = spec.extra_networks.iter().map(|name| named_network(name));
         ContainerInfo {
             network_infos: first.chain(others).collect(),
@@ -185,15 +183,6 @@ impl TaskContext<'_> {
             network_infos,
             hostname: spec.hostname.clone(),
             ..ContainerInfo::default()
-        }
-    }
-
-    fn membership(&self) -> ServiceMembership {
-        let spec = &self.version.spec;
-        ServiceMembership {
-            group: crate::core::group_of(&spec.name).to_owned(),
-            service: (spec.kind() == api::job_file::JobKind::Service).then(|| spec.name.to_string()),
-            index: self.task.position,
         }
     }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::volumes::DISK_LABEL;
+use protocol::Operation;
+use protocol::task::DiskAttachment;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::source::csi_volume::volume_capability::{
     AccessMode, MountVolume, Value, access_mode,
@@ -10,7 +11,6 @@ use protocol::wire::v1::volume::source::csi_volume::volume_capability::{
 use protocol::wire::v1::volume::source::csi_volume::{StaticProvisioning, VolumeCapability};
 use protocol::wire::v1::volume::source::{CsiVolume, Type};
 use protocol::wire::v1::volume::{Mode, Source};
-use protocol::{Label, Operation};
 
 use super::container::{plain_container, source_of};
 use crate::core::{DiskProfile, PluginVolume};
@@ -42,8 +42,7 @@ impl AttachedDisk<'_> {
             let mut details = task.details();
             details.container.get_or_insert_with(plain_container).volumes.insert(0, self.to_volume());
             task.set_details(details);
-            let context = serde_json::to_string(self.publish_context).expect("strings must have a JSON form");
-            task.labels.push(Label { key: DISK_LABEL.to_owned(), value: Some(context) });
+            task.needs.disk = Some(DiskAttachment { publish_context: self.publish_context.clone() });
         }
     }
 

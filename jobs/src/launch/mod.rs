@@ -1,5 +1,4 @@
-//! The Mesos tasks for an instance of a job. They are built as the messages of the scheduler API, and
-//! converted as those of any client.
+//! Describes the containers for an instance of a job.
 //!
 //! | module | content |
 //! |---|---|
@@ -7,6 +6,7 @@
 //! | `container`, `disk`, `runtime` | images, volumes and networks |
 //! | `workplace` | the directory, the output files and the inherited variables |
 //! | `checks` | health checks and readiness checks |
+//! | `instructions` | the settings for masters, containerizers and executors that Mesos does not have |
 
 mod checks;
 mod command;
@@ -15,7 +15,10 @@ mod disk;
 mod environment;
 mod files;
 mod gang;
+mod instructions;
 mod runtime;
+#[cfg(test)]
+mod tests;
 mod workplace;
 
 use std::collections::BTreeMap;
@@ -23,15 +26,14 @@ use std::collections::BTreeMap;
 use api::allocation::AllocatedNode;
 use api::job_file::{JobId, JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
-use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
-use protocol::serving::SERVING_LABEL;
-use protocol::time_limit::WARNING_LABEL;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
-use protocol::wire::{convert, v1};
-use protocol::{ExecutorInfo, KillPolicy, Operation, Resources, TaskId, TaskInfo};
+use protocol::wire::v1;
+use protocol::{
+    ExecutorInfo, KillPolicy, Label, Limit, Operation, ResourceLimits, Resources, TaskId, TaskInfo,
+};
 
-use crate::core::{Instance, JobOrigin, JobVersion};
+use crate::core::{Attempt, JobOrigin, JobVersion};
 
 pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
@@ -50,7 +52,7 @@ const POD_EXECUTOR: &str = "cpus:0.01;mem:32;disk:1";
 /// An instance that is about to be launched.
 pub(crate) struct TaskContext<'a> {
     pub(crate) version: &'a JobVersion,
-    pub(crate) task: &'a Instance,
+    pub(crate) task: &'a Attempt,
     /// Number of failed attempts.
     pub(crate) attempt: u32,
     /// Number of earlier runs, whatever has ended them.
@@ -146,7 +148,7 @@ pub(crate) fn port_resources(ports: &[u16]) -> Resources {
 pub(crate) fn example(spec: &JobSpec) -> Operation {
     let version =
         JobVersion { spec: spec.clone(), sets_image_user: !spec.user.is_empty(), ..JobVersion::default() };
-    let mut task = Instance::new("task".into(), "framework".into(), "agent".into(), &version);
+    let mut task = Attempt::new("task".into(), "framework".into(), "agent".into(), &version);
     task.ports = (1..).take(spec.ports.len()).collect();
     if spec.resources.gpus.is_part() {
         task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
@@ -226,20 +228,12 @@ fn secret(name: &str) -> v1::Secret {
     }
 }
 
-fn limits(limits: &TaskLimits, has_docker_defaults: bool) -> BTreeMap<String, v1::value::Scalar> {
-    let mut amounts = BTreeMap::new();
-    if has_docker_defaults {
-        amounts.extend(
-            ["cpus", "mem"].map(|name| (name.to_owned(), v1::value::Scalar { value: f64::INFINITY })),
-        );
+fn limits(limits: &TaskLimits, has_docker_defaults: bool) -> ResourceLimits {
+    let default = has_docker_defaults.then_some(Limit::Infinite);
+    ResourceLimits {
+        cpus: limits.cpus.as_deref().copied().map(Limit::Amount).or(default),
+        mem: limits.mem.as_ref().map(|mem| Limit::Amount(mem.amount())).or(default),
     }
-    if let Some(cpus) = &limits.cpus {
-        amounts.insert("cpus".to_owned(), v1::value::Scalar { value: cpus.as_f64() });
-    }
-    if let Some(mem) = &limits.mem {
-        amounts.insert("mem".to_owned(), v1::value::Scalar { value: mem.amount().as_f64() });
-    }
-    amounts
 }
 
 impl TaskContext<'_> {
@@ -261,7 +255,6 @@ impl TaskContext<'_> {
         let mut executor = ExecutorInfo::default_executor(self.task.id.as_str(), resources);
         executor.framework_id = Some(self.task.framework_id.clone());
         executor.labels = self.version.owner().labels();
-        executor.labels.extend(self.task.gpus.as_deref().map(GpuPlan::to_label));
         executor.command.user = self.account();
         executor.set_details(v1::ExecutorInfo { container: self.pod_container(), ..executor.details() });
         executor
@@ -284,86 +277,41 @@ impl TaskContext<'_> {
             };
             id = sidecar_id(&id, &fields.name);
         }
-        let mut own_labels = self.labels(fields);
-        own_labels.insert(JOB_LABEL.to_owned(), job.to_string());
         let readiness = fields.ready.as_ref().or(spec.readiness.as_ref().filter(|_| member.is_own));
-        if member.is_own && spec.joins_cluster_network() {
-            let statuses = spec.readiness.iter().flat_map(|check| &check.statuses).map(ToString::to_string);
-            own_labels.insert(SERVING_LABEL.to_owned(), statuses.collect::<Vec<_>>().join(","));
-        }
         // Without discovery data, DNS servers use the name of the task.
         let is_announced = name != discovery_name || (member.is_own && !spec.ports.is_empty());
-        let mut task = convert::task_info(v1::TaskInfo {
-            task_id: (&id).into(),
-            agent_id: (&self.task.agent_id).into(),
-            command: Some(self.command(member)),
-            container: self.container(member),
-            labels: Some(labels(&own_labels)),
-            health_check: fields.health.as_ref().map(|check| self.health_check(check)),
-            check: readiness.map(|check| self.readiness_check(check)),
-            discovery: is_announced.then(|| self.discovery(&discovery_name, member)),
-            limits: limits(&fields.limits, spec.runtime.docker_defaults),
+        let mut task = TaskInfo {
             name,
-            ..v1::TaskInfo::default()
-        });
-        task.labels.extend(self.version.owner().labels());
-        task.labels.extend(readiness.iter().flat_map(|check| check.readiness_policy().to_labels()));
-        task.labels.extend(self.task.gpus.as_deref().filter(|_| member.is_own).map(GpuPlan::to_label));
-        task.labels.extend(BorrowedVolume::label(self.borrowed));
-        task.labels.extend(runtime::options(spec).to_label());
-        task.labels.extend(self.origin.iter().filter(|_| member.is_own).map(|origin| origin.to_label()));
-        self.add_workplace(&mut task);
-        TaskInfo {
-            resources,
+            limits: limits(&fields.limits, spec.runtime.docker_defaults),
+            labels: self.labels(&job),
             files: self.files.as_ref().filter(|_| member.is_own).cloned(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
             max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
-            ..task
-        }
+            supervision: self.supervision(member),
+            needs: Box::new(self.needs(member)),
+            execution: self.execution(member, readiness.map(|check| &**check)),
+            ..TaskInfo::command(id, self.task.agent_id.clone(), resources, self.command(member))
+        };
+        task.set_details(v1::TaskInfo {
+            container: self.container(member),
+            health_check: fields.health.as_ref().map(|check| self.health_check(check)),
+            check: readiness.map(|check| self.readiness_check(check)),
+            discovery: is_announced.then(|| self.discovery(&discovery_name, member)),
+            ..v1::TaskInfo::default()
+        });
+        self.add_workplace(&mut task);
+        task
     }
 
-    /// Returns the job's labels, and those that agents, executors and DNS interpret.
-    fn labels(&self, fields: &Sidecar) -> BTreeMap<String, String> {
+    /// Returns the job's labels, and those that name the job and its owner.
+    fn labels(&self, job: &JobId) -> Vec<Label> {
         let mut labels = self.version.spec.labels.clone();
+        labels.insert(JOB_LABEL.to_owned(), job.to_string());
         if self.version.origin != JobOrigin::Native {
             labels.insert(API_LABEL.to_owned(), self.version.origin.framework().to_owned());
         }
-        if !fields.main {
-            labels.insert(KIND_LABEL.to_owned(), if fields.init { "init" } else { "sidecar" }.to_owned());
-        }
-        if let Some(signal) = &self.version.spec.signal {
-            labels.insert(WARNING_LABEL.to_owned(), signal.to_string().trim().to_owned());
-        }
-        if self.version.spec.every_agent {
-            labels.insert(protocol::planning::RESIDENT_LABEL.to_owned(), "true".to_owned());
-        } else if self.version.spec.kind() == api::job_file::JobKind::Service
-            && !self.version.spec.is_exclusive()
-            && !self.version.spec.is_bound()
-        {
-            labels.insert(protocol::planning::MOVABLE_LABEL.to_owned(), "true".to_owned());
-        }
-        if self.version.spec.autoscale.as_deref().is_some_and(api::job_file::AutoscaleSpec::needs_samples) {
-            labels.insert(protocol::idle::LOAD_LABEL.to_owned(), "true".to_owned());
-        }
-        if self.version.is_session() {
-            labels.insert(protocol::idle::SESSION_LABEL.to_owned(), "true".to_owned());
-        }
-        if self.version.spec.ingress.is_some() {
-            labels.insert(protocol::job_access::ANY_PORT_LABEL.to_owned(), "true".to_owned());
-        }
-        if self.version.spec.steps.is_some() || self.version.spec.ingress.is_some() {
-            labels.insert(protocol::job_access::PROGRAM_LABEL.to_owned(), "true".to_owned());
-        }
-        if self.version.spec.steps.is_some() {
-            labels.insert(protocol::steps::SERVER_LABEL.to_owned(), "true".to_owned());
-        }
-        if fields.may_fail {
-            labels.insert(ON_FAILURE_LABEL.to_owned(), "continue".to_owned());
-        }
-        if fields.ready.is_some() {
-            labels.insert(READINESS_LABEL.to_owned(), "check".to_owned());
-        }
-        labels
+        let labels = labels.into_iter().map(|(key, value)| Label { key, value: Some(value) });
+        labels.chain(self.version.owner().labels()).collect()
     }
 
     /// Returns the ports that the task listens on.

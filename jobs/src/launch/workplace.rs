@@ -46,7 +46,7 @@ impl TaskContext<'_> {
         let variables = &mut command.environment.0;
         variables.extend(setup.directory.clone().map(|path| (DIRECTORY_VARIABLE.to_owned(), path)));
         variables.extend(setup.umask.map(|mask| (UMASK_VARIABLE.to_owned(), format!("{mask:03o}"))));
-        setup.attach(task);
+        task.execution.setup = Some(Box::new(setup));
     }
 
     fn setup(&self) -> TaskSetup {

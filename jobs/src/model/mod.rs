@@ -19,6 +19,7 @@ use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo, Request};
 use protocol::planning::{Capacity, ClusterUpdate, DirectOffer, LaunchConflict, RolePolicy};
 use protocol::store::StoreEntry;
+use protocol::task::StatusCause;
 use protocol::{
     AgentId, AgentInfo, CheckStatus, Command, FrameworkId, FrameworkInfo, Operation, Reason, Resources, Role,
     Source, TaskId, TaskInfo, TaskState, TaskStatus, Unavailability,
@@ -408,7 +409,7 @@ impl ModelCluster {
         for task in tasks() {
             let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Dropped, Source::Master);
             status.agent_id = Some(task.agent_id.clone());
-            status.labels.push(LaunchConflict::Agent.to_label());
+            status.cause = Some(StatusCause::Conflict(LaunchConflict::Agent));
             self.notify(Callback::Update(status));
         }
     }
@@ -492,8 +493,6 @@ impl ModelCluster {
             name,
             digest: format!("sha256:{}", build.to_string().repeat(64)),
         });
-        self.report(id, TaskState::Running, |status| {
-            status.labels.extend(resolved.map(|image| image.to_label()))
-        });
+        self.report(id, TaskState::Running, |status| status.images.extend(resolved));
     }
 }

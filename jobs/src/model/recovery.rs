@@ -28,7 +28,7 @@ fn survivor(task: &RunningTask) -> Option<SurvivingTask> {
     Some(SurvivingTask {
         id: task.info.task_id.clone(),
         framework_id: task.framework_id.clone(),
-        gpus: protocol::gpus::GpuPlan::from_labels(&task.info.labels).map(Box::new),
+        gpus: task.info.supervision.gpus.clone(),
         origin: TaskOrigin::of(&Task::new(task.framework_id.clone(), &task.info, TaskState::Running))?,
         resources: task.info.resources.clone(),
         since: None,

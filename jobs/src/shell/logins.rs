@@ -12,7 +12,7 @@ use libactor::sync::lock;
 use protocol::TaskId;
 use protocol::job_access::SCHEME;
 
-use crate::core::{Instance, Jobs, RecordChange, StoredRecord};
+use crate::core::{Attempt, Jobs, RecordChange, StoredRecord};
 use crate::http::OWN_JOB_ONLY;
 
 /// The paths of the scheduler that accept a token. `http::own_job` decides about each job.
@@ -86,7 +86,7 @@ impl HolderIndex {
         index
     }
 
-    fn add(&mut self, jobs: &Jobs, record_key: &str, task: &Instance) {
+    fn add(&mut self, jobs: &Jobs, record_key: &str, task: &Attempt) {
         let Some(hash) = task.token_hash.as_deref() else { return };
         let Some((name, _)) = jobs.task(&task.id) else { return };
         let version = jobs.version(name, task.version);

@@ -200,7 +200,7 @@ fn panic_while_a_request_reads_a_job_does_not_end_the_term() {
     let (on_panic, mut panicked) = tokio::sync::oneshot::channel();
     let mut server = SupervisedServer::new(fixture.server, on_panic);
     let status = panic_in_request(&mut server, fixture.now, |caller| {
-        let _focus = caller.jobs.focus_on(&"sim".into());
+        let _focus = caller.jobs.focus.on(&"sim".into());
         panic!("planted")
     });
     assert_eq!(status, 500);
@@ -214,7 +214,7 @@ async fn panic_during_loading_marks_its_job_without_resetting_the_delay() {
     let focus = supervisor.focus.clone();
     let load = move || {
         let jobs = Jobs::recover_with(Tables::default(), Duration::ZERO, 1, now, focus);
-        let _focus = jobs.focus_on(&"sim".into());
+        let _focus = jobs.focus.on(&"sim".into());
         jobs.current(&"sim".into()).number
     };
     let Err(TermError::Panic(panic)) = supervisor.prepare(now, load).await else { panic!("no panic") };

@@ -8,7 +8,6 @@ use access::change::prohibition;
 use access::launch::{AuthorizedOwner, authorize_task};
 use access::{Action, ActionKind, Level, Reason, Requirement, Subject, decide};
 use protocol::validate::Invalid;
-use protocol::volumes::BorrowedVolume;
 use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
 
 use super::frameworks::{Framework, SchedulingLabels};
@@ -17,9 +16,6 @@ use super::{Master, OperatorRequest, RejectionKind, Response};
 /// Reason for an agent that may not register.
 pub(super) const UNAUTHORIZED_AGENT: &str =
     "the ACL 'register_agents' of the master does not permit this agent to register";
-
-/// Label with the reason for which a hook has refused a task. A framework that sets it only refuses its own task.
-pub(crate) const REFUSAL_LABEL: &str = "meseta.refused";
 
 impl Master {
     /// Checks that a subject may describe a framework like this, and fills in its principal if the description has none.
@@ -90,12 +86,12 @@ impl Master {
         executor: Option<&ExecutorInfo>,
         task: &TaskInfo,
     ) -> Result<(), Invalid> {
-        if let Some(refusal) = task.labels.iter().find(|label| label.key == REFUSAL_LABEL) {
-            return Err(Invalid(refusal.value.clone().unwrap_or_default()));
+        if let Some(refusal) = &task.refusal {
+            return Err(Invalid(refusal.clone()));
         }
         let AuthorizedOwner { team, subject } =
             authorize_task(&self.policy, scheduler, framework, executor, task)?;
-        if BorrowedVolume::from_labels(&task.labels)?.iter().any(|volume| volume.role != *role) {
+        if task.needs.borrowed_volumes.iter().any(|volume| volume.role != *role) {
             return Err(Invalid(format!("Not authorized to borrow a volume of another role than '{role}'")));
         }
         if subject.is_admin() {

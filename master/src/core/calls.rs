@@ -8,6 +8,7 @@ use access::Subject;
 use libactor::Pid;
 use protocol::FrameworkId;
 use protocol::messages::{Call, SchedulerCall};
+use protocol::wire::convert::read_task_labels;
 
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response};
@@ -127,7 +128,9 @@ impl Master {
                 );
             }
             Call::Teardown => self.teardown(turn, &id),
-            Call::Accept { offer_ids, operations, filters } => {
+            Call::Accept { offer_ids, mut operations, filters } => {
+                // Native drivers and hooks can set labels too, so these are read only here.
+                operations.iter_mut().for_each(read_task_labels);
                 self.accept(turn, &id, &offer_ids, operations, filters);
             }
             Call::Decline { offer_ids, filters } => self.decline(turn, &id, &offer_ids, filters),

@@ -101,7 +101,6 @@ use task_memory::TaskMemory;
 use teams::ReservationCounts;
 use turn::Turn;
 
-pub(crate) use self::access::REFUSAL_LABEL;
 pub use config::{Bounds, MasterConfig};
 pub use input::{Input, OperatorRequest, RequestId, Ticket};
 pub use output::{Change, Output, RejectionKind, Response};

@@ -128,6 +128,7 @@ fn shorten_large_records(turn: &mut Turn<'_>, framework: &mut Framework, teams: 
             shorten_statuses(task);
             task.name = id.to_string();
             task.details = None;
+            task.supervision = Default::default();
             task.labels.retain(|label| [TEAM_LABEL, SUBMITTER_LABEL].contains(&label.key.as_str()));
             task.labels.shrink_to_fit();
         }
@@ -139,6 +140,7 @@ fn shorten_statuses(task: &mut Task) {
     for status in &mut task.statuses {
         status.message = Some(SHORTENED.to_owned());
         status.labels = Vec::new();
+        status.images = Vec::new();
         status.details = None;
     }
 }

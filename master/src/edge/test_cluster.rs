@@ -118,7 +118,9 @@ impl TestCluster {
             AgentEvent::Ping { .. } => self.agent_call(to.clone(), AgentCall::Pong),
             AgentEvent::RunTask { framework, task, .. } => {
                 let id = framework.id.expect("it is set");
-                agent.tasks.insert((id, task.task_id.clone()), *task);
+                for container in task.into_containers() {
+                    agent.tasks.insert((id.clone(), container.task_id.clone()), container);
+                }
             }
             AgentEvent::ShutdownFramework { framework_id } => {
                 agent.tasks.retain(|(owner, _), _| *owner != framework_id);

@@ -34,18 +34,10 @@ impl Substitute {
 
     /// Returns the replacement for a message to an agent.
     pub fn of_agent_event(event: &AgentEvent) -> Option<Self> {
-        let (framework, tasks, executor, launch_executor) = match event {
-            AgentEvent::RunTask { framework, task, launch_executor } => {
-                (framework, std::slice::from_ref(&**task), task.executor.as_ref(), launch_executor)
-            }
-            AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor } => {
-                (framework, tasks.as_slice(), Some(&**executor), launch_executor)
-            }
-            _ => return None,
-        };
-        let custom = executor.filter(|_| *launch_executor);
+        let AgentEvent::RunTask { framework, task, launch_executor } = event else { return None };
+        let custom = task.executor().filter(|_| *launch_executor);
         let executor_id = custom.map(|executor| executor.executor_id.clone());
-        let task_ids = tasks.iter().map(|task| task.task_id.clone()).collect();
+        let task_ids = task.containers().iter().map(|one| one.task_id.clone()).collect();
         Some(Self::Drop(framework.id.clone()?, task_ids, executor_id))
     }
 
@@ -98,7 +90,7 @@ mod tests {
         for (launch_executor, calls) in [(false, 1), (true, 2)] {
             let framework = framework.clone();
             let task = task.clone();
-            let event = AgentEvent::RunTask { framework, task: Box::new(task), launch_executor };
+            let event = AgentEvent::RunTask { framework, task: task.into(), launch_executor };
             let inputs = Substitute::of_agent_event(&event).unwrap().inputs("a@10.0.0.2:1".parse().unwrap());
             assert_eq!(inputs.len(), calls);
             let Input::Agent { call: AgentCall::Update(update), .. } = &inputs[0] else {
@@ -118,12 +110,8 @@ mod tests {
             |id: &str| TaskInfo::with_executor(id, "S0".into(), "cpus:1".parse().unwrap(), executor.clone());
         let framework = FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") };
         let tasks = vec![task("t1"), task("t2")];
-        let event = AgentEvent::RunTaskGroup {
-            framework,
-            executor: Box::new(executor.clone()),
-            tasks,
-            launch_executor: true,
-        };
+        let event =
+            AgentEvent::RunTask { framework, task: protocol::TaskSpec::group(tasks), launch_executor: true };
         let inputs = Substitute::of_agent_event(&event).unwrap().inputs("a@10.0.0.2:1".parse().unwrap());
         assert_eq!(inputs.len(), 3, "{inputs:?}");
     }

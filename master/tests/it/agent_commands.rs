@@ -1,6 +1,7 @@
 //! Commands of agents in golden scripts.
 
 use protocol::messages::{AgentCall, OperationOutcome, OperationResult};
+use protocol::task::StatusCause;
 use protocol::{
     AgentInfo, Attributes, CommandInfo, ExecutorInfo, FrameworkInfo, Role, Source, StatusUpdate, Task,
     TaskInfo, TaskStatus,
@@ -114,7 +115,7 @@ impl Script {
             match word.split_once('=') {
                 Some(("forge", "conflict")) => {
                     status.source = Source::Master;
-                    status.labels.push(protocol::planning::LaunchConflict::Agent.to_label());
+                    status.cause = Some(StatusCause::Conflict(protocol::planning::LaunchConflict::Agent));
                 }
                 Some(("latest", name)) => latest_state = commands::state(name)?,
                 Some(("agent", id)) => status.agent_id = Some(self.full(id).into()),

@@ -124,6 +124,7 @@ fn framework_can_use_the_http_api() {
         let AgentEvent::RunTask { framework, task, .. } = agent.next().await else {
             panic!("the next event is a task")
         };
+        let task = task.into_containers().remove(0);
         let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Running, Source::Executor);
         status.uuid = Some(Uuid::from_random(7));
         let framework_id = framework.id.expect("the master sends the framework's id");
@@ -409,6 +410,7 @@ fn operators_can_drain_agents() {
         let AgentEvent::RunTask { framework, task, .. } = agent.next().await else {
             panic!("the next event is a task")
         };
+        let task = task.into_containers().remove(0);
         let id = json!({ "value": task.agent_id.as_str() });
         let negative = json!({ "agent_id": id, "max_grace_period": { "seconds": -1 } });
         let rejected = ask("DRAIN_AGENT", "drain_agent", negative).await;

@@ -189,6 +189,7 @@ impl Script {
         let mut allocated_to = None;
         let mut problem = None;
         let mut labels = Vec::new();
+        let mut supervision = protocol::task::Supervision::default();
         let mut kill_policy = None;
         let mut files: Option<Box<TaskFiles>> = None;
         for word in words {
@@ -205,7 +206,7 @@ impl Script {
                 Some(("label", key)) => labels.push(Label { key: key.to_owned(), value: None }),
                 Some(("share", number)) => {
                     let plan = protocol::gpus::GpuPlan { models: Vec::new(), share: number.parse().ok() };
-                    labels = vec![plan.to_label()];
+                    supervision.gpus = Some(Box::new(plan));
                 }
                 Some(("problem", why)) => problem = Some(why.replace('_', " ")),
                 Some(("create_disk", id)) => operations.push(create_disk(id)),
@@ -228,6 +229,7 @@ impl Script {
                             allocated_to,
                             problem,
                             labels: labels.clone(),
+                            supervision: supervision.clone(),
                             files: files.clone(),
                             kill_policy,
                             ..self.task_info(word)?

@@ -113,7 +113,8 @@ pub(crate) fn agent_event_line(to: &Pid, event: AgentEvent) -> String {
             format!("reregistered {agent_id}{reconcile}")
         }
         AgentEvent::Ping { connected } => format!("ping connected={connected}"),
-        AgentEvent::RunTask { framework, task, launch_executor } => {
+        AgentEvent::RunTask { framework, task, launch_executor } if !task.is_group() => {
+            let task = task.into_containers().remove(0);
             let id = framework.id.map(|id| id.to_string()).unwrap_or_default();
             let mut text = format!("run {id}/{} {}", task.task_id, task.resources);
             if let Some(executor) = task.executor {
@@ -123,10 +124,14 @@ pub(crate) fn agent_event_line(to: &Pid, event: AgentEvent) -> String {
             }
             text
         }
-        AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor } => {
+        AgentEvent::RunTask { framework, task, launch_executor } => {
+            let executor = task.executor().expect("a group must have an executor");
             let id = framework.id.map(|id| id.to_string()).unwrap_or_default();
-            let tasks: Vec<_> =
-                tasks.iter().map(|task| format!(" {} {}", task.task_id, task.resources)).collect();
+            let tasks: Vec<_> = task
+                .containers()
+                .iter()
+                .map(|task| format!(" {} {}", task.task_id, task.resources))
+                .collect();
             let new = if launch_executor { " new" } else { "" };
             format!("run group {id}:{} on{new} {}", tasks.concat(), executor.executor_id)
         }

@@ -98,6 +98,9 @@ pub struct FoundTask {
     pub sandbox: String,
     /// The resources of the task, by name.
     pub resources: Amounts,
+    /// Whether the task serves its host, so that it continues on a drained agent.
+    #[serde(default)]
+    pub resident: bool,
     /// The labels of the task. A label may lack a value.
     pub labels: BTreeMap<String, Option<String>>,
 }

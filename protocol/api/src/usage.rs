@@ -1,6 +1,7 @@
 //! Accounting: the records of ended tasks, and reports about them. Every master serves these paths.
 
-use protocol::{AgentId, JobClass, Label, Role, TaskId, TaskState, TaskStatus, TeamName};
+use protocol::task::TaskUsage;
+use protocol::{AgentId, JobClass, Role, TaskId, TaskState, TaskStatus, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -34,19 +35,11 @@ pub struct MeasuredUse {
 }
 
 impl MeasuredUse {
-    /// The label of a terminal status update that has these values as JSON.
-    pub const LABEL: &str = "meseta.usage";
-
-    /// Returns the label for a status update.
-    pub fn to_label(self) -> Label {
-        let json = serde_json::to_string(&self).expect("numbers must have a form in JSON");
-        Label { key: Self::LABEL.to_owned(), value: Some(json) }
-    }
-
-    /// Returns the values in a status update, if it has valid ones.
+    /// Returns the values in a status update, if it has any.
     pub fn of(status: &TaskStatus) -> Option<Self> {
-        let label = status.labels.iter().rfind(|label| label.key == Self::LABEL)?;
-        serde_json::from_str(label.value.as_deref()?).ok()
+        let TaskUsage { cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes } =
+            *status.usage.as_deref()?;
+        Some(Self { cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes })
     }
 }
 

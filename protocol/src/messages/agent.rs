@@ -9,7 +9,7 @@ use crate::recovery::{Epoch, Ledger, StateStamp};
 use crate::version::NodeVersion;
 use crate::{
     AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy, OperationId,
-    OperationState, ResourceChange, Resources, StatusUpdate, Task, TaskId, TaskInfo, Uuid,
+    OperationState, ResourceChange, Resources, StatusUpdate, Task, TaskId, TaskSpec, Uuid,
 };
 
 /// A call of an agent to the master.
@@ -175,21 +175,10 @@ pub enum AgentEvent {
         /// The framework of the task, with its ID.
         framework: FrameworkInfo,
         /// The task to launch.
-        task: Box<TaskInfo>,
+        task: TaskSpec,
         /// Whether to start the task's executor if it is not running. Otherwise the task is for a running executor,
         /// and is dropped if that has terminated in the meantime: the master has not allocated the resources for a
         /// new one.
-        launch_executor: bool,
-    },
-    /// Launches a task group: tasks that start and are killed together.
-    RunTaskGroup {
-        /// The framework of the tasks, with its ID.
-        framework: FrameworkInfo,
-        /// The executor of the group.
-        executor: Box<ExecutorInfo>,
-        /// The tasks to launch. All of them name the executor of the group.
-        tasks: Vec<TaskInfo>,
-        /// Whether to start the executor if it is not running, as for `RunTask`.
         launch_executor: bool,
     },
     /// Kills a task.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AgentId, AgentInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy,
-    StatusUpdate, TaskId, TaskInfo, TaskStatus, Uuid,
+    StatusUpdate, TaskId, TaskInfo, TaskSpec, TaskStatus, Uuid,
 };
 
 /// A call of an executor to its agent.
@@ -57,9 +57,7 @@ pub enum ExecutorEvent {
         agent: AgentInfo,
     },
     /// Launches a task.
-    Launch(TaskInfo),
-    /// Launches a task group: tasks that start and are killed together.
-    LaunchGroup(Vec<TaskInfo>),
+    Launch(TaskSpec),
     /// Kills a task.
     Kill {
         /// The task to kill.

@@ -158,7 +158,7 @@ mod tests {
         let work = Work { job: job.to_owned(), ..Work::default() };
         let origin = TaskOrigin { work, ports: vec![80, 443], ..TaskOrigin::default() };
         let mut info = TaskInfo::command("t", "a".into(), Resources::new(), CommandInfo::shell("true"));
-        info.labels.push(origin.to_label());
+        info.supervision.origin = Some(Box::new(origin.clone()));
         let task = Task::new("f".into(), &info, TaskState::Finished);
         assert_eq!(TaskOrigin::of(&task), Some(origin));
         task

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use ledger::{Ledger, LedgerChange, LedgerEntry, LedgerPage, MAX_LEDGER_PAGES, WorkResult};
-pub use origin::{ORIGIN_LABEL, TaskOrigin, Work};
+pub use origin::{TaskOrigin, Work};
 
 use crate::gpus::GpuPlan;
 use crate::{AgentId, FrameworkId, Resources, TaskId, UnixTime};

@@ -1,13 +1,11 @@
-//! The label by which a task can be traced to its job without any record of the scheduler.
+//! The facts by which a task can be traced to its job without any record of the scheduler.
 
 use serde::{Deserialize, Serialize};
 
 use super::Epoch;
 use crate::planning::PLANNING_LABEL;
-use crate::{FrameworkInfo, Label, Task, UnixTime};
+use crate::{FrameworkInfo, Task, UnixTime};
 
-/// The label of a task with its [`TaskOrigin`].
-pub const ORIGIN_LABEL: &str = "meseta.origin";
 /// Maximum length of the name of a job together with its tag, in bytes.
 const MAX_NAME_BYTES: usize = 768;
 /// Maximum serial number of a task. It leaves room to continue counting.
@@ -64,39 +62,9 @@ impl FrameworkInfo {
 }
 
 impl TaskOrigin {
-    /// Returns the label. Its value is terse, because masters and agents have several copies of it for each task.
-    pub fn to_label(&self) -> Label {
-        let Self { work, position, serial, ports } = self;
-        let Work { job, tag, version, template, fingerprint, submitted_at, is_service, epoch } = work;
-        let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
-        let value = format!(
-            "{job} {tag} {version} {template} {fingerprint:x} {} {is_service} {} {position} {serial} {}",
-            submitted_at.0,
-            epoch.0,
-            ports.join(",")
-        );
-        Label { key: ORIGIN_LABEL.to_owned(), value: Some(value) }
-    }
-
-    /// Reads the label of a task, unless it is absent or malformed. A later release may append fields.
+    /// Returns the origin in the record of a task, unless it is absent or exceeds a limit.
     pub fn of(task: &Task) -> Option<Self> {
-        let label = task.labels.iter().find(|label| label.key == ORIGIN_LABEL)?;
-        let mut fields = label.value.as_ref()?.split(' ');
-        let origin = Self {
-            work: Work {
-                job: fields.next()?.to_owned(),
-                tag: fields.next()?.to_owned(),
-                version: fields.next()?.parse().ok()?,
-                template: fields.next()?.parse().ok()?,
-                fingerprint: u64::from_str_radix(fields.next()?, 16).ok()?,
-                submitted_at: UnixTime(fields.next()?.parse().ok()?),
-                is_service: fields.next()?.parse().ok()?,
-                epoch: Epoch(fields.next()?.parse().ok()?),
-            },
-            position: fields.next()?.parse().ok()?,
-            serial: fields.next()?.parse().ok()?,
-            ports: fields.next()?.split_terminator(',').map(str::parse).collect::<Result<_, _>>().ok()?,
-        };
-        (origin.work.is_valid() && origin.serial <= MAX_SERIAL).then_some(origin)
+        let origin = task.supervision.origin.as_deref()?;
+        (origin.work.is_valid() && origin.serial <= MAX_SERIAL).then(|| origin.clone())
     }
 }

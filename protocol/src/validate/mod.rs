@@ -19,10 +19,11 @@ pub use pod::{api_container, api_container_id, group, group_member};
 pub use size::{framework_size, resources_size, task_record_size};
 
 use crate::AgentInfo;
-use crate::gpus::{GpuPlan, WHOLE_GPU, is_part};
+use crate::gpus::{MAX_MODELS, WHOLE_GPU, is_part};
 pub use crate::invalid::Invalid;
 use crate::limits::{MAX_DURATION_NANOS, MAX_ID_BYTES, MAX_NAMES_IN_ERROR, MAX_ROLES};
 use crate::resources::Resource;
+use crate::task::{ContainerNeeds, Execution};
 use crate::wire::{HasSecrets, convert, v1};
 use crate::{
     AgentId, Capability, Carried, Command, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId,
@@ -180,7 +181,7 @@ pub fn resources(resources: &Resources) -> Result<(), Invalid> {
 
 /// Validates the resources of a task, which can have a part of a GPU if its plan names a shared device.
 fn task_resources(task: &TaskInfo) -> Result<(), Invalid> {
-    let has_share = || GpuPlan::from_labels(&task.labels).is_some_and(|plan| plan.share.is_some());
+    let has_share = || task.supervision.gpus.as_ref().is_some_and(|plan| plan.share.is_some());
     if is_part(task.resources.gpus()) && has_share() {
         each_resource(&task.resources)
     } else {
@@ -456,17 +457,38 @@ fn validate_task(
         return invalid("The task uses no resources: set some, such as cpus:0.1;mem:32".into());
     }
     task_resources(task).map_err(|error| error.within("The task's resources are invalid"))?;
-    if let Some(details) = &task.details {
-        no_clear_secrets(details)?;
-        let fields = task.details();
-        checks(&fields)?;
-        if default_executor.is_none() {
-            unsupported::task(&fields, &task.resources, task_executor.is_none())?;
-        }
+    task.details.iter().try_for_each(no_clear_secrets)?;
+    let fields = task.details();
+    if !fields.limits.is_empty() {
+        return invalid("'details' contains limits: use the task's field 'limits'".into());
+    }
+    checks(&fields)?;
+    if default_executor.is_none() {
+        unsupported::task(task, fields.container.as_ref(), task_executor.is_none())?;
     }
     duration("kill grace period of the task", task.kill_policy.and_then(|policy| policy.grace_period))?;
-    crate::time_limit::WarningSignal::from_labels(&task.labels)?;
+    instructions(task)?;
     duration("max completion time of the task", task.max_completion_time)
+}
+
+/// Validates the fields of a task that Mesos does not have.
+fn instructions(task: &TaskInfo) -> Result<(), Invalid> {
+    if task.supervision.gpus.as_ref().is_some_and(|plan| !plan.is_valid()) {
+        return invalid(format!("The task names more than {MAX_MODELS} models of GPUs"));
+    }
+    let notice = task.execution.warning.map(|warning| warning.notice);
+    if notice == Some(Duration::ZERO) {
+        return invalid("The warning signal of the task must precede its time limit".into());
+    }
+    duration("notice of the warning signal", notice)?;
+    duration("interval of the readiness check", task.execution.readiness.unready_interval)?;
+    let is_custom = task.executor.as_ref().is_some_and(|executor| !executor.is_default());
+    if is_custom && (*task.needs != ContainerNeeds::default() || task.execution != Execution::default()) {
+        return invalid(
+            "A task with a custom executor cannot have 'needs' or 'execution': remove them".into(),
+        );
+    }
+    task.needs.options.validate()
 }
 
 /// Checks that the fields to be passed on contain no values of secrets, because records and pages have these fields.

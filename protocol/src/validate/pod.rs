@@ -3,10 +3,11 @@
 use super::container::container;
 use super::{Invalid, excerpt, id, invalid, size, validate_task};
 use crate::limits::{MAX_CONTAINER_LEVELS, MAX_CONTAINER_NAME_BYTES, MAX_TASKS_IN_GROUP};
-use crate::pod::{MemberKind, MemberPolicy, READINESS_LABEL, Readiness};
+use crate::pod::{MemberKind, Readiness};
+use crate::wire::convert::READINESS_LABEL;
 use crate::wire::v1::volume::source::sandbox_path;
 use crate::wire::v1::{self, container_info};
-use crate::{ExecutorInfo, ResourceLimits, TaskInfo};
+use crate::{ExecutorInfo, TaskInfo};
 
 /// The error for limits of a task without cgroups of its own. Source: Mesos.
 const LIMITS_NEED_CGROUPS: &str = "Resource limits may only be set for tasks within a task group when the 'share_cgroups' field is set to 'false'.";
@@ -19,7 +20,7 @@ pub fn group_member(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), Inva
     if executor.is_default() {
         return validate_task(task, Some(executor), |_| Ok(()));
     }
-    if task.details.as_ref().is_some_and(|details| !details.read().limits.is_empty()) {
+    if !task.limits.is_empty() {
         return invalid(LIMITS_NEED_CGROUPS.into());
     }
     validate_task(task, task.command.is_none().then_some(executor), |_| Ok(()))
@@ -35,9 +36,7 @@ pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid>
     if tasks.len() > MAX_TASKS_IN_GROUP {
         return invalid(format!("The group has {} tasks: at most {MAX_TASKS_IN_GROUP}", tasks.len()));
     }
-    let is_main = |task: &TaskInfo| {
-        MemberPolicy::from_labels(&task.labels).unwrap_or_default().kind == MemberKind::Main
-    };
+    let is_main = |task: &TaskInfo| task.supervision.member.kind == MemberKind::Main;
     if executor.is_default() && !tasks.is_empty() && !tasks.iter().any(is_main) {
         return invalid("The group has only init tasks and sidecars: add a main task".into());
     }
@@ -62,7 +61,7 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
         return invalid("'TaskInfo.command' must be set for a task of the 'DEFAULT' executor".into());
     }
     let fields = task.details();
-    let policy = MemberPolicy::from_labels(&task.labels)?;
+    let policy = task.supervision.member;
     let can_be_ready = match policy.readiness {
         None => true,
         Some(_) if policy.kind == MemberKind::Init => false,
@@ -74,9 +73,9 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
             "'{READINESS_LABEL}' must name a check of the task, which must not be an init task"
         ));
     }
-    ResourceLimits::from_wire(&fields.limits, &task.resources)?;
+    task.limits.check(&task.resources)?;
     let linux = fields.container.as_ref().and_then(|info| info.linux_info.as_ref());
-    if !fields.limits.is_empty() && linux.is_none_or(v1::LinuxInfo::share_cgroups) {
+    if !task.limits.is_empty() && linux.is_none_or(v1::LinuxInfo::share_cgroups) {
         return invalid(LIMITS_NEED_CGROUPS.into());
     }
     fields.container.as_ref().map_or(Ok(()), |info| nested_container("task", info))

@@ -26,6 +26,11 @@ fn labels(labels: &[Label]) -> usize {
     list(labels, |label| label.key.len() + text(label.value.as_ref()))
 }
 
+/// Returns the encoded size of instructions, unless they are the defaults.
+fn instructions<T: Default + PartialEq + serde::Serialize>(value: &T) -> usize {
+    if *value == T::default() { 0 } else { libactor_codec::message_size(value) }
+}
+
 fn command(command: &CommandInfo) -> usize {
     let executed = match &command.command {
         Command::Shell(shell) => shell.len(),
@@ -75,9 +80,12 @@ fn task_size(task: &TaskInfo) -> usize {
         + task.command.as_ref().map_or(0, command)
         + task.data.len()
         + labels(&task.labels)
+        + instructions(&task.supervision)
         + task.details.as_ref().map_or(0, Carried::len)
         + task.details_secrets.len()
         + task.files.as_deref().map_or(0, crate::task_files::TaskFiles::size)
+        + instructions(&*task.needs)
+        + instructions(&task.execution)
 }
 
 /// Estimates the size of a task's record with its statuses, in bytes.
@@ -86,11 +94,13 @@ pub fn task_record_size(task: &Task) -> usize {
         text(status.message.as_ref())
             + status.data.len()
             + labels(&status.labels)
+            + list(&status.images, |image| image.name.len() + image.digest.len())
             + status.details.as_ref().map_or(0, Carried::len)
     };
     size_of::<Task>()
         + task.name.len()
         + labels(&task.labels)
+        + instructions(&task.supervision)
         + list(&task.statuses, status)
         + task.details.as_ref().map_or(0, Carried::len)
 }

@@ -242,8 +242,10 @@ fn unsupported_fields_are_rejected() {
     for task_info in tasks_with(&check) {
         assert_rejected(task(&task_info), "Task uses invalid check: CheckInfo must specify 'type'");
     }
-    let limits = [("cpus".to_owned(), v1::value::Scalar { value: 1.0 })].into();
-    let [command, custom] = tasks_with(&v1::TaskInfo { limits, ..Default::default() });
+    let limits =
+        crate::ResourceLimits::parse(&[("cpus".to_owned(), v1::value::Scalar { value: 1.0 })].into())
+            .unwrap();
+    let [command, custom] = tasks_with(&v1::TaskInfo::default()).map(|task| TaskInfo { limits, ..task });
     assert_eq!(task(&command), Ok(()));
     assert_rejected(task(&custom), "'limits' of a task with a custom executor are not supported yet");
     let executor = custom.executor.as_ref().unwrap();
@@ -255,9 +257,28 @@ fn unsupported_fields_are_rejected() {
 
 #[test]
 fn limits_below_the_resources_are_rejected() {
-    let limits = [("cpus".to_owned(), v1::value::Scalar { value: 0.01 })].into();
-    let [command, _] = tasks_with(&v1::TaskInfo { limits, ..Default::default() });
+    let limits =
+        crate::ResourceLimits::parse(&[("cpus".to_owned(), v1::value::Scalar { value: 0.01 })].into())
+            .unwrap();
+    let [command, _] = tasks_with(&v1::TaskInfo::default()).map(|task| TaskInfo { limits, ..task });
     assert_rejected(task(&command), "The cpu limit must be greater than or equal to the cpu request");
+}
+
+#[test]
+fn instructions_are_validated_and_count_toward_the_size() {
+    let mut invalid = valid_task();
+    invalid.needs.options.dns.push("name".to_owned());
+    assert_rejected(task(&invalid), "is not an IP address");
+    let mut large = valid_task();
+    large.execution.setup.get_or_insert_default().stdin = Some("x".repeat(crate::limits::MAX_TASK_BYTES));
+    assert_rejected(task(&large), "The description of the task has");
+}
+
+#[test]
+fn instructions_for_a_custom_executor_are_refused() {
+    let [_, mut custom] = tasks_with(&v1::TaskInfo::default());
+    custom.needs.options.pids_limit = Some(10);
+    assert_rejected(task(&custom), "A task with a custom executor cannot have");
 }
 
 #[test]

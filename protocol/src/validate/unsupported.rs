@@ -3,17 +3,17 @@
 
 use super::pod::outermost_container;
 use super::{Invalid, invalid};
+use crate::TaskInfo;
 use crate::wire::v1;
-use crate::{ResourceLimits, Resources};
 
-/// Checks the fields of a task with these resources. The container of a task with a custom executor is for that
+/// Checks the fields of a task. The container of a task with a custom executor is for that
 /// executor, and always accepted.
 pub(super) fn task(
-    task: &v1::TaskInfo,
-    resources: &Resources,
+    task: &TaskInfo,
+    container: Option<&v1::ContainerInfo>,
     command_executor: bool,
 ) -> Result<(), Invalid> {
-    ResourceLimits::from_wire(&task.limits, resources)?;
+    task.limits.check(&task.resources)?;
     if !command_executor {
         return if task.limits.is_empty() {
             Ok(())
@@ -23,7 +23,7 @@ pub(super) fn task(
             )
         };
     }
-    task.container.as_ref().map_or(Ok(()), |info| outermost_container("task", info))
+    container.map_or(Ok(()), |info| outermost_container("task", info))
 }
 
 /// Checks the fields of an executor.

@@ -331,8 +331,9 @@ impl Serialize for V0Status<'_> {
         if let Some(timestamp) = status.timestamp {
             map.serialize_entry("timestamp", &timestamp.as_secs_f64())?;
         }
-        if !status.labels.is_empty() {
-            map.serialize_entry("labels", &V0Labels(&status.labels))?;
+        let labels = super::convert::status_labels(status);
+        if !labels.is_empty() {
+            map.serialize_entry("labels", &V0Labels(&labels))?;
         }
         if let Some(container) = status.details.as_ref().and_then(|details| details.read().container_status) {
             let container = v1::ContainerStatus { executor_pid: None, ..container };

@@ -1527,6 +1527,9 @@ class FoundTask(Model):
     reason: str | None = None
     """The reason code from the latest status update, such as `REASON_CONTAINER_LIMITATION_MEMORY`."""
 
+    resident: bool | None = None
+    """Whether the task serves its host, so that it continues on a drained agent."""
+
     resources: Amounts
     """The resources of the task, by name."""
 

@@ -2,11 +2,9 @@
 
 use super::container_rights::{ContainerRight, of_options, requests};
 use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
-use protocol::container_options::ContainerOptions;
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
 use protocol::validate::Invalid;
-use protocol::volumes::disk_label;
 use protocol::wire::v1::ContainerInfo;
 use protocol::{ExecutorInfo, FrameworkInfo, Owner, TaskInfo, TeamName};
 
@@ -42,18 +40,17 @@ pub fn authorize_task(
             ));
         }
     }
-    let has_disk = disk_label(&task.labels).is_some();
+    let has_disk = task.needs.disk.is_some();
     if has_disk && !subject.is_admin() {
-        return Err(Invalid(
-            "Only the scheduler of an administrator may use the label meseta.disk".to_owned(),
-        ));
+        return Err(Invalid("Only the scheduler of an administrator may attach a network disk".to_owned()));
     }
     let subject = acting_subject(policy, subject, framework, &owner)?;
     let executor_user = executor.map(|executor| user_of(executor.command.user.as_deref(), &framework.user));
     // A task of a pod inherits the user of its executor.
     let inherited = executor_user.unwrap_or(&framework.user);
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), inherited));
-    let options = ContainerOptions::from_labels(&task.labels)?;
+    let options = &task.needs.options;
+    options.validate()?;
     for user in [executor_user, own_user, options.privileged.then_some(AGENT_USER)].into_iter().flatten() {
         let decision = decide(policy, &subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
         if !decision.allowed {
@@ -63,11 +60,8 @@ pub fn authorize_task(
     if subject.is_admin() {
         return Ok(AuthorizedOwner { team: owner.team, subject });
     }
-    let mut labels = task.labels.iter().chain(executor.into_iter().flat_map(|executor| &executor.labels));
-    if labels.any(|label| label.key == protocol::job_access::ANY_PORT_LABEL) {
-        return Err(Invalid(
-            "Only an administrator may run the ingress, or use its label meseta.any_port".to_owned(),
-        ));
+    if task.needs.uses_any_port {
+        return Err(Invalid("Only an administrator may run the ingress, or listen on any port".to_owned()));
     }
     let mut of_task = task.details.as_ref().and_then(|details| details.read().container);
     if let Some(container) = of_task.as_mut().filter(|_| has_disk) {
@@ -78,7 +72,7 @@ pub fn authorize_task(
     }
     let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
     let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
-    authorize_rights(policy, &subject, &owner.team, user, of_options(&options))?;
+    authorize_rights(policy, &subject, &owner.team, user, of_options(options))?;
     for container in [of_task, of_executor].iter().flatten() {
         authorize_container(policy, &subject, &owner.team, user, container)?;
     }
@@ -149,7 +143,7 @@ fn authorize_rights(
 #[cfg(test)]
 mod tests {
     use protocol::wire::v1;
-    use protocol::{CommandInfo, Label, Resources};
+    use protocol::{CommandInfo, Resources};
 
     use super::*;
 
@@ -159,16 +153,16 @@ mod tests {
         let bob = Subject { level: Some(Level::Framework), principal: principal.clone() };
         let framework = FrameworkInfo { principal, user: "bob".to_owned(), ..FrameworkInfo::new("") };
         let mut task = TaskInfo::command("t", "a".into(), Resources::default(), CommandInfo::shell("true"));
-        task.labels.push(Label { key: protocol::job_access::ANY_PORT_LABEL.to_owned(), value: None });
+        task.needs.uses_any_port = true;
         let authorize =
             |subject: &Subject| authorize_task(&AccessPolicy::default(), subject, &framework, None, &task);
         let denial = authorize(&bob).unwrap_err();
-        assert!(denial.0.contains("meseta.any_port"), "{denial}");
+        assert!(denial.0.contains("listen on any port"), "{denial}");
         authorize(&Subject { level: Some(Level::Admin), principal: None }).unwrap();
     }
 
     #[test]
-    fn member_cannot_name_a_disk_with_the_label_of_the_scheduler() {
+    fn member_cannot_claim_that_the_scheduler_has_attached_a_disk() {
         let principal = Some("bob".to_owned());
         let bob = Subject { level: Some(Level::Framework), principal: principal.clone() };
         let framework = FrameworkInfo { principal, user: "bob".to_owned(), ..FrameworkInfo::new("") };
@@ -177,9 +171,8 @@ mod tests {
         let volumes = vec![v1::Volume { source: Some(source), ..Default::default() }];
         let container = Some(ContainerInfo { volumes, ..Default::default() });
         task.set_details(v1::TaskInfo { container, ..Default::default() });
-        task.labels
-            .push(Label { key: protocol::volumes::DISK_LABEL.to_owned(), value: Some("{}".to_owned()) });
+        task.needs.disk = Some(Default::default());
         let denial = authorize_task(&AccessPolicy::default(), &bob, &framework, None, &task).unwrap_err();
-        assert!(denial.0.contains("the label meseta.disk"), "{denial}");
+        assert!(denial.0.contains("attach a network disk"), "{denial}");
     }
 }

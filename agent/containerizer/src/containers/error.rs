@@ -8,9 +8,11 @@ use super::sandbox::SandboxError;
 use crate::fetcher::message::FetchError;
 use crate::host::context::StepError;
 use crate::host::process_tree::LauncherError;
+use crate::host::retry;
 use crate::isolation::error::IsolationError;
 use crate::isolation::isolators::IsolationFlagError;
 use crate::launch::zygote::ZygoteError;
+use crate::plan::PreparationError;
 use crate::provisioner::error::ProvisionError;
 
 /// Reason why a container does not start.
@@ -58,6 +60,18 @@ pub(super) enum StartError {
     Launcher(String),
     #[error("killed while it was being launched")]
     Killed,
+}
+
+impl From<StartError> for PreparationError {
+    fn from(error: StartError) -> Self {
+        let is_temporary = match &error {
+            StartError::Fetch(error) => error.is_temporary(),
+            StartError::Provision(ProvisionError::Pull { cause, .. }) => cause.is_temporary(),
+            StartError::Provision(ProvisionError::Step(error)) => retry::is_temporary(error),
+            _ => false,
+        };
+        Self { message: error.to_string(), is_temporary }
+    }
 }
 
 /// Reason why the agent cannot start its containerizer.

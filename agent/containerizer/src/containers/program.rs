@@ -19,7 +19,7 @@ use std::sync::Mutex;
 use libactor::sync::lock;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, access, linkat};
-use protocol::job_access::{PROGRAM_LABEL, PROGRAM_VARIABLE, SLURM_COMMANDS};
+use protocol::job_access::{PROGRAM_VARIABLE, SLURM_COMMANDS};
 
 use super::error::StartError;
 use super::shared::Inner;
@@ -51,7 +51,7 @@ pub(super) fn expose(
     container: &NewContainer<'_>,
     launch: &mut LaunchSpec,
 ) -> Result<(), StartError> {
-    if !container.spec.executor.labels.iter().any(|label| label.key == PROGRAM_LABEL) {
+    if !container.spec.needs.has_program {
         return Ok(());
     }
     let directory = install(&inner.config.work_dir.join("programs"), || versions_in_use(inner))

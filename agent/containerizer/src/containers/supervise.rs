@@ -17,7 +17,7 @@ use crate::event::ContainerEvent;
 use crate::host::crash_points;
 use crate::host::process_tree::identity;
 use crate::isolation::error::IsolationError;
-use crate::plan::{ContainerSpec, Limitation};
+use crate::plan::{ContainerSpec, Limitation, PreparationError};
 
 /// Launches a container and supervises it. Only the agent machine gets events, about its executors; clients wait for
 /// their containers through the family.
@@ -32,9 +32,10 @@ pub(super) async fn launch(inner: Arc<Inner>, spec: ContainerSpec, control: Arc<
         Ok(started) => started,
         Err(error) => {
             inner.actor.tell(ContainerMessage::Removed(container_id.clone()));
-            lifecycle::not_started(&inner, &container_id, error.to_string());
+            let error = PreparationError::from(error);
+            lifecycle::not_started(&inner, &container_id, error.clone());
             if kind == ContainerKind::Executor {
-                inner.report(ContainerEvent::Launched { container_id, result: Err(error.to_string()) }).await;
+                inner.report(ContainerEvent::Launched { container_id, result: Err(error) }).await;
             } else {
                 tracing::info!(%container_id, %error, "container launch failed");
             }

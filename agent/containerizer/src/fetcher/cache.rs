@@ -105,11 +105,11 @@ impl Cache {
                 }
             }
             DownloadOutcome::NoRoom => {}
-            DownloadOutcome::Failed(message) => failure = Some(message),
+            DownloadOutcome::Failed(error) => failure = Some(error),
         }
         for responder in self.downloads.remove(key).unwrap_or_default() {
             let answer = match &failure {
-                Some(message) => CacheAnswer::Failed(message.clone()),
+                Some(error) => CacheAnswer::Failed(error.clone()),
                 None => self.acquire(key).map_or(CacheAnswer::NoRoom, CacheAnswer::Cached),
             };
             respond(responder, answer);

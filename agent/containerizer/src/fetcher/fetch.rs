@@ -39,7 +39,8 @@ impl Fetch {
             let item = FetchItem::parse(uri, &self.settings, &self.request.variables);
             let item = item.map_err(|error| FetchError::new(uri, error))?;
             let bytes = self.fetch_with_room(&item, remaining).await;
-            remaining = remaining.saturating_sub(bytes.map_err(|error| FetchError::new(uri, error))?);
+            let bytes = bytes.map_err(|error| FetchError::of_download(uri, error.into()))?;
+            remaining = remaining.saturating_sub(bytes);
         }
         Ok(())
     }
@@ -101,7 +102,7 @@ impl Fetch {
                     self.download(&key, download).await?;
                 }
                 CacheAnswer::NoRoom => return Ok(None),
-                CacheAnswer::Failed(message) => return Err(JobError::Failed(message)),
+                CacheAnswer::Failed(error) => return Err(JobError::Failed(error)),
             }
         }
     }
@@ -118,7 +119,7 @@ impl Fetch {
         let outcome = match self.write_file(key, &file.path, max_bytes).await {
             Ok(bytes) => DownloadOutcome::Complete { number, file, bytes },
             Err(JobError::CacheFull) => DownloadOutcome::NoRoom,
-            Err(error) => DownloadOutcome::Failed(error.to_string()),
+            Err(error) => DownloadOutcome::Failed(error.into()),
         };
         abandon.cancel();
         let report = |responder| FetcherMessage::Downloaded { key: key.clone(), outcome, responder };

@@ -22,6 +22,7 @@ use super::uri::{Handling, Source};
 use crate::host::actor::ActorStopped;
 use crate::host::process_tree::session;
 use crate::host::{os, syscalls};
+use crate::plan::PreparationError;
 
 /// Environment variable with the job, as JSON.
 pub(super) const JOB_VARIABLE: &str = "MESETA_FETCH";
@@ -29,6 +30,8 @@ pub(super) const JOB_VARIABLE: &str = "MESETA_FETCH";
 pub(super) const CACHE_FULL: u8 = 3;
 /// Exit status for a disk without enough free space or inodes.
 pub(super) const DISK_FULL: u8 = 4;
+/// Exit status for a download that may succeed later.
+pub(super) const TEMPORARY_FAILURE: u8 = 5;
 /// Maximum length of an error message, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 8 << 10;
 
@@ -96,11 +99,20 @@ pub(super) enum JobError {
     #[error("{0}")]
     DiskFull(String),
     #[error("{0}")]
-    Failed(String),
+    Failed(PreparationError),
     #[error(transparent)]
     Upload(#[from] protocol::upload::UploadError),
     #[error(transparent)]
     Stopped(#[from] ActorStopped),
+}
+
+impl From<JobError> for PreparationError {
+    fn from(error: JobError) -> Self {
+        match error {
+            JobError::Failed(error) => error,
+            other => Self { message: other.to_string(), is_temporary: false },
+        }
+    }
 }
 
 impl Job {
@@ -169,11 +181,13 @@ impl Job {
             Some(0) => Ok(bytes.map_err(JobError::Output)?.trim().parse().unwrap_or(0)),
             Some(code) if code == i32::from(CACHE_FULL) => Err(JobError::CacheFull),
             Some(code) if code == i32::from(DISK_FULL) => Err(JobError::DiskFull(message.trim().to_owned())),
-            _ if !message.trim().is_empty() && status.code().is_some() => {
-                Err(JobError::Failed(message.trim().to_owned()))
-            }
+            Some(code) if !message.trim().is_empty() => Err(JobError::Failed(PreparationError {
+                message: message.trim().to_owned(),
+                is_temporary: code == i32::from(TEMPORARY_FAILURE),
+            })),
             _ => {
-                Err(JobError::Failed(format!("the fetcher process exited with {status}: {}", message.trim())))
+                let message = format!("the fetcher process exited with {status}: {}", message.trim());
+                Err(JobError::Failed(PreparationError { message, is_temporary: false }))
             }
         }
     }

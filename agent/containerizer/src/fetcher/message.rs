@@ -10,6 +10,7 @@ use protocol::{FrameworkId, TeamName, Uri};
 use super::uri::{Source, redact};
 use super::variables::TaskVariables;
 use crate::host::actor::{DropNotice, Responder};
+use crate::plan::PreparationError;
 
 /// Reason why a URI cannot be fetched. Reported to the framework.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,12 +18,21 @@ use crate::host::actor::{DropNotice, Responder};
 pub struct FetchError {
     /// The framework's URI, without its password.
     uri: String,
-    reason: String,
+    reason: PreparationError,
 }
 
 impl FetchError {
     pub(crate) fn new(uri: &Uri, reason: impl fmt::Display) -> Self {
-        Self { uri: redact(&uri.value), reason: reason.to_string() }
+        Self::of_download(uri, PreparationError { message: reason.to_string(), is_temporary: false })
+    }
+
+    pub(super) fn of_download(uri: &Uri, reason: PreparationError) -> Self {
+        Self { uri: redact(&uri.value), reason }
+    }
+
+    /// Reports whether a server was in trouble, so that a later attempt may succeed.
+    pub fn is_temporary(&self) -> bool {
+        self.reason.is_temporary
     }
 }
 
@@ -92,8 +102,8 @@ pub(crate) enum CacheAnswer {
     /// The receiver must download the file.
     Download(Download),
     NoRoom,
-    /// The download of another task has failed with this message.
-    Failed(String),
+    /// The download of another task has failed with this error.
+    Failed(PreparationError),
 }
 
 /// A file in the cache, which is not evicted while this value exists.
@@ -114,7 +124,7 @@ pub(crate) struct Download {
 pub(crate) enum DownloadOutcome {
     Complete { number: u64, file: UnlistedFile, bytes: u64 },
     NoRoom,
-    Failed(String),
+    Failed(PreparationError),
 }
 
 /// A file in the directory of the cache that the index does not list. Dropping it deletes the file.

@@ -3,11 +3,13 @@
 //! The pauses double, unless the server names one in `Retry-After`. The attempts are limited for each [`Trouble`], and so is
 //! the sum of the pauses. Both counts start again when a download has advanced.
 
+use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::Clock;
-use protocol::faults::TEMPORARY_ERROR;
+
+use super::context::StepError;
 
 /// Default for the sum of the pauses between attempts that make no progress. Not in Mesos.
 pub(crate) const RETRY_TIME: Duration = Duration::from_secs(120);
@@ -39,6 +41,22 @@ pub(crate) enum Trouble {
 struct PassingError {
     trouble: Trouble,
     message: String,
+}
+
+/// The last error of a download whose trouble has outlasted all attempts.
+#[derive(Debug, thiserror::Error)]
+#[error("temporary error: {0}")]
+struct TemporaryError(String);
+
+/// Reports whether [`Retries`] has given up on a download that may succeed later.
+pub(crate) fn is_temporary(error: &(dyn Error + 'static)) -> bool {
+    if let Some(inner) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        return is_temporary(inner);
+    }
+    match error.downcast_ref::<StepError>() {
+        Some(step) => is_temporary(&*step.cause),
+        None => error.is::<TemporaryError>(),
+    }
 }
 
 impl Trouble {
@@ -151,17 +169,17 @@ impl Retries {
         if let Trouble::Busy(Some(requested)) = trouble {
             if requested > remaining {
                 let seconds = requested.as_secs();
-                return Err(io::Error::other(format!(
-                    "{TEMPORARY_ERROR}: {error}; the server asks to try again in {seconds} s"
-                )));
+                return Err(io::Error::other(TemporaryError(format!(
+                    "{error}; the server asks to try again in {seconds} s"
+                ))));
             }
             pause = pause.max(requested);
         }
         if self.failures >= trouble.max_attempts() || pause > remaining {
-            return Err(io::Error::other(format!(
-                "{TEMPORARY_ERROR}: {error}, after {} attempts",
+            return Err(io::Error::other(TemporaryError(format!(
+                "{error}, after {} attempts",
                 self.failures
-            )));
+            ))));
         }
         self.paused += pause;
         Ok(pause)
@@ -185,6 +203,7 @@ fn kind_of(error: &io::Error) -> ErrorKind {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::context::During;
 
     /// Returns all pauses in milliseconds, and the last error.
     fn pauses(retries: &mut Retries, trouble: Trouble) -> (Vec<u128>, io::Error) {
@@ -212,6 +231,14 @@ mod tests {
             assert_eq!(Trouble::of_error(&error), None, "no caller starts the attempts again");
         }
         assert!(Retries::new(RETRY_TIME).next_pause(ErrorKind::NotFound.into()).is_err());
+    }
+
+    #[test]
+    fn type_of_an_error_makes_it_temporary_and_its_text_does_not() {
+        let (_, error) = pauses(&mut Retries::new(RETRY_TIME), Trouble::Silent);
+        assert!(!is_temporary(&io::Error::other(error.to_string())));
+        let wrapped = Err::<(), _>(error).during("cannot pull").unwrap_err();
+        assert!(is_temporary(&io::Error::from(wrapped)));
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::volumes::BorrowedVolume;
 use protocol::wire::v1::{ContainerInfo, ContainerStatus};
 use protocol::{ContainerId, Resources};
 use serde::Serialize;
@@ -70,9 +69,8 @@ impl NewContainer<'_> {
         directory: &VolumeDirectory,
         user: Option<&Account>,
     ) -> Result<(), VolumeError> {
-        // The agent has validated the label. A borrowed volume keeps its owners, because its own task may be running.
-        let borrowed = BorrowedVolume::from_labels(&self.spec.executor.labels).unwrap_or_default();
-        if borrowed.iter().any(|one| one.id == volume.id) {
+        // A borrowed volume keeps its owners, because its own task may be running.
+        if self.spec.needs.borrowed_volumes.iter().any(|one| one.id == volume.id) {
             let mut named = self
                 .spec
                 .resources

@@ -39,6 +39,8 @@ pub(super) fn spec(container: &str, resources: &str) -> ContainerSpec {
         team: Default::default(),
         executor: ExecutorInfo::new("e", CommandInfo::shell("")),
         command_executor: true,
+        needs: Box::default(),
+        gpus: None,
         sandbox: "sandbox".into(),
         user: None,
         environment: Vec::new(),

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use protocol::container_options::ContainerOptions;
+use protocol::gpus::GpuPlan;
+use protocol::task::{ContainerNeeds, TaskUsage};
 use protocol::wire::v1::{ContainerInfo, NetworkInfo};
 use protocol::{
     Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
@@ -34,15 +36,19 @@ pub struct ContainerSpec {
     /// Container settings from the framework: those of the command task, or of the custom executor. Volumes, rlimits,
     /// capabilities and namespaces are taken from here. Volumes have their secrets.
     pub container: Option<Carried<ContainerInfo>>,
+    /// The needs of the executor's first task, which the master has authorized.
+    pub needs: Box<ContainerNeeds>,
+    /// The scheduler's choice among the GPUs.
+    pub gpus: Option<Box<GpuPlan>>,
 }
 
 impl ContainerSpec {
-    /// Returns the options of a command task, which the agent has validated. Nothing has authorized those of others.
+    /// Returns the options of a command task, which the agent has validated. Other containers have none.
     pub(crate) fn options(&self) -> ContainerOptions {
         if !self.command_executor || self.container_id.parent().is_some() {
             return ContainerOptions::default();
         }
-        ContainerOptions::from_labels(&self.executor.labels).unwrap_or_default()
+        self.needs.options.clone()
     }
 }
 
@@ -70,6 +76,22 @@ pub enum ContainerReport {
     Image(protocol::container::ResolvedImage),
 }
 
+/// The reason why a container, or a file that it needs, could not be prepared.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct PreparationError {
+    /// The explanation for the user.
+    pub message: String,
+    /// Whether a server was in trouble, so that a later attempt may succeed.
+    pub is_temporary: bool,
+}
+
+impl From<&str> for PreparationError {
+    fn from(message: &str) -> Self {
+        Self { message: message.to_owned(), is_temporary: false }
+    }
+}
+
 /// How a container terminated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerEnd {
@@ -81,7 +103,7 @@ pub struct ContainerEnd {
     /// The limit that the container exceeded, if it was killed for that.
     pub limitation: Option<Limitation>,
     /// The consumption of the container, for the updates of its remaining tasks. The agent's shell sets it.
-    pub usage: Option<protocol::Label>,
+    pub usage: Option<TaskUsage>,
 }
 
 impl ContainerEnd {

@@ -12,7 +12,7 @@ mod launch;
 pub mod layout;
 mod usage;
 
-pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
+pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation, PreparationError};
 pub(crate) use launch::{
     CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, SourceInMemory, hierarchy, outlives_agent,
 };

@@ -2,6 +2,7 @@
 
 use super::docker::error::DockerError;
 use super::id_ranges::IdRangeError;
+use super::image::error::PullError;
 use super::image::login::LoginsError;
 use super::image::users::ImageUserError;
 use super::network::error::NetworkError;
@@ -58,6 +59,8 @@ pub(crate) enum ProvisionError {
         "the container cannot have the capability {name}: --bounding_capabilities of this agent lacks it"
     )]
     UnboundedCapability { name: &'static str },
+    #[error("cannot pull the image '{name}': {cause}")]
+    Pull { name: String, cause: PullError },
     /// Neither the command nor the image names a program.
     #[error("{0}")]
     NoProgram(String),

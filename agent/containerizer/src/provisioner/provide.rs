@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use protocol::ContainerId;
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
-use protocol::volumes::disk_label;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
 use tokio::sync::watch;
@@ -22,7 +21,7 @@ use super::image::store::catalog::ImageLease;
 use super::image::store::directory::EMPTY_LAYER;
 use super::image::upload::UploadedImage;
 use super::image::users;
-use super::network::container::ContainerNetwork;
+use super::network::container::{ContainerNetwork, NetworkIdentity};
 use super::network::request::is_requested;
 use super::options::edit_name_files;
 use super::state::{DISK_FILE, DOCKER_FILE, HOST_ID_FILE, Holdings, Provisioner};
@@ -114,7 +113,7 @@ impl Provisioner {
                     follow,
                 )
                 .await;
-            let lease = lease.during(format_args!("cannot pull the image '{name}'"))?;
+            let lease = lease.map_err(|cause| ProvisionError::Pull { name: name.to_owned(), cause })?;
             resolve(name, lease.image.digest.clone());
             // A copy takes too long for the threads that fork containers.
             provision.is_local &= lease.image.backend() == ImageBackend::Overlay;
@@ -247,7 +246,7 @@ impl Provisioner {
                 .options
                 .extend(source.tmpfs.and_then(|tmpfs| tmpfs.size_mb).map(|size| format!(",size={size}m")));
         } else {
-            let disk = disk_label(&spec.executor.labels).filter(|_| source.csi_volume.is_some());
+            let disk = spec.needs.disk.as_ref().filter(|_| source.csi_volume.is_some());
             if disk.is_some() {
                 files::write_json(&self.directory(&spec.container_id).join(DISK_FILE), &true)
                     .during("cannot record it")?;
@@ -381,16 +380,17 @@ impl Provisioner {
         plan.hostname.clone_from(&info.hostname);
         if is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
+            let identity = NetworkIdentity { team: &spec.team, membership: &spec.needs.membership };
             if rootless::is_active() {
                 let slirp = own.create_without_root(
                     &self.settings().networks,
-                    &spec.team,
+                    identity,
                     &info.network_infos,
                     hostname,
                 )?;
                 self.containers().entry(container_id.clone()).or_default().slirp = slirp;
             } else {
-                own.create(&self.settings().networks, &spec.team, &info.network_infos, hostname)?;
+                own.create(&self.settings().networks, identity, &info.network_infos, hostname)?;
                 own.apply_resources(&self.settings().networks, &spec.resources)?;
             }
             plan.network = Some(own.namespace());

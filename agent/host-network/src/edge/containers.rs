@@ -11,7 +11,6 @@ use std::sync::{Arc, OnceLock};
 use containerizer::network::cluster::{ClusterAttachment, DNS_LISTENER};
 use dns_server::{DnsReply, DnsServer, DnsTransport, Responder};
 use libactor::shell::ShellHandle;
-use protocol::directory::ServiceMembership;
 use protocol::serving::{SERVING_SOCKET, Serving};
 use protocol::{ContainerId, TeamName};
 use tokio::io::AsyncReadExt;
@@ -39,7 +38,7 @@ pub(super) struct ContainerSockets {
 }
 
 fn describe(attachment: &ClusterAttachment) -> LocalContainer {
-    let membership = ServiceMembership::of(&attachment.request.read()).unwrap_or_default();
+    let membership = attachment.membership.clone();
     LocalContainer { address: attachment.address, team: attachment.team.clone(), membership }
 }
 

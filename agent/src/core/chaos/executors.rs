@@ -120,7 +120,7 @@ impl Simulation {
         let Some(id) = self.random_container() else { return };
         if !self.containers[&id].launched {
             let fails = self.random.chance(200);
-            let result = if fails { Err("simulated failure".to_string()) } else { Ok(1) };
+            let result = if fails { Err("simulated failure".into()) } else { Ok(1) };
             if fails {
                 self.containers.remove(&id);
             } else {

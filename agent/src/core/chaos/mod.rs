@@ -171,10 +171,11 @@ impl Simulation {
                     };
                     assert!(self.containers.insert(spec.container_id, container).is_none());
                 }
-                Output::ToExecutor { to, event: ExecutorEvent::Launch(task) } => {
-                    self.tasks_delivered(&to, vec![task]);
+                Output::ToExecutor { to, event: ExecutorEvent::Launch(task) } if !task.is_group() => {
+                    self.tasks_delivered(&to, task.into_containers());
                 }
-                Output::ToExecutor { to, event: ExecutorEvent::LaunchGroup(tasks) } => {
+                Output::ToExecutor { to, event: ExecutorEvent::Launch(task) } => {
+                    let tasks = task.into_containers();
                     // The simulated executors may have lost a part of the group.
                     let is_redelivered =
                         |task: &TaskInfo| self.delivered_to.keys().any(|key| key.1 == task.task_id);
@@ -228,10 +229,9 @@ impl Simulation {
             let resources = "cpus:0.1".parse().unwrap();
             tasks.push(TaskInfo::with_executor(task_id, "S".into(), resources, executor.clone()));
         }
-        self.master(AgentEvent::RunTaskGroup {
+        self.master(AgentEvent::RunTask {
             framework,
-            executor: Box::new(executor),
-            tasks,
+            task: protocol::TaskSpec::group(tasks),
             launch_executor: true,
         });
     }
@@ -250,7 +250,7 @@ impl Simulation {
             }
         };
         self.requested.insert((name.into(), task_id.into()));
-        self.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+        self.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
     }
 
     fn acknowledge(&mut self) {

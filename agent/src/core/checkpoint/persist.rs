@@ -2,12 +2,11 @@
 //!
 //! Everything about a framework that checkpoints is recorded, nothing about others: their executors end with the agent.
 
-use protocol::{ContainerId, FrameworkId, TaskId, TaskState, TaskStatus};
+use protocol::{ContainerId, FrameworkId, TaskId, TaskSpec, TaskState, TaskStatus};
 
 use crate::core::checkpoint::{AgentRecord, ExecutorRecord, Record, RecordKey, TaskRecord, UpdateRecord};
 use crate::core::state::Agent;
 use crate::core::status_updates::UpdateStream;
-use crate::core::tasks::TaskOrGroup;
 
 impl Agent {
     /// Whether this framework is on the agent and checkpoints.
@@ -62,12 +61,12 @@ impl Agent {
 
     /// Records new tasks with all that is needed to deliver them to their executor, also after a restart. The values of secrets
     /// are not recorded: if a restart interrupts the launch of a task that has some, the task fails.
-    pub(in crate::core) fn persist_tasks(&mut self, framework_id: &FrameworkId, work: &TaskOrGroup) {
+    pub(in crate::core) fn persist_tasks(&mut self, framework_id: &FrameworkId, work: &TaskSpec) {
         if !self.is_checkpointing(framework_id) {
             return;
         }
-        let is_group = matches!(work, TaskOrGroup::Group(_));
-        for (position, info) in (0..).zip(work.tasks()) {
+        let is_group = work.is_group();
+        for (position, info) in (0..).zip(work.containers()) {
             let task = self.frameworks[framework_id].tasks[&info.task_id].clone();
             let group_position = is_group.then_some(position);
             let order = self.next_task_order;

@@ -4,20 +4,18 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 
-use protocol::container::ResolvedImage;
 use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::volumes::BorrowedVolume;
 use protocol::{
     Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Resource,
-    ResourceLimits, Resources, Role, TaskInfo, TaskStatus, wire,
+    ResourceLimits, Resources, Role, TaskInfo, TaskSpec, TaskStatus, wire,
 };
 use wire::v1::NetworkInfo;
 use wire::v1::network_info::{IpAddress, Protocol};
 
 use crate::core::limits::{COMMAND_EXECUTOR_CPUS_MILLIS, COMMAND_EXECUTOR_MEM_MB};
 use crate::core::state::{Agent, Executor};
-use crate::core::tasks::TaskOrGroup;
 use crate::core::{ContainerSpec, Limitation};
 
 /// Longest command that is shown in full in the name of its executor, in characters. Source: Mesos.
@@ -31,10 +29,10 @@ impl Agent {
         &self,
         framework_id: &FrameworkId,
         info: &ExecutorInfo,
-        work: &VecDeque<TaskOrGroup>,
+        work: &VecDeque<TaskSpec>,
         container_id: &ContainerId,
     ) -> ContainerSpec {
-        let first = &work[0].tasks()[0];
+        let first = &work[0].containers()[0];
         let agent_id = self.agent_id();
         let sandbox = PathBuf::from(format!(
             "slaves/{agent_id}/frameworks/{framework_id}/executors/{}/runs/{container_id}",
@@ -43,23 +41,18 @@ impl Agent {
         let framework = &self.frameworks[framework_id].info;
         let user = info.command.user.clone().or_else(|| Some(framework.user.clone()));
         let user = user.filter(|user| self.config.switch_user && !user.is_empty());
-        let tasks = work.iter().flat_map(TaskOrGroup::tasks).map(|task| &task.resources);
+        let tasks = work.iter().flat_map(TaskSpec::containers).map(|task| &task.resources);
         // The launch was checked, and no volume is destroyed while an executor has it.
         let borrowed = BorrowedVolume::resolve(first, self.latest_total()).unwrap_or_default();
         let resources = tasks.chain([&info.resources, &borrowed]).sum();
         let environment = self.environment(framework_id, info, first, container_id);
-        let (container, task_limits) = if first.executor.is_some() {
-            (info.details().container, Default::default())
-        } else {
-            let details = first.details();
-            (details.container, details.limits)
-        };
+        let container =
+            if first.executor.is_some() { info.details().container } else { first.details().container };
         let mut executor = info.clone();
         let mut limits = ResourceLimits::default();
         if let (None, Some(command)) = (&first.executor, &first.command) {
             // The executor of a command task needs its share too.
-            let requested = ResourceLimits::from_wire(&task_limits, &first.resources).unwrap_or_default();
-            limits = requested.raised_by(&info.resources);
+            limits = first.limits.raised_by(&info.resources);
             // For sessions, which have the variables of the task.
             executor.command.environment.clone_from(&command.environment);
             executor.command.secrets.clone_from(&command.secrets);
@@ -78,6 +71,8 @@ impl Agent {
             environment,
             resources,
             limits,
+            needs: first.needs.clone(),
+            gpus: first.supervision.gpus.clone(),
             container: container.as_ref().or(self.default_container(info)).and_then(Carried::new),
         }
     }
@@ -178,7 +173,7 @@ pub(in crate::core) fn add_container_status(
     }
     container.executor_pid = container.executor_pid.or(executor.os_pid);
     status.details = Carried::new(&carried);
-    status.labels.extend(executor.images.iter().map(ResolvedImage::to_label));
+    status.images.clone_from(&executor.images);
 }
 
 /// Adds the exceeded limit to a terminal update. Source: Mesos, `TaskStatus.limitation`.

@@ -5,9 +5,11 @@ mod resource_sum;
 mod shutdown;
 mod subscription;
 
+use containerizer::plan::PreparationError;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
+use protocol::task::StatusCause;
 use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
 use crate::core::checkpoint::RecordKey;
@@ -116,7 +118,7 @@ impl Agent {
         &mut self,
         now: Time,
         container_id: &ContainerId,
-        result: Result<u32, String>,
+        result: Result<u32, PreparationError>,
         out: &mut Vec<Output>,
     ) {
         match result {
@@ -130,16 +132,23 @@ impl Agent {
                 }
                 self.update_container_resources(container_id, out);
             }
-            Err(message) => {
+            Err(error) => {
                 self.counters.container_launch_errors += 1;
                 let reason =
                     self.executor_mut(container_id).and_then(|executor| executor.termination_reason.take());
+                let cause = (reason.is_none() && error.is_temporary).then_some(StatusCause::TemporaryError);
                 let (reason, message) = reason.unwrap_or_else(|| {
-                    (Reason::ContainerLaunchFailed, format!("Failed to launch container: {message}"))
+                    (Reason::ContainerLaunchFailed, format!("Failed to launch container: {error}"))
                 });
                 let termination =
                     TaskTermination::new(self.state_after(container_id, reason), reason, &message);
-                self.remove_executor(now, container_id, NEVER_STARTED_STATUS, termination, out);
+                self.remove_executor(
+                    now,
+                    container_id,
+                    NEVER_STARTED_STATUS,
+                    TaskTermination { cause, ..termination },
+                    out,
+                );
             }
         }
     }
@@ -185,7 +194,7 @@ impl Agent {
         };
         let state = if was_killed { TaskState::Killed } else { self.state_after(container_id, reason) };
         let termination =
-            TaskTermination { state, reason, message: &text, limitation, usage: end.usage.as_ref() };
+            TaskTermination { state, reason, message: &text, limitation, usage: end.usage, cause: None };
         self.remove_executor(now, container_id, status, termination, out);
     }
 

@@ -159,10 +159,9 @@ mod tests {
             TaskInfo::with_executor("twice", "S".into(), resources.parse().unwrap(), executor.clone())
         };
         let tasks = vec![task("cpus:1;ports:[1-4]"), task("cpus:2;ports:[5-6]")];
-        harness.master(AgentEvent::RunTaskGroup {
+        harness.master(AgentEvent::RunTask {
             framework,
-            executor: Box::new(executor.clone()),
-            tasks,
+            task: protocol::TaskSpec::group(tasks),
             launch_executor: false,
         });
         harness.agent.check();

@@ -23,6 +23,7 @@ use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, StatusUpdate, TaskI
 
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
 use crate::core::state::{Agent, ExecutorState, Timer};
+use crate::core::tasks::launch_event;
 use crate::core::{Output, Rejection};
 
 /// Tasks and updates that an executor lists when it subscribes, because the agent has not acknowledged them.
@@ -142,10 +143,7 @@ impl Agent {
         for delivered in &executor.delivered {
             if let Some(missed) = delivered.clone().filter(unlisted) {
                 tracing::info!(%container_id, "the reconnected executor has missed a task; delivering it again");
-                out.push(Output::ToExecutor {
-                    to: to.clone(),
-                    event: missed.into_launch_event(switches_user),
-                });
+                out.push(Output::ToExecutor { to: to.clone(), event: launch_event(missed, switches_user) });
             }
         }
     }
@@ -191,7 +189,7 @@ impl Agent {
         for queued in executor.queued.drain(..) {
             out.push(Output::ToExecutor {
                 to: to.clone(),
-                event: queued.clone().into_launch_event(switches_user),
+                event: launch_event(queued.clone(), switches_user),
             });
             executor.delivered.push_back(queued);
         }

@@ -49,8 +49,8 @@ pub(super) fn command(runner: &mut ScriptRunner, line: &str) {
             runner.note(&format!("ignored master messages: {ignored}"));
         }
         ["launched", container, "error", rest @ ..] => {
-            let container_id = container_id(runner, container);
-            runner.feed(Input::ContainerLaunched { container_id, result: Err(rest.join(" ")) });
+            let result = Err(rest.join(" ").as_str().into());
+            runner.feed(Input::ContainerLaunched { container_id: container_id(runner, container), result });
         }
         ["launched", container, os_pid] => {
             let container_id = container_id(runner, container);
@@ -220,14 +220,15 @@ fn work(words: &[&str]) -> AgentEvent {
         ["run", framework_id, task, kind @ ("executor" | "running-executor" | "bad-executor"), id] => {
             let task = executor_task(task, executor(kind, id));
             let launch_executor = *kind != "running-executor";
-            AgentEvent::RunTask { framework: framework(framework_id), task: Box::new(task), launch_executor }
+            AgentEvent::RunTask { framework: framework(framework_id), task: task.into(), launch_executor }
         }
         ["run-group", framework_id, kind, id, tasks @ ..] => {
             let executor = executor(kind, id);
-            AgentEvent::RunTaskGroup {
+            AgentEvent::RunTask {
                 framework: framework(framework_id),
-                tasks: tasks.iter().map(|task| executor_task(task, executor.clone())).collect(),
-                executor: Box::new(executor),
+                task: protocol::TaskSpec::group(
+                    tasks.iter().map(|task| executor_task(task, executor.clone())).collect(),
+                ),
                 launch_executor: *kind != "running-executor",
             }
         }
@@ -236,13 +237,13 @@ fn work(words: &[&str]) -> AgentEvent {
             task.command = None;
             AgentEvent::RunTask {
                 framework: framework(framework_id),
-                task: Box::new(task),
+                task: task.into(),
                 launch_executor: true,
             }
         }
         ["run", framework_id, task, "command", rest @ ..] => AgentEvent::RunTask {
             framework: framework(framework_id),
-            task: Box::new(command_task(task, &rest.join(" "))),
+            task: command_task(task, &rest.join(" ")).into(),
             launch_executor: true,
         },
         ["run", framework_id, task, "sharing", of_task, of_executor] => {
@@ -251,7 +252,7 @@ fn work(words: &[&str]) -> AgentEvent {
             let task = TaskInfo::with_executor(*task, "S0".into(), of_task.parse().unwrap(), executor);
             AgentEvent::RunTask {
                 framework: framework(framework_id),
-                task: Box::new(task),
+                task: task.into(),
                 launch_executor: true,
             }
         }
@@ -260,7 +261,7 @@ fn work(words: &[&str]) -> AgentEvent {
             task.resources = resources.join(" ").parse().unwrap();
             AgentEvent::RunTask {
                 framework: framework(framework_id),
-                task: Box::new(task),
+                task: task.into(),
                 launch_executor: true,
             }
         }

@@ -212,9 +212,9 @@ fn executor_event(runner: &mut ScriptRunner, event: &ExecutorEvent) -> String {
             let name = executor.name.as_deref().unwrap_or("-");
             format!("subscribed {} of {} ({name})", executor.executor_id, framework.name)
         }
-        ExecutorEvent::Launch(task) => format!("launch {}", task.task_id),
-        ExecutorEvent::LaunchGroup(tasks) => {
-            let tasks: Vec<_> = tasks.iter().map(|task| task.task_id.as_str()).collect();
+        ExecutorEvent::Launch(task) if !task.is_group() => format!("launch {}", task.containers()[0].task_id),
+        ExecutorEvent::Launch(task) => {
+            let tasks: Vec<_> = task.containers().iter().map(|task| task.task_id.as_str()).collect();
             format!("launch group {}", tasks.join(" "))
         }
         ExecutorEvent::Heartbeat => "heartbeat".to_string(),

@@ -16,6 +16,7 @@ pub(super) fn task(framework: &FrameworkInfo, task: &mut Task) {
     }
     labels(&mut task.labels);
     clear_if_large(&mut task.details);
+    clear_if_large(&mut task.supervision);
     if is_large(&task.name) {
         task.name = DROPPED.to_owned();
     }
@@ -26,6 +27,7 @@ pub(super) fn task(framework: &FrameworkInfo, task: &mut Task) {
         last.message = Some(DROPPED.to_owned());
         last.data = Default::default();
         last.labels = Vec::new();
+        last.images = Vec::new();
         clear_if_large(&mut last.details);
     }
 }

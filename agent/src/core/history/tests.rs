@@ -70,7 +70,7 @@ impl Harness {
         let executor = ExecutorInfo::new(executor_id, CommandInfo::shell("true"));
         let task =
             TaskInfo::with_executor(task_id.clone(), "S".into(), "cpus:0.1".parse().unwrap(), executor);
-        self.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+        self.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
         (task_id, self.launched.take())
     }
 
@@ -193,7 +193,7 @@ fn flood_of_one_owner_evicts_no_run_of_another() {
     let mut task =
         TaskInfo::command("quiet", "S".into(), "cpus:0.1".parse().unwrap(), CommandInfo::shell("true"));
     task.labels = Owner { team: "lab".parse().unwrap(), submitter: None }.labels();
-    harness.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+    harness.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
     let container_id = harness.launched.take().unwrap();
     harness.feed(Input::ContainerLaunched { container_id, result: Err("no".into()) });
     let flood: Vec<ContainerId> =
@@ -210,7 +210,7 @@ fn with_history_of_a_team(label_bytes: usize) -> Harness {
         TaskInfo::command("t", "S".into(), "cpus:0.1".parse().unwrap(), CommandInfo::shell("true"));
     task.labels = labels;
     task.labels.push(protocol::Label { key: "note".into(), value: Some("x".repeat(label_bytes)) });
-    harness.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
+    harness.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
     let container_id = harness.launched.take().unwrap();
     harness.feed(Input::ContainerLaunched { container_id, result: Err("no".into()) });
     harness

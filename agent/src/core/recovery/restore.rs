@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use libactor::Time;
-use protocol::{FrameworkId, Reason, TaskId, TaskInfo, TaskState};
+use protocol::{FrameworkId, Reason, TaskId, TaskInfo, TaskSpec, TaskState};
 
 use crate::core::checkpoint::{ExecutorRecord, Record, RecordKey, Records, TaskRecord, UpdateRecord};
 use crate::core::state::{Agent, Executor, ExecutorState, Framework};
 use crate::core::status_updates::{TaskTermination, UpdateStream, record_status};
-use crate::core::tasks::TaskOrGroup;
 
 impl Agent {
     /// Restores the state from the records, and removes records that refer to missing ones.
@@ -166,11 +165,11 @@ impl Executor {
     fn restore_staging_task(&mut self, info: TaskInfo, group: Option<u64>, last_group: Option<u64>) {
         let queue = if self.subscribed { &mut self.delivered } else { &mut self.queued };
         if group.is_none() {
-            return queue.push_back(TaskOrGroup::Task(Box::new(info)));
+            return queue.push_back(info.into());
         }
         match queue.back_mut() {
-            Some(TaskOrGroup::Group(tasks)) if group == last_group => tasks.push(info),
-            _ => queue.push_back(TaskOrGroup::Group(vec![info])),
+            Some(task) if task.is_group() && group == last_group => task.push(info),
+            _ => queue.push_back(TaskSpec::group(vec![info])),
         }
     }
 }

@@ -85,7 +85,7 @@ fn records_have_no_secrets_and_interrupted_launches_fail_clearly() {
         let mut records = Records::default();
         let mut agent = Agent::new_recovered(config(), 1);
         let registered = AgentEvent::Registered { agent_id: "S".into(), ping_timeout: Default::default() };
-        let run = AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true };
+        let run = AgentEvent::RunTask { framework, task: task.into(), launch_executor: true };
         let inputs = vec![detected(), from_master(registered), from_master(run)];
         let outputs = feed(&mut agent, &mut records, inputs);
         let launched = outputs.iter().find_map(|output| match output {

@@ -11,12 +11,12 @@ use protocol::gpus::GpuStock;
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::notation::Span;
 use protocol::version::NodeVersion;
-use protocol::{AgentId, FrameworkId, FrameworkInfo, Reason, Resources, TaskId};
+use protocol::{AgentId, FrameworkId, FrameworkInfo, Reason, Resources, TaskId, TaskSpec};
 
 use crate::core::limits::MAX_REGISTRATION_BACKOFF;
 use crate::core::revocable::guaranteed;
 use crate::core::state::{Agent, Timer};
-use crate::core::tasks::{TaskOrGroup, TaskRejection, dropped_state_for};
+use crate::core::tasks::{TaskRejection, dropped_state_for};
 use crate::core::{Output, operations};
 
 /// State of the registration with the master.
@@ -392,12 +392,12 @@ impl Agent {
     pub(in crate::core) fn check_fits(
         &self,
         framework: &FrameworkInfo,
-        work: &TaskOrGroup,
+        work: &TaskSpec,
         new_executor: bool,
     ) -> Result<(), TaskRejection> {
         let total = self.latest_total();
-        let executor = work.tasks()[0].executor.as_ref().filter(|_| new_executor);
-        let tasks = work.tasks().iter().map(|task| &task.resources);
+        let executor = work.containers()[0].executor.as_ref().filter(|_| new_executor);
+        let tasks = work.containers().iter().map(|task| &task.resources);
         let requested: Resources = tasks.chain(executor.map(|executor| &executor.resources)).sum();
         let created = operations::changed(&requested);
         let state = dropped_state_for(framework);

@@ -5,11 +5,11 @@ mod stream;
 
 use containerizer::plan::{ContainerReport, Limitation};
 use libactor::Time;
-use protocol::container::ResolvedImage;
 use protocol::messages::{AgentCall, ExecutorEvent};
+use protocol::task::{StatusCause, TaskUsage};
 use protocol::{
-    AgentId, ContainerId, FrameworkId, FrameworkInfo, Label, Reason, Source, StatusUpdate, Task, TaskId,
-    TaskState, TaskStatus, UnixTime, Uuid,
+    AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, StatusUpdate, Task, TaskId, TaskState,
+    TaskStatus, UnixTime, Uuid,
 };
 
 use super::Output;
@@ -31,12 +31,13 @@ pub(in crate::core) struct TaskTermination<'a> {
     /// The limit that the task's container exceeded.
     pub(in crate::core) limitation: Option<&'a Limitation>,
     /// The consumption of the task's container.
-    pub(in crate::core) usage: Option<&'a Label>,
+    pub(in crate::core) usage: Option<TaskUsage>,
+    pub(in crate::core) cause: Option<StatusCause>,
 }
 
 impl<'a> TaskTermination<'a> {
     pub(in crate::core) fn new(state: TaskState, reason: Reason, message: &'a str) -> Self {
-        Self { state, reason, message, limitation: None, usage: None }
+        Self { state, reason, message, limitation: None, usage: None, cause: None }
     }
 }
 
@@ -71,6 +72,7 @@ impl Agent {
             self.counters.invalid_status_updates += 1;
             return;
         }
+        let has_disk = task.is_some_and(|task| task.command_executor && task.has_disk);
         if !self.admit_update(&framework_id, container_id, &mut status, out) {
             self.counters.invalid_status_updates += 1;
             return;
@@ -88,19 +90,13 @@ impl Agent {
         }
         status.executor_id = Some(executor_id);
         self.delivery_confirmed(container_id, &status.task_id);
-        if status.state.is_terminal() && self.has_disk(container_id) {
+        if status.state.is_terminal() && has_disk {
             // The scheduler detaches the disk when it receives this update, so the disk must be unmounted first.
             self.held_ends.entry(container_id.clone()).or_insert(status);
         } else {
             self.report_status(now, &framework_id, status, out);
         }
         self.terminate_finished_command_executor(now, container_id);
-    }
-
-    fn has_disk(&self, container_id: &ContainerId) -> bool {
-        let (framework_id, executor_id) = &self.containers[container_id];
-        let executor = &self.frameworks[framework_id].executors[executor_id];
-        executor.command_executor && protocol::volumes::disk_label(&executor.info.labels).is_some()
     }
 
     /// Reports the terminal update that has waited for the end of its container.
@@ -160,9 +156,13 @@ impl Agent {
             }
             ContainerReport::Progress(message) => message,
         };
-        let labels: Vec<_> = executor.images.iter().map(ResolvedImage::to_label).collect();
-        let waiting: Vec<_> =
-            executor.queued.iter().flat_map(|work| work.tasks()).map(|task| task.task_id.clone()).collect();
+        let images = executor.images.clone();
+        let waiting: Vec<_> = executor
+            .queued
+            .iter()
+            .flat_map(|work| work.containers())
+            .map(|task| task.task_id.clone())
+            .collect();
         let (framework_id, executor_id) = self.containers[container_id].clone();
         for task_id in waiting {
             // Progress is soon out of date, so it never waits behind another update.
@@ -174,7 +174,7 @@ impl Agent {
                 let mut status = TaskStatus::new(task_id, TaskState::Staging, Source::Agent);
                 status.message = Some(message.clone());
                 status.executor_id = Some(executor_id.clone());
-                status.labels.clone_from(&labels);
+                status.images.clone_from(&images);
                 status.uuid = Some(Uuid::from_random(self.random.next_u128()));
                 self.report_status(now, &framework_id, status, out);
             }
@@ -193,7 +193,8 @@ impl Agent {
         let status = TaskStatus::new(task_id.clone(), termination.state, Source::Agent);
         let mut status = status.because(termination.reason, termination.message);
         status.uuid = Some(Uuid::from_random(self.random.next_u128()));
-        status.labels.extend(termination.usage.cloned());
+        status.usage = termination.usage.map(Box::new);
+        status.cause = termination.cause;
         if let Some(limitation) = termination.limitation {
             add_limitation(&mut status, limitation);
         }

@@ -2,13 +2,12 @@
 
 use libactor::Time;
 use protocol::messages::ExecutorEvent;
-use protocol::{ContainerId, FrameworkId, KillPolicy, Reason, TaskId, TaskState};
+use protocol::{ContainerId, FrameworkId, KillPolicy, Reason, TaskId, TaskSpec, TaskState};
 
 use crate::core::Output;
 use crate::core::checkpoint::DrainRecord;
 use crate::core::state::{Agent, ExecutorState, Timer};
 use crate::core::status_updates::TaskTermination;
-use crate::core::tasks::TaskOrGroup;
 
 impl Agent {
     pub(in crate::core) fn kill_task(
@@ -113,20 +112,19 @@ impl Agent {
         &mut self,
         now: Time,
         framework_id: &FrameworkId,
-        work: &TaskOrGroup,
+        work: &TaskSpec,
         out: &mut Vec<Output>,
     ) {
-        let message = match work {
-            TaskOrGroup::Task(_) => "Killed before delivery to the executor",
-            TaskOrGroup::Group(_) => {
-                "A task within the task group was killed before delivery to the executor"
-            }
+        let message = if work.is_group() {
+            "A task within the task group was killed before delivery to the executor"
+        } else {
+            "Killed before delivery to the executor"
         };
         let reason = match self.drain {
             Some(_) => Reason::AgentDraining,
             None => Reason::TaskKilledDuringLaunch,
         };
-        for task in work.tasks() {
+        for task in work.containers() {
             let termination = TaskTermination::new(TaskState::Killed, reason, message);
             self.report_termination(now, framework_id, &task.task_id, termination, out);
         }

@@ -8,20 +8,19 @@ use std::time::Duration;
 use access::launch::authorize_task;
 use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
-use protocol::container_options::ContainerOptions;
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::volumes::BorrowedVolume;
 use protocol::{
     Capability, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Reason, Resources, Source,
-    StatusUpdate, Task, TaskId, TaskInfo, TaskState, TaskStatus, UnixTime, Uuid,
+    StatusUpdate, Task, TaskId, TaskInfo, TaskSpec, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
 use crate::core::executors::command_executor_info;
 use crate::core::limits::MAX_TASKS;
 use crate::core::state::{Agent, Executor, ExecutorState, Framework};
 use crate::core::status_updates::TaskTermination;
-use crate::core::tasks::TaskOrGroup;
+use crate::core::tasks::launch_event;
 use crate::core::{ContainerSpec, Output};
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries for an executor that
@@ -42,12 +41,12 @@ impl Agent {
         &mut self,
         now: Time,
         framework: FrameworkInfo,
-        mut work: TaskOrGroup,
+        mut work: TaskSpec,
         launch_executor: bool,
         out: &mut Vec<Output>,
     ) {
         self.apply_docker_stop_timeout(&mut work);
-        let Some((framework_id, first)) = framework.id.clone().zip(work.tasks().first()) else {
+        let Some((framework_id, first)) = framework.id.clone().zip(work.containers().first()) else {
             tracing::warn!("launch ignored: the framework has no id, or the task group is empty");
             return;
         };
@@ -57,7 +56,7 @@ impl Agent {
             return;
         }
         let new_tasks: Vec<&TaskInfo> =
-            work.tasks().iter().filter(|task| !self.knows_task(&framework_id, &task.task_id)).collect();
+            work.containers().iter().filter(|task| !self.knows_task(&framework_id, &task.task_id)).collect();
         if new_tasks.is_empty() {
             tracing::warn!(task_id = %first.task_id, "launch ignored: the task exists already");
             return;
@@ -80,7 +79,7 @@ impl Agent {
         }
         let executor_id = first.executor_id();
         let framework = self.ensure_framework(framework, &framework_id);
-        for task in work.tasks() {
+        for task in work.containers() {
             let record = Task::new(framework_id.clone(), task, TaskState::Staging);
             framework.insert_task(record);
         }
@@ -93,8 +92,8 @@ impl Agent {
     }
 
     /// Extends the default grace period of a command task of type DOCKER.
-    fn apply_docker_stop_timeout(&self, work: &mut TaskOrGroup) {
-        let TaskOrGroup::Task(task) = work else { return };
+    fn apply_docker_stop_timeout(&self, work: &mut TaskSpec) {
+        let [task] = work.containers_mut() else { return };
         let policy = task.kill_policy.unwrap_or_default();
         let timeout = self.config.docker_stop_timeout;
         if policy.grace_period.is_none()
@@ -107,13 +106,13 @@ impl Agent {
     }
 
     /// Sends tasks to an existing executor, or queues them if it is not connected.
-    fn deliver(&mut self, container_id: &ContainerId, work: TaskOrGroup, out: &mut Vec<Output>) {
+    fn deliver(&mut self, container_id: &ContainerId, work: TaskSpec, out: &mut Vec<Output>) {
         let switches_user = self.config.switch_user;
         self.update_container_resources(container_id, out);
         let Some(executor) = self.executor_mut(container_id) else { return };
         match executor.state.pid().cloned() {
             Some(to) => {
-                out.push(Output::ToExecutor { to, event: work.clone().into_launch_event(switches_user) });
+                out.push(Output::ToExecutor { to, event: launch_event(work.clone(), switches_user) });
                 executor.delivered.push_back(work);
             }
             None => executor.queued.push_back(work),
@@ -132,13 +131,13 @@ impl Agent {
         &self,
         framework: &FrameworkInfo,
         framework_id: &FrameworkId,
-        work: &TaskOrGroup,
+        work: &TaskSpec,
         new_tasks: usize,
         launch_executor: bool,
     ) -> Result<(), TaskRejection> {
         validate_tasks(framework_id, work, new_tasks)?;
         self.authorize_tasks(framework, work)?;
-        self.check_extensions(work)?;
+        self.check_borrowed_volumes(work)?;
         if self.drain.is_some() {
             let message = "the agent is draining and accepts no new tasks".to_owned();
             let state = dropped_state_for(framework);
@@ -149,7 +148,7 @@ impl Agent {
             let state = dropped_state_for(framework);
             return Err(TaskRejection { state, reason: Reason::InvalidOffers, message });
         }
-        let first = &work.tasks()[0];
+        let first = &work.containers()[0];
         let executor_id = first.executor_id();
         check_mounts(self.executor(framework_id, &executor_id), work)?;
         match self.executor(framework_id, &executor_id) {
@@ -178,26 +177,18 @@ impl Agent {
         }
     }
 
-    /// Checks that the volumes which tasks borrow exist, and that their options are valid. The master has authorized both.
-    fn check_extensions(&self, work: &TaskOrGroup) -> Result<(), TaskRejection> {
+    /// Checks that the volumes which tasks borrow exist. The master has authorized their use.
+    fn check_borrowed_volumes(&self, work: &TaskSpec) -> Result<(), TaskRejection> {
         let invalid =
             |message| TaskRejection { state: TaskState::Error, reason: Reason::TaskInvalid, message };
-        for task in work.tasks() {
-            let borrowed =
-                BorrowedVolume::resolve(task, self.latest_total()).map_err(|error| invalid(error.0))?;
-            let options = ContainerOptions::from_labels(&task.labels).map_err(|error| invalid(error.0))?;
-            let is_extended = !borrowed.is_empty() || options != ContainerOptions::default();
-            if is_extended && self.master().is_none_or(|master| master.is_libprocess()) {
-                return Err(invalid(
-                    "a master of Apache Mesos cannot authorize borrowed volumes or options".to_owned(),
-                ));
-            }
+        for task in work.containers() {
+            BorrowedVolume::resolve(task, self.latest_total()).map_err(|error| invalid(error.0))?;
         }
         Ok(())
     }
 
     /// Checks the tasks with the ACLs of this agent, for their submitters. The master has applied the policy of the cluster.
-    fn authorize_tasks(&self, framework: &FrameworkInfo, work: &TaskOrGroup) -> Result<(), TaskRejection> {
+    fn authorize_tasks(&self, framework: &FrameworkInfo, work: &TaskSpec) -> Result<(), TaskRejection> {
         if self.config.acls.is_open() {
             return Ok(());
         }
@@ -205,23 +196,22 @@ impl Agent {
             AccessPolicy { local_acls: self.config.acls.clone(), ..AccessPolicy::mesos(Default::default()) };
         // Masters of Apache Mesos accept any labels.
         let trusts_labels = self.master().is_some_and(|master| !master.is_libprocess());
-        let checked = work.tasks().iter().try_for_each(|task| {
+        let checked = work.containers().iter().try_for_each(|task| {
             let owner = Owner::of(&task.labels, framework);
             let principal = if trusts_labels { &owner.submitter } else { &framework.principal };
             let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
             // ACLs name no teams, so the task is checked as if its submitter had a framework of its own.
             let own = FrameworkInfo { labels: Vec::new(), principal: principal.clone(), ..framework.clone() };
-            let labels = Vec::from_iter(ContainerOptions::from_labels(&task.labels)?.to_label());
-            let mut task = TaskInfo { labels, ..task.clone() };
+            let mut task = TaskInfo { labels: Vec::new(), ..task.clone() };
+            // Only the master can recognize the administrators who may request these.
+            task.needs.disk = None;
+            task.needs.uses_any_port = false;
             if let Some(executor) = &mut task.executor {
                 executor.labels.clear();
             }
             authorize_task(&policy, &subject, &own, None, &task).map(drop)
         });
-        let reason = match work {
-            TaskOrGroup::Task(_) => Reason::TaskUnauthorized,
-            TaskOrGroup::Group(_) => Reason::TaskGroupUnauthorized,
-        };
+        let reason = if work.is_group() { Reason::TaskGroupUnauthorized } else { Reason::TaskUnauthorized };
         checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message: message.0 })
     }
 
@@ -304,8 +294,8 @@ impl Agent {
     }
 
     /// Launches the executor that these tasks need.
-    fn launch_executor_for(&mut self, framework_id: &FrameworkId, work: TaskOrGroup, out: &mut Vec<Output>) {
-        let first = &work.tasks()[0];
+    fn launch_executor_for(&mut self, framework_id: &FrameworkId, work: TaskSpec, out: &mut Vec<Output>) {
+        let first = &work.containers()[0];
         let command_executor = first.executor.is_none();
         let info = match &first.executor {
             Some(executor) => executor.clone(),
@@ -326,7 +316,7 @@ impl Agent {
         let container_id = ContainerId::from(Uuid::from_random(self.random.next_u128()).to_string());
         let ExecutorLaunch { mut info, command_executor, queued, relaunched } = run;
         let executor_id = info.executor_id.clone();
-        let live = queued.iter().flat_map(TaskOrGroup::tasks).map(|task| &task.resources).collect();
+        let live = queued.iter().flat_map(TaskSpec::containers).map(|task| &task.resources).collect();
         let mut spec = self.container_spec(framework_id, &info, &queued, &container_id);
         // Only the environment and the volumes of the container have them, unless downloads may need credentials.
         if spec.executor.command.uris.is_empty() {
@@ -367,17 +357,17 @@ impl Agent {
 }
 
 /// Whether tasks use persistent volumes that the container of their executor does not have.
-fn needs_other_volumes(executor: &Executor, work: &TaskOrGroup) -> bool {
-    let resources = work.tasks().iter().flat_map(|task| &task.resources);
+fn needs_other_volumes(executor: &Executor, work: &TaskSpec) -> bool {
+    let resources = work.containers().iter().flat_map(|task| &task.resources);
     let mut volumes = resources.filter(|one| one.volume().is_some());
     volumes.any(|volume| !executor.volumes.contains(&Resources::from_iter([volume.clone()])))
 }
 
 /// Checks that all users of a persistent volume in one container request the same mount, because there is only one.
-fn check_mounts(running: Option<&Executor>, work: &TaskOrGroup) -> Result<(), TaskRejection> {
+fn check_mounts(running: Option<&Executor>, work: &TaskSpec) -> Result<(), TaskRejection> {
     let running = running.filter(|executor| !matches!(executor.state, ExecutorState::Terminating(_)));
-    let requested = work.tasks()[0].executor.iter().map(|executor| &executor.resources);
-    let users = work.tasks().iter().map(|task| &task.resources).chain(requested);
+    let requested = work.containers()[0].executor.iter().map(|executor| &executor.resources);
+    let users = work.containers().iter().map(|task| &task.resources).chain(requested);
     let mut mounts = BTreeMap::new();
     for resource in users.chain(running.map(|executor| &executor.volumes)).flatten() {
         let Some(volume) = resource.volume() else { continue };
@@ -398,30 +388,32 @@ fn check_mounts(running: Option<&Executor>, work: &TaskOrGroup) -> Result<(), Ta
 pub(in crate::core) struct ExecutorLaunch {
     pub(in crate::core) info: ExecutorInfo,
     pub(in crate::core) command_executor: bool,
-    pub(in crate::core) queued: VecDeque<TaskOrGroup>,
+    pub(in crate::core) queued: VecDeque<TaskSpec>,
     pub(in crate::core) relaunched: bool,
 }
 
 /// Validates tasks, each by itself and all together.
 fn validate_tasks(
     framework_id: &FrameworkId,
-    work: &TaskOrGroup,
+    work: &TaskSpec,
     new_tasks: usize,
 ) -> Result<(), TaskRejection> {
-    let reason = match work {
-        TaskOrGroup::Task(_) => Reason::TaskInvalid,
-        TaskOrGroup::Group(_) => Reason::TaskGroupInvalid,
-    };
+    let reason = if work.is_group() { Reason::TaskGroupInvalid } else { Reason::TaskInvalid };
     let invalid = |message: String| TaskRejection { state: TaskState::Error, reason, message };
     validate::framework_id(framework_id).map_err(|problem| invalid(problem.to_string()))?;
-    for task in work.tasks() {
-        validate::task(task).map_err(|problem| match work {
-            TaskOrGroup::Task(_) => invalid(problem.to_string()),
-            TaskOrGroup::Group(_) => invalid(format!("Task '{}' is invalid: {problem}", task.task_id)),
+    for task in work.containers() {
+        validate::task(task).map_err(|problem| {
+            if work.is_group() {
+                invalid(format!("Task '{}' is invalid: {problem}", task.task_id))
+            } else {
+                invalid(problem.to_string())
+            }
         })?;
         task.check_secret_values().map_err(|missing| invalid(missing.to_string()))?;
     }
-    if let TaskOrGroup::Group(tasks) = work {
+    work.check_executor().map_err(|problem| invalid(problem.0))?;
+    if work.is_group() {
+        let tasks = work.containers();
         let ids: BTreeSet<_> = tasks.iter().map(|task| &task.task_id).collect();
         if ids.len() < tasks.len() || new_tasks < tasks.len() {
             return Err(invalid("a task of the group appears twice, or exists on the agent already".into()));
@@ -480,7 +472,7 @@ mod tests {
         agent.ensure_framework(framework.clone(), &"F".into()).tasks = tasks.collect();
         let out = feed(
             &mut agent,
-            AgentEvent::RunTask { framework, task: Box::new(task("one more")), launch_executor: true },
+            AgentEvent::RunTask { framework, task: task("one more").into(), launch_executor: true },
         );
         let [
             Output::ToMaster { call: AgentCall::Update(update), .. },

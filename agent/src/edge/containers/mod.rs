@@ -139,7 +139,10 @@ impl From<ContainerCallError> for ErrorResponse {
             ContainerCallError::NotFound(_) => StatusCode::NOT_FOUND,
             ContainerCallError::Exists(_) | ContainerCallError::Conflict(_) => StatusCode::CONFLICT,
             ContainerCallError::Invalid(_) => StatusCode::BAD_REQUEST,
-            ContainerCallError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            ContainerCallError::Launch(ref cause) if cause.is_temporary => StatusCode::BAD_GATEWAY,
+            ContainerCallError::Launch(_) | ContainerCallError::Failed(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
         };
         Self::new(status, error.to_string())
     }

@@ -129,8 +129,10 @@ impl AgentWire {
             });
         }
         let Some(context) = &record.context else { return };
-        if let (ExecutorEvent::LaunchGroup(tasks), Some(framework_id)) = (event, &context.framework.id) {
-            for task in tasks {
+        if let (ExecutorEvent::Launch(spec), Some(framework_id)) = (event, &context.framework.id)
+            && spec.is_group()
+        {
+            for task in spec.containers() {
                 let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Failed, Source::Executor);
                 status.message = Some("Task groups need an executor that uses the HTTP API".to_owned());
                 status.uuid = libactor::entropy().map(Uuid::from_random);

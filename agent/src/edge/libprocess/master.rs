@@ -111,7 +111,7 @@ impl AgentWire {
         }
         let events = match event {
             // Mesos has no message for the end of a drain, but launches nothing before it.
-            AgentEvent::RunTask { .. } | AgentEvent::RunTaskGroup { .. } => {
+            AgentEvent::RunTask { .. } => {
                 vec![AgentEvent::Reactivate, event]
             }
             AgentEvent::Reregistered { .. } => {

@@ -74,6 +74,8 @@ impl CgroupHarness {
             environment: Vec::new(),
             executor: ExecutorInfo::new("e", CommandInfo::shell(script)),
             command_executor: false,
+            needs: Box::default(),
+            gpus: None,
             sandbox: self.sandbox(&id).strip_prefix(self.directory.path().join("work")).unwrap().to_owned(),
             user: None,
             resources: resources.parse().unwrap(),

@@ -59,3 +59,18 @@ async fn retries_are_bounded_and_never_mix_two_versions_of_a_file() {
         assert_eq!(server.requests() - before, requests, "{path}");
     }
 }
+
+#[libactor::test]
+async fn busy_server_is_a_temporary_error_and_a_file_with_that_name_is_not() {
+    let server = Server::start(vec![("/busy", bytes("HTTP/1.1 503 -\r\nContent-Length: 0\r\n\r\n"))]);
+    let test = TestFetcher::new(|settings| settings.retry_time = Duration::from_millis(1));
+    for (file, is_temporary) in [
+        (uri(server.uri("/busy")), true),
+        (cached(server.uri("/busy")), true),
+        (uri("/no/such/temporary error"), false),
+    ] {
+        let error = test.fetch(file).await.unwrap_err();
+        assert!(error.to_string().contains("temporary error"), "{error}");
+        assert_eq!(error.is_temporary(), is_temporary, "{error}");
+    }
+}

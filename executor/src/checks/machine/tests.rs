@@ -135,7 +135,6 @@ fn unready_tasks_are_probed_sooner_and_ready_ones_may_miss_a_probe() {
         tolerated_failures: 1,
         from_image: false,
     };
-    let policy = ReadinessPolicy::from_labels(&policy.to_labels()).unwrap();
     let checks = checks(&["general", "command", "delay=0", "interval=100"]).with_policy(policy);
     let mut script = Script { checks, now: START };
     script.step("start");

@@ -261,7 +261,7 @@ async fn only_failed_checks_reach_the_log_of_a_task_with_the_defaults_of_docker(
     let options =
         protocol::container_options::ContainerOptions { docker_defaults: true, ..Default::default() };
     let mut prober = Prober { scope: TaskScope::Marked("TASK=none".to_owned()), ..prober() };
-    Arc::make_mut(&mut prober.task).labels.extend(options.to_label());
+    Arc::make_mut(&mut prober.task).needs.options = options;
     let output = TaskOutput::Files { stdout: log.reopen().unwrap(), stderr: log.reopen().unwrap() };
     Arc::get_mut(&mut prober.context).unwrap().output = output;
     for (command, status) in [("head -c 200000 /dev/zero", 0), ("echo down >&2; exit 3", 3)] {

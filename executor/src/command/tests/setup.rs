@@ -15,7 +15,7 @@ fn with_output(directory: &TempDir, path: &str, mode: WriteMode) -> TaskSetup {
 
 async fn start(command: CommandInfo, setup: &TaskSetup) -> TestRunner {
     let mut task = TaskInfo::command("t", "a".into(), Resources::default(), command);
-    setup.attach(&mut task);
+    task.execution.setup = Some(Box::new(setup.clone()));
     TestRunner::run(task).await
 }
 

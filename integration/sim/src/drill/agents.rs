@@ -254,7 +254,7 @@ impl AgentDrill {
         let event = if self.random.chance(500) {
             let task_id = self.new_task(&agent_id);
             let task = TaskInfo::command(task_id, agent_id, some_resources(), CommandInfo::shell("true"));
-            AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true }
+            AgentEvent::RunTask { framework, task: task.into(), launch_executor: true }
         } else {
             let executor_id = self.executor_id();
             let executor = ExecutorInfo {
@@ -270,11 +270,10 @@ impl AgentDrill {
                 tasks.push(TaskInfo::with_executor(task_id, agent_id, some_resources(), executor));
             }
             match tasks.pop_if(|_| count == 1) {
-                Some(task) => AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true },
-                None => AgentEvent::RunTaskGroup {
+                Some(task) => AgentEvent::RunTask { framework, task: task.into(), launch_executor: true },
+                None => AgentEvent::RunTask {
                     framework,
-                    executor: Box::new(executor),
-                    tasks,
+                    task: protocol::TaskSpec::group(tasks),
                     launch_executor: true,
                 },
             }

@@ -32,14 +32,7 @@ impl Invariant for Draining {
                 assert!(
                     !self.drained.contains(&pair),
                     "the drained agent {to} receives task {}",
-                    task.task_id
-                );
-            }
-            AgentEvent::RunTaskGroup { executor, .. } => {
-                let id = &executor.executor_id;
-                assert!(
-                    !self.drained.contains(&pair),
-                    "the drained agent {to} receives a task group of {id}"
+                    task.containers()[0].task_id
                 );
             }
             _ => {}

@@ -66,10 +66,7 @@ impl Kills {
     fn message_sent(&mut self, now: Time, from: &Pid, to: &Pid, message: &Message) {
         match message {
             Message::AgentEvent(AgentEvent::RunTask { task, .. }) => {
-                self.agents.insert(task.task_id.clone(), to.clone());
-            }
-            Message::AgentEvent(AgentEvent::RunTaskGroup { tasks, .. }) => {
-                self.agents.extend(tasks.iter().map(|task| (task.task_id.clone(), to.clone())));
+                self.agents.extend(task.containers().iter().map(|one| (one.task_id.clone(), to.clone())));
             }
             Message::ExecutorEvent(ExecutorEvent::Kill { task_id, .. })
             | Message::ExecutorStream { event: Some(ExecutorEvent::Kill { task_id, .. }), .. } => {

@@ -42,9 +42,8 @@ impl Invariant for OfferUse {
     fn observe(&mut self, _now: Time, event: &SimEvent<'_, Message>) {
         match event {
             SimEvent::Sent { from, to, message } => match message {
-                Message::AgentEvent(AgentEvent::RunTask { task, .. }) => self.task_sent(task),
-                Message::AgentEvent(AgentEvent::RunTaskGroup { tasks, .. }) => {
-                    tasks.iter().for_each(|task| self.task_sent(task));
+                Message::AgentEvent(AgentEvent::RunTask { task, .. }) => {
+                    task.containers().iter().for_each(|one| self.task_sent(one));
                 }
                 message => match message.event() {
                     Some(Event::Offers(offers)) => {

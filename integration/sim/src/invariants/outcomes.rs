@@ -71,7 +71,7 @@ impl Invariant for TaskOutcomes {
                 self.executor_called(call);
             }
             SimEvent::Sent { message: Message::AgentEvent(event), .. } => match event {
-                AgentEvent::RunTask { framework, .. } | AgentEvent::RunTaskGroup { framework, .. } => {
+                AgentEvent::RunTask { framework, .. } => {
                     let id = framework.id.clone().filter(|_| framework.checkpoint);
                     self.checkpointing.extend(id);
                 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::job_file::JobSpec;
-use jobs::core::{JobResult, Jobs, Submission};
+use jobs::core::{EndCause, JobResult, Jobs, Submission, TaskEnd};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
 use protocol::{AgentId, TaskId};
@@ -159,7 +159,10 @@ impl Invariant for ServiceKinds {
             "{CRASHING} has not failed"
         );
         let ended = jobs.tables().ended.iter().filter(|(key, _)| key.job == CRASHING);
-        let failures = ended.filter(|(_, task)| task.failed && task.fault_sign.is_none()).count();
+        let own = ended.filter(|(_, task)| {
+            task.end.is_some_and(|end| end.cause != EndCause::Task(TaskEnd::UnexcusedFault))
+        });
+        let failures = own.filter(|(_, task)| task.has_failed()).count();
         ensure!(failures <= RESTARTS + 1, "{CRASHING} has failed {failures} times");
         self.check_every_agent(cluster, jobs)
     }

@@ -51,10 +51,7 @@ impl<'a> TaskLaunch<'a> {
     fn of(event: &'a AgentEvent) -> Option<Self> {
         match event {
             AgentEvent::RunTask { task, launch_executor, .. } => {
-                Some(Self { tasks: std::slice::from_ref(&**task), launches_executor: *launch_executor })
-            }
-            AgentEvent::RunTaskGroup { tasks, launch_executor, .. } => {
-                Some(Self { tasks, launches_executor: *launch_executor })
+                Some(Self { tasks: task.containers(), launches_executor: *launch_executor })
             }
             _ => None,
         }
@@ -79,23 +76,20 @@ impl TaskLosses {
 
     fn launch_sent(&mut self, now: Time, master: &Pid, agent: &Pid, event: &AgentEvent) {
         let Some(launch) = TaskLaunch::of(event) else { return };
-        let (framework, group_executor) = match event {
-            AgentEvent::RunTask { framework, .. } => (framework, None),
-            AgentEvent::RunTaskGroup { framework, executor, .. } => (framework, Some(&executor.executor_id)),
-            _ => return,
-        };
+        let AgentEvent::RunTask { framework, task, .. } = event else { return };
         let framework_id = framework.id.as_ref().expect("a framework with tasks must have an ID");
-        self.groups += u64::from(group_executor.is_some());
+        let is_group = task.is_group();
+        self.groups += u64::from(is_group);
         let follows_unsent = self.history.borrow().last_unsent.get(agent) == Some(&now);
         for task in launch.tasks {
-            let executor_id = group_executor.cloned().unwrap_or_else(|| task.executor_id());
+            let executor_id = task.executor_id();
             let launched = LaunchedTask {
                 phase: TaskPhase::Sent,
                 master: master.clone(),
                 executor: (agent.clone(), framework_id.clone(), executor_id),
                 agent_id: task.agent_id.clone(),
                 checkpoint: framework.checkpoint,
-                group: group_executor.map(|_| self.groups),
+                group: is_group.then_some(self.groups),
                 launched: now,
                 received: None,
                 ignored: false,

@@ -200,7 +200,7 @@ impl Invariant for TeamBorders {
         match message {
             Message::Event(event) => self.check_event(to, event),
             Message::AgentEvent(AgentEvent::RunTask { framework, task, .. }) => {
-                self.check_launch(framework, task)
+                task.containers().iter().for_each(|one| self.check_launch(framework, one));
             }
             Message::AgentEvent(AgentEvent::ApplyOperation { operation, .. }) => {
                 self.check_change(&operation.change)

@@ -77,10 +77,7 @@ impl Invariant for StatusUpdates {
                 self.agent_reregistered(tasks);
             }
             SimEvent::Sent { message, .. } => {
-                if let Message::AgentEvent(
-                    AgentEvent::RunTask { framework, .. } | AgentEvent::RunTaskGroup { framework, .. },
-                ) = message
-                {
+                if let Message::AgentEvent(AgentEvent::RunTask { framework, .. }) = message {
                     self.checkpointing.extend(framework.id.clone().filter(|_| framework.checkpoint));
                 }
                 if let Some(SchedulerCall { call: Call::Acknowledge { task_id, uuid, .. }, .. }) =

@@ -12,7 +12,7 @@ use cluster_sim::jobs_host::JobsWorld;
 use jobs::core::Submission;
 use libactor::Random;
 use protocol::Scalar;
-use protocol::gpus::{GpuPlan, SharedGpus};
+use protocol::gpus::SharedGpus;
 
 /// The CPUs of the tasks at one time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,8 +92,8 @@ fn check_gpus(contest: &Contest, model: &str, jobs: &mut BTreeSet<String>) {
     let mut used = Scalar::ZERO;
     let records = master.machine().frameworks().values().flat_map(|framework| framework.tasks.values());
     for task in records.filter(|record| record.uses_resources()).map(|record| &record.task) {
-        if GpuPlan::from_labels(&task.labels).is_some_and(|plan| plan.models[0].model.name == model) {
-            shared.add(&task.resources, &task.labels);
+        if task.supervision.gpus.as_ref().is_some_and(|plan| plan.models[0].model.name == model) {
+            shared.add(&task.resources, task.supervision.gpus.as_deref());
             used = used + task.resources.gpus();
             jobs.insert(task.name.clone());
         }

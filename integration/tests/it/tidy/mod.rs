@@ -8,6 +8,7 @@
 //! | `layout.rs` | allowed dependencies of modules, unfinished code |
 //! | `language.rs` | docstrings that are too short, references to unknown documents |
 //! | `names.rs` | type names that are used for too many different things |
+//! | `scheduler.rs` | the parts of the scheduler import each other in one direction |
 //! | `skips.rs` | tests that pass without having run |
 //! | `architecture.rs` | tests and paths that documents name exist |
 //! | `crates.rs` | allowed dependencies of crates, and their documentation |
@@ -18,6 +19,7 @@ mod crates;
 mod language;
 mod layout;
 mod names;
+mod scheduler;
 mod skips;
 mod statements;
 

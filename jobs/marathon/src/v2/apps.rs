@@ -254,7 +254,7 @@ impl ApiCall<'_> {
                 ));
             }
             let instances = remaining.entry(name).or_insert(u64::from(spec.size()));
-            *instances = instances.saturating_sub(task.kill_at.is_none().into());
+            *instances = instances.saturating_sub((!task.is_stopping()).into());
             killed.push(self.task(name, task));
         }
         let put = remaining.into_iter().map(|(name, instances)| self.scaled(name, instances)).collect();

@@ -361,7 +361,7 @@ impl ApiCall<'_> {
             .caller
             .jobs
             .tasks(name)
-            .filter(|task| task.template == version.template && task.kill_at.is_none())
+            .filter(|task| task.template == version.template && !task.is_stopping())
             .count();
         let unused_at =
             self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);

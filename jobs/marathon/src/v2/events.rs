@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use access::{AccessPolicy, Action, ActionKind, PRINCIPAL_PARTS, Subject, decide};
-use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
+use jobs::core::{Attempt, DeploymentStage, JobEvent, JobOrigin, JobVersion, Jobs};
 use jobs::http::may_view;
 use jobs::limits::MAX_REQUESTS;
 use jobs::time::format_time;
@@ -189,7 +189,7 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
     }
 }
 
-fn of_health(version: &JobVersion, task: &Instance) -> Vec<Named> {
+fn of_health(version: &JobVersion, task: &Attempt) -> Vec<Named> {
     let id = app_id(&version.spec.name);
     let at = format_time(version.at);
     vec![
@@ -209,7 +209,7 @@ fn of_health(version: &JobVersion, task: &Instance) -> Vec<Named> {
     ]
 }
 
-fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
+fn of_task(version: &JobVersion, task: &Attempt) -> Vec<Named> {
     let id = app_id(&version.spec.name);
     let at = format_time(version.at);
     let state = render::state(task);
@@ -231,7 +231,7 @@ fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
     });
     let mut events =
         vec![("status_update_event", merged(common.clone(), status)), ("instance_changed_event", instance)];
-    if task.failed && task.healthy == Some(false) {
+    if task.has_failed() && task.healthy == Some(false) {
         events.push((
             "unhealthy_instance_kill_event",
             merged(common, json!({ "instanceId": task.id, "reason": task.message })),

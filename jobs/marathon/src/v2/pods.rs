@@ -1,7 +1,7 @@
 //! The endpoints below `/v2/pods`.
 
 use api::job_file::JobId;
-use jobs::core::Instance;
+use jobs::core::Attempt;
 use jobs::sidecar_id;
 use jobs::time::format_time;
 use libactor::http::{Method, StatusCode};
@@ -85,7 +85,7 @@ impl ApiCall<'_> {
             json!({
                 "instanceID": task.id,
                 "startedAt": format_time(task.launched_at),
-                "terminatedAt": task.ended_at.map(format_time),
+                "terminatedAt": task.ended_at().map(format_time),
                 "message": task.message,
                 "containers": [],
             })
@@ -104,7 +104,7 @@ impl ApiCall<'_> {
     }
 
     /// Describes an instance. All containers show the state of the first one, with which they start and end.
-    fn pod_instance(&self, name: &JobId, task: &Instance) -> Value {
+    fn pod_instance(&self, name: &JobId, task: &Attempt) -> Value {
         let version = self.caller.jobs.version(name, task.version);
         let mut ports = task.ports.iter();
         let pod = document(&version.origin);

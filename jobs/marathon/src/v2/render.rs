@@ -1,7 +1,7 @@
 //! Apps and tasks in responses. Strict clients fail on any key that Marathon does not have.
 
 use api::job_file::JobId;
-use jobs::core::{Instance, JobOrigin, JobVersion};
+use jobs::core::{Attempt, JobOrigin, JobVersion};
 use jobs::time::format_time;
 use protocol::TaskState;
 use serde_json::{Value, json};
@@ -39,15 +39,15 @@ pub(super) fn definition(version: &JobVersion) -> Value {
 
 /// Returns the state of a task. It is TASK_KILLING during the shutdown delay, so that load balancers remove
 /// the task.
-pub(super) fn state(task: &Instance) -> TaskState {
-    if task.kill_at.is_some() && task.state == TaskState::Running { TaskState::Killing } else { task.state }
+pub(super) fn state(task: &Attempt) -> TaskState {
+    if task.is_stopping() && task.state == TaskState::Running { TaskState::Killing } else { task.state }
 }
 
-pub(super) fn addresses(task: &Instance) -> Value {
+pub(super) fn addresses(task: &Attempt) -> Value {
     json!([{ "ipAddress": task.ip, "protocol": if task.ip.contains(':') { "IPv6" } else { "IPv4" } }])
 }
 
-fn counts<'a>(tasks: impl Iterator<Item = &'a Instance> + Clone) -> [usize; 4] {
+fn counts<'a>(tasks: impl Iterator<Item = &'a Attempt> + Clone) -> [usize; 4] {
     let running = tasks.clone().filter(|task| state(task) == TaskState::Running);
     let with_health = |healthy| running.clone().filter(|task| task.healthy == Some(healthy)).count();
     [
@@ -63,7 +63,7 @@ impl ApiCall<'_> {
         self.repeated("embed").iter().any(|value| value.rsplit('.').next() == Some(part))
     }
 
-    pub(super) fn task(&self, name: &JobId, task: &Instance) -> Value {
+    pub(super) fn task(&self, name: &JobId, task: &Attempt) -> Value {
         let health = task.healthy.map(|alive| {
             json!([{ "alive": alive, "consecutiveFailures": u32::from(!alive), "firstSuccess": task.ready_since.map(format_time), "instanceId": task.id }])
         });
@@ -107,7 +107,7 @@ impl ApiCall<'_> {
                 "state": task.state.name(),
                 "taskId": task.id,
                 "slaveId": task.agent_id,
-                "timestamp": task.ended_at.map(format_time),
+                "timestamp": task.ended_at().map(format_time),
                 "version": self.caller.jobs.find_version(name, task.version).map(|version| format_time(version.at)),
             })),
         });
@@ -116,7 +116,7 @@ impl ApiCall<'_> {
 
     fn task_statistics(&self, name: &JobId) -> Value {
         let version = self.caller.jobs.current(name);
-        let of = |is_member: &dyn Fn(&&Instance) -> bool| {
+        let of = |is_member: &dyn Fn(&&Attempt) -> bool| {
             let tasks = self.caller.jobs.tasks(name).filter(is_member);
             let [staged, running, healthy, unhealthy] = counts(tasks.clone());
             // The oldest task comes first.

@@ -11,13 +11,14 @@ use api::notifications::Recipient;
 use libactor::Time;
 use protocol::{Owner, TeamName};
 
-use super::mailboxes::{BusyMailboxes, TeamMailbox};
-use super::{EventId, LoggedEvent, NoticeKey, ReceiverKey};
-use crate::core::{Alarm, Jobs, Output};
+use super::mailboxes::BusyMailboxes;
+use super::{EventLog, EventWriter};
+use crate::core::alarms::Alarm;
+use crate::core::store::{EventId, LoggedEvent, NoticeKey, ReceiverKey, Tables, TeamMailbox};
 use crate::limits::{
     EVENTS_PER_MESSAGE, GUARANTEED_NOTICES, MAIL_PAUSE, MAX_DELIVERIES, MAX_DELIVERY_PAUSE,
-    MAX_MESSAGE_CHARS, MAX_STORED_BYTES, MAX_TEAM_NOTICES, MIN_DELIVERY_PAUSE, NOTICE_LIFETIME,
-    REPEATED_FAILURES, TEAM_DELIVERIES,
+    MAX_MESSAGE_CHARS, MAX_TEAM_NOTICES, MIN_DELIVERY_PAUSE, NOTICE_LIFETIME, REPEATED_FAILURES,
+    TEAM_DELIVERIES,
 };
 
 /// A message for a receiver.
@@ -71,7 +72,7 @@ impl DeliveryQueue {
         !self.stages.contains_key(key)
     }
 
-    pub(in crate::core) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
+    pub(crate) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
         for key in self.mailboxes.release(mailbox) {
             self.push(&key);
         }
@@ -106,41 +107,47 @@ impl DeliveryQueue {
     }
 }
 
-impl Jobs {
-    /// Returns the events that wait for a receiver, the oldest first.
-    pub(crate) fn notices(&self, key: &ReceiverKey) -> impl Iterator<Item = &LoggedEvent> {
-        self.tables.notices.range(key.notices()).map(|(_, event)| event)
+impl EventLog {
+    pub(super) fn check_deliveries(&self, tables: &Tables) {
+        assert!(self.deliveries.sending.len() <= MAX_DELIVERIES, "too many deliveries are under way");
+        for key in tables.receivers.keys().filter(|key| self.deliveries.is_idle(key)) {
+            assert!(
+                tables.notices.waiting_for(key).next().is_none(),
+                "the notices of {key} would never be sent"
+            );
+        }
     }
+}
 
+impl EventWriter<'_> {
     pub(super) fn enqueue_notice(&mut self, key: &ReceiverKey, event: &LoggedEvent) {
         // A receiver that is down must leave some room for the other receivers of its team.
-        let is_full = self.tables.notices.count_in(&key.team) >= MAX_TEAM_NOTICES
-            || self.stored_bytes > MAX_STORED_BYTES;
-        if is_full && self.notices(key).nth(GUARANTEED_NOTICES - 1).is_some() {
-            self.tables.receivers.edit(key).dropped += 1;
+        let is_full = self.notices.count_in(&key.team) >= MAX_TEAM_NOTICES || self.is_store_full;
+        if is_full && self.notices.waiting_for(key).nth(GUARANTEED_NOTICES - 1).is_some() {
+            self.receivers.edit(key).dropped += 1;
             self.report_trouble(key, "too many events wait, so that new ones are dropped");
             return;
         }
-        self.tables.receivers.edit(key).used_at = self.now;
-        self.tables.notices.insert(NoticeKey { receiver: key.clone(), event: event.id }, event.clone());
-        if self.deliveries.is_idle(key) {
-            self.deliveries.push(key);
+        self.receivers.edit(key).used_at = self.now;
+        self.notices.insert(NoticeKey { receiver: key.clone(), event: event.id }, event.clone());
+        if self.log.deliveries.is_idle(key) {
+            self.log.deliveries.push(key);
         }
     }
 
     /// Removes the notices of a receiver up to an event. Returns their number.
     pub(super) fn remove_notices(&mut self, key: &ReceiverKey, last: EventId) -> u64 {
         let ids: Vec<EventId> =
-            self.notices(key).map(|event| event.id).take_while(|id| *id <= last).collect();
+            self.notices.waiting_for(key).map(|event| event.id).take_while(|id| *id <= last).collect();
         for id in &ids {
-            self.tables.notices.remove(&NoticeKey { receiver: key.clone(), event: *id });
+            self.notices.remove(&NoticeKey { receiver: key.clone(), event: *id });
         }
         ids.len() as u64
     }
 
     fn report_trouble(&mut self, key: &ReceiverKey, reason: &str) {
-        if !self.tables.receivers[key].is_reported {
-            let receiver = self.tables.receivers.edit(key);
+        if !self.receivers[key].is_reported {
+            let receiver = self.receivers.edit(key);
             receiver.is_reported = true;
             let message = format!("cannot notify {}: {reason}", receiver.rule.to);
             self.publish_undelivered(&key.team, &message);
@@ -149,81 +156,84 @@ impl Jobs {
 
     /// Discards the last error of a receiver, and ends its backoff.
     pub(super) fn retry_soon(&mut self, key: &ReceiverKey) {
-        let has_failed = self.tables.receivers.edit(key).error.take().is_some();
-        if has_failed && let Some(DeliveryStage::Paused { since }) = self.deliveries.stages.get(key) {
+        let has_failed = self.receivers.edit(key).error.take().is_some();
+        if has_failed && let Some(DeliveryStage::Paused { since }) = self.log.deliveries.stages.get(key) {
             self.timers.set(Alarm::Delivery(key.clone()), *since + MIN_DELIVERY_PAUSE);
         }
     }
 
     /// Ends the wait of a changed or removed receiver for its previous mailbox.
     pub(super) fn leave_mailbox(&mut self, key: &ReceiverKey) {
-        if self.deliveries.stages.get(key) == Some(&DeliveryStage::Waiting) {
-            self.deliveries.mailboxes.remove_waiting(key);
+        if self.log.deliveries.stages.get(key) == Some(&DeliveryStage::Waiting) {
+            self.log.deliveries.mailboxes.remove_waiting(key);
             self.end_delivery_pause(key);
         }
     }
 
-    pub(in crate::core) fn end_delivery_pause(&mut self, key: &ReceiverKey) {
-        self.deliveries.stages.remove(key);
-        if self.notices(key).next().is_some() {
-            self.deliveries.push(key);
+    pub(crate) fn end_delivery_pause(&mut self, key: &ReceiverKey) {
+        self.log.deliveries.stages.remove(key);
+        if self.notices.waiting_for(key).next().is_some() {
+            self.log.deliveries.push(key);
         }
     }
 
     /// Starts as many deliveries as the limits permit. They leave the machine when their events are durable.
-    pub(in crate::core) fn start_deliveries(&mut self) {
-        if !std::mem::take(&mut self.deliveries.has_changed) {
-            return;
+    pub(crate) fn start_deliveries(&mut self) -> Vec<Notification> {
+        let mut started = Vec::new();
+        if !std::mem::take(&mut self.log.deliveries.has_changed) {
+            return started;
         }
-        while let Some(key) = self.deliveries.pop() {
-            let Some(receiver) = self.tables.receivers.get(&key) else { continue };
-            let Some(last) = self.notices(&key).take(EVENTS_PER_MESSAGE).last().map(|event| event.id) else {
+        while let Some(key) = self.log.deliveries.pop() {
+            let Some(receiver) = self.receivers.get(&key) else { continue };
+            let Some(last) =
+                self.notices.waiting_for(&key).take(EVENTS_PER_MESSAGE).last().map(|event| event.id)
+            else {
                 continue;
             };
             let mailbox = TeamMailbox::of(&key.team, &receiver.rule.to);
             if let Some(mailbox) = &mailbox
-                && !self.deliveries.mailboxes.reserve(mailbox, &key)
+                && !self.log.deliveries.mailboxes.reserve(mailbox, &key)
             {
-                self.deliveries.stages.insert(key, DeliveryStage::Waiting);
+                self.log.deliveries.stages.insert(key, DeliveryStage::Waiting);
                 continue;
             }
-            let events = self.notices(&key).take(EVENTS_PER_MESSAGE).cloned().collect();
-            self.deliveries
+            let events = self.notices.waiting_for(&key).take(EVENTS_PER_MESSAGE).cloned().collect();
+            self.log
+                .deliveries
                 .stages
                 .insert(key.clone(), DeliveryStage::Sending { last, dropped: receiver.dropped });
-            self.deliveries.sending.insert(key.clone(), mailbox);
-            self.held.push(Output::Deliver(Notification {
+            self.log.deliveries.sending.insert(key.clone(), mailbox);
+            started.push(Notification {
                 receiver: key,
                 to: receiver.rule.to.clone(),
                 owner: receiver.owner.clone(),
                 events,
                 dropped: receiver.dropped.saturating_sub(receiver.announced_drops),
-            }));
+            });
         }
+        started
     }
 
-    pub(in crate::core) fn finish_delivery(
-        &mut self,
-        key: &ReceiverKey,
-        result: Result<(), DeliveryFailure>,
-    ) {
-        let Some(&DeliveryStage::Sending { last, dropped }) = self.deliveries.stages.get(key) else { return };
-        if let Some(mailbox) = self.deliveries.sending.remove(key).flatten() {
+    pub(crate) fn finish_delivery(&mut self, key: &ReceiverKey, result: Result<(), DeliveryFailure>) {
+        let Some(&DeliveryStage::Sending { last, dropped }) = self.log.deliveries.stages.get(key) else {
+            return;
+        };
+        if let Some(mailbox) = self.log.deliveries.sending.remove(key).flatten() {
             if result.is_ok() {
                 self.timers.set(Alarm::Mailbox(mailbox), self.now + MAIL_PAUSE);
             } else {
-                self.deliveries.release_mailbox(&mailbox);
+                self.log.deliveries.release_mailbox(&mailbox);
             }
         }
-        self.deliveries.has_changed = true;
-        self.deliveries.stages.insert(key.clone(), DeliveryStage::Paused { since: self.now });
+        self.log.deliveries.has_changed = true;
+        self.log.deliveries.stages.insert(key.clone(), DeliveryStage::Paused { since: self.now });
         let mut pause = MIN_DELIVERY_PAUSE;
-        if self.tables.receivers.contains_key(key) {
+        if self.receivers.contains_key(key) {
             match result {
                 Ok(()) => self.count_delivery(key, last, dropped),
                 Err(failure) => self.count_failed_delivery(key, last, &failure),
             }
-            let receiver = &self.tables.receivers[key];
+            let receiver = &self.receivers[key];
             if receiver.failures > 0 {
                 pause =
                     pause.saturating_mul(2_u32.saturating_pow(receiver.failures - 1)).min(MAX_DELIVERY_PAUSE);
@@ -234,8 +244,8 @@ impl Jobs {
 
     fn count_delivery(&mut self, key: &ReceiverKey, last: EventId, announced_drops: u64) {
         let count = self.remove_notices(key, last);
-        let is_behind = self.notices(key).next().is_some();
-        let receiver = self.tables.receivers.edit(key);
+        let is_behind = self.notices.waiting_for(key).next().is_some();
+        let receiver = self.receivers.edit(key);
         receiver.delivered += count;
         receiver.announced_drops = announced_drops.min(receiver.dropped);
         receiver.failures = 0;
@@ -245,30 +255,24 @@ impl Jobs {
 
     fn count_failed_delivery(&mut self, key: &ReceiverKey, last: EventId, failure: &DeliveryFailure) {
         let reason: String = failure.reason.chars().take(MAX_MESSAGE_CHARS).collect();
-        let receiver = self.tables.receivers.edit_in_memory(key);
+        let receiver = self.receivers.edit_in_memory(key);
         receiver.failures = receiver.failures.saturating_add(1);
         let is_repeated = receiver.failures >= REPEATED_FAILURES;
         if receiver.error.replace(reason.clone()).is_none() {
-            self.tables.receivers.persist(key);
+            self.receivers.persist(key);
         }
         if !is_repeated {
             return;
         }
         self.report_trouble(key, &reason);
         let expired = self
-            .notices(key)
-            .take_while(|event| self.trusts_clock() && event.at + NOTICE_LIFETIME <= self.now);
+            .notices
+            .waiting_for(key)
+            .take_while(|event| self.trusts_clock && event.at + NOTICE_LIFETIME <= self.now);
         let hopeless = expired.last().map(|event| event.id).max(failure.rejects_content.then_some(last));
         if let Some(last) = hopeless {
             let count = self.remove_notices(key, last);
-            self.tables.receivers.edit(key).dropped += count;
-        }
-    }
-
-    pub(super) fn check_deliveries(&self) {
-        assert!(self.deliveries.sending.len() <= MAX_DELIVERIES, "too many deliveries are under way");
-        for key in self.tables.receivers.keys().filter(|key| self.deliveries.is_idle(key)) {
-            assert!(self.notices(key).next().is_none(), "the notices of {key} would never be sent");
+            self.receivers.edit(key).dropped += count;
         }
     }
 }

@@ -5,16 +5,8 @@ use std::collections::BTreeMap;
 use api::notifications::Recipient;
 use protocol::TeamName;
 
-use super::ReceiverKey;
+use crate::core::store::{ReceiverKey, TeamMailbox};
 use crate::limits::MAX_TEAM_MAILBOXES;
-
-/// A mailbox to which one team writes. Teams do not share it, so that none delays the mail of another.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::core) struct TeamMailbox {
-    team: TeamName,
-    /// The address in lower case, without a `+tag`.
-    address: String,
-}
 
 impl TeamMailbox {
     /// Returns the mailbox of a recipient, unless it is a webhook.

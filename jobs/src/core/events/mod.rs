@@ -4,55 +4,40 @@
 //!   a change ──► events ──► notices of each receiver ──► Output::Deliver ──► Input::Delivered ──► removed, or tried again
 //!   └────────────── one write ─────────────────────┘
 //! ```
+//!
+//! This part owns the tables `events`, `receivers` and `notices`, and reads no others. Callers describe an event to an
+//! [`EventWriter`], which returns the notifications that are due at the end of each tick.
+//!
+//! | module | content |
+//! |---|---|
+//! | `receivers` | the rules of teams and jobs, and the choice of those that get an event |
+//! | `deliveries`, `mailboxes` | the order of messages, their retries, and the limit of mails |
 
 mod deliveries;
-mod keys;
 mod mailboxes;
 mod receivers;
-mod shortages;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use api::events::EventKind;
-use api::job_file::{JobId, JobKind};
-use libactor::Time;
+use api::job_file::JobKind;
+use libactor::{Random, Time, Timers};
 use protocol::user::user_of;
 use protocol::{AgentId, TeamName};
-use serde::{Deserialize, Serialize};
 
-pub(super) use deliveries::DeliveryQueue;
 pub use deliveries::{DeliveryFailure, Notification};
-pub use keys::{EventId, NoticeKey, ReceiverKey};
-pub(super) use mailboxes::TeamMailbox;
-pub use receivers::{DeliveryAbilities, ReceiverRecord};
-pub use shortages::Shortage;
+pub use receivers::DeliveryAbilities;
 
-use super::{Instance, JobVersion, Jobs, responsible_team};
-use crate::limits::{EVENTS_PER_TRIM, MAX_LOGGED_BATCH_FAILURES, MAX_LOGGED_EVENTS, MAX_MESSAGE_CHARS};
-
-/// An entry of the log. It outlasts its job, so it has the facts that decide who may see it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LoggedEvent {
-    /// The position in the log.
-    pub id: EventId,
-    /// The team's previous event, by which a reader detects that events were removed. Zero for the first.
-    pub previous: EventId,
-    /// The time of the event.
-    pub at: Time,
-    /// The kind of the event.
-    pub kind: EventKind,
-    /// The team that may see the event.
-    pub team: TeamName,
-    /// The job or run, if the event concerns one.
-    pub job: Option<JobId>,
-    /// The Unix account of that job.
-    pub user: Option<String>,
-    /// The agent, if the event concerns one.
-    pub agent_id: Option<AgentId>,
-    /// A description for people.
-    pub message: String,
-}
+use super::alarms::Alarm;
+use super::store::{
+    EventId, JobVersion, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Table, Tables, TeamMailbox,
+    responsible_team,
+};
+use crate::limits::{EVENTS_PER_TRIM, MAX_LOGGED_EVENTS, MAX_MESSAGE_CHARS};
+use deliveries::DeliveryQueue;
 
 /// The retained events of a team, and its counts of batch jobs and runs since the start of this scheduler.
 #[derive(Debug, Default)]
@@ -65,36 +50,108 @@ pub(crate) struct TeamActivity {
     pub(crate) waited: Duration,
 }
 
-impl Jobs {
+/// The index of the log, and the state of the deliveries.
+#[derive(Debug, Default)]
+pub(super) struct EventLog {
+    activity: BTreeMap<TeamName, TeamActivity>,
+    deliveries: DeliveryQueue,
+}
+
+/// The facts about the scheduler that limit the retention of notices.
+#[derive(Clone, Copy, Default)]
+pub(super) struct EventConditions {
+    pub(super) now: Time,
+    pub(super) trusts_clock: bool,
+    pub(super) is_store_full: bool,
+}
+
+/// The log with its three tables, for one change.
+pub(super) struct EventWriter<'a> {
+    log: &'a mut EventLog,
+    events: &'a mut Table<EventId, LoggedEvent>,
+    receivers: &'a mut Table<ReceiverKey, ReceiverRecord>,
+    notices: &'a mut Table<NoticeKey, LoggedEvent>,
+    timers: &'a mut Timers<Alarm>,
+    random: &'a mut Random,
+    now: Time,
+    trusts_clock: bool,
+    is_store_full: bool,
+}
+
+impl EventLog {
+    pub(super) fn writer<'a>(
+        &'a mut self,
+        tables: &'a mut Tables,
+        timers: &'a mut Timers<Alarm>,
+        random: &'a mut Random,
+        conditions: EventConditions,
+    ) -> EventWriter<'a> {
+        let Tables { events, receivers, notices, .. } = tables;
+        let EventConditions { now, trusts_clock, is_store_full } = conditions;
+        EventWriter {
+            log: self,
+            events,
+            receivers,
+            notices,
+            timers,
+            random,
+            now,
+            trusts_clock,
+            is_store_full,
+        }
+    }
+
+    pub(super) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {
+        &self.activity
+    }
+
+    /// Counts the first launch of a batch job.
+    pub(super) fn count_start(&mut self, team: TeamName, waited: Duration) {
+        let own = self.activity.entry(team).or_default();
+        own.started += 1;
+        own.waited += waited;
+    }
+
+    pub(super) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
+        self.deliveries.release_mailbox(mailbox);
+    }
+
+    pub(super) fn teams_with_gap<'a>(
+        &self,
+        tables: &'a Tables,
+        after: EventId,
+    ) -> impl Iterator<Item = &'a TeamName> {
+        let oldest = self.activity.values().filter_map(|team| tables.events.get(team.events.front()?));
+        oldest.filter(move |event| event.previous > after).map(|event| &event.team)
+    }
+
+    pub(super) fn check_events(&self, tables: &Tables) {
+        let indexed: usize = self.activity.values().map(|own| own.events.len()).sum();
+        assert_eq!(indexed, tables.events.len(), "each event must be indexed");
+        self.check_deliveries(tables);
+    }
+}
+
+impl EventWriter<'_> {
     /// Derives the state in memory from the stored events and notices.
     pub(super) fn index_events(&mut self) {
-        for event in self.tables.events.values() {
-            self.activity.entry(event.team.clone()).or_default().events.push_back(event.id);
+        for event in self.events.values() {
+            self.log.activity.entry(event.team.clone()).or_default().events.push_back(event.id);
         }
-        for key in self.tables.receivers.keys_where(|_| true) {
+        for key in self.receivers.keys_where(|_| true) {
             self.end_delivery_pause(&key);
         }
     }
 
-    pub(crate) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {
-        &self.activity
-    }
-
-    /// Returns the ID of the newest event, or zero.
-    pub fn last_event(&self) -> EventId {
-        self.tables.events.keys().next_back().copied().unwrap_or_default()
-    }
-
-    /// Returns the teams that have had events after this one which are no longer in the log.
-    pub(crate) fn teams_with_gap(&self, after: EventId) -> impl Iterator<Item = &TeamName> {
-        let oldest = self.activity.values().filter_map(|team| self.tables.events.get(team.events.front()?));
-        oldest.filter(move |event| event.previous > after).map(|event| &event.team)
-    }
-
     fn new_event(&self, kind: EventKind, team: TeamName, message: &str) -> LoggedEvent {
         LoggedEvent {
-            id: EventId::at(self.now).max(EventId(self.last_event().0.saturating_add(1))),
-            previous: self.activity.get(&team).and_then(|own| own.events.back().copied()).unwrap_or_default(),
+            id: EventId::at(self.now).max(EventId(self.events.last_id().0.saturating_add(1))),
+            previous: self
+                .log
+                .activity
+                .get(&team)
+                .and_then(|own| own.events.back().copied())
+                .unwrap_or_default(),
             at: self.now,
             kind,
             team,
@@ -106,12 +163,12 @@ impl Jobs {
     }
 
     fn append_event(&mut self, event: LoggedEvent) {
-        let own = self.activity.entry(event.team.clone()).or_default();
+        let own = self.log.activity.entry(event.team.clone()).or_default();
         own.events.push_back(event.id);
         own.succeeded += u64::from(event.kind == EventKind::Succeeded);
         own.failed += u64::from(event.kind == EventKind::Failed);
-        self.tables.events.insert(event.id, event);
-        if self.tables.events.len() > MAX_LOGGED_EVENTS {
+        self.events.insert(event.id, event);
+        if self.events.len() > MAX_LOGGED_EVENTS {
             self.trim_events();
         }
     }
@@ -120,19 +177,13 @@ impl Jobs {
     fn trim_events(&mut self) {
         let size =
             |own: &&mut TeamActivity| (own.events.len(), std::cmp::Reverse(own.events.front().copied()));
-        let Some(largest) = self.activity.values_mut().max_by_key(size) else { return };
+        let Some(largest) = self.log.activity.values_mut().max_by_key(size) else { return };
         let count = largest.events.len().div_ceil(2).min(EVENTS_PER_TRIM);
         for id in largest.events.drain(..count) {
-            self.tables.events.remove(&id);
+            self.events.remove(&id);
         }
         largest.events.shrink_to(2 * largest.events.len());
-        self.activity.retain(|_, own| !own.events.is_empty());
-    }
-
-    /// Logs an event of an existing job, and notifies those who have asked for it.
-    pub(super) fn publish(&mut self, name: &JobId, kind: EventKind, message: &str) {
-        let version = self.current(name).clone();
-        self.publish_for(&version, kind, message);
+        self.log.activity.retain(|_, own| !own.events.is_empty());
     }
 
     /// Logs an event of a job, and notifies its team and the receivers of this version.
@@ -152,57 +203,13 @@ impl Jobs {
         self.notify_for_job(version, &event);
     }
 
-    /// Logs an event that all teams see. `message` follows the name of the agent.
-    pub(super) fn publish_about_agent(&mut self, id: &AgentId, kind: EventKind, message: &str) {
-        let host = self.agent(id).map(|agent| format!(" on {}", agent.info.hostname)).unwrap_or_default();
-        let message = format!("agent {id}{host} {message}");
+    /// Logs an event about an agent, which all teams see.
+    pub(super) fn publish_to_all(&mut self, id: &AgentId, kind: EventKind, message: &str) {
         let event =
-            LoggedEvent { agent_id: Some(id.clone()), ..self.new_event(kind, TeamName::default(), &message) };
+            LoggedEvent { agent_id: Some(id.clone()), ..self.new_event(kind, TeamName::default(), message) };
         self.append_event(event.clone());
-        for team in self.tables.receivers.teams().cloned().collect::<Vec<_>>() {
+        for team in self.receivers.teams().cloned().collect::<Vec<_>>() {
             self.notify_team(&team, &event);
         }
-    }
-
-    /// Logs the first launch of a batch job, and counts its wait.
-    pub(super) fn publish_start(&mut self, version: &JobVersion) {
-        let name = &version.spec.name;
-        if version.spec.kind() != JobKind::Batch || self.tables.jobs[name].tally.has_started {
-            return;
-        }
-        self.tables.jobs.edit(name).tally.has_started = true;
-        let waited = self.time_in_queue(name);
-        self.publish(name, EventKind::Started, &format!("started after {}s in the queue", waited.as_secs()));
-        let own = self.activity.entry(responsible_team(name, version.principal.as_deref())).or_default();
-        own.started += 1;
-        own.waited += waited;
-    }
-
-    /// Returns the time since a job has entered the queue.
-    pub(crate) fn time_in_queue(&self, name: &JobId) -> Duration {
-        let job = &self.tables.jobs[name];
-        self.now.since(job.submitted_at.max(job.queued_at.unwrap_or_default()))
-    }
-
-    /// Counts a task that has failed or could not start, and logs it.
-    pub(super) fn publish_failure(&mut self, name: &JobId, task: &Instance, cause: &str) {
-        let tally = &mut self.tables.jobs.edit(name).tally;
-        tally.failed_attempts += 1;
-        let count = tally.failed_attempts;
-        let is_batch = self.current(name).spec.kind() == JobKind::Batch;
-        if is_batch && count > MAX_LOGGED_BATCH_FAILURES {
-            return;
-        }
-        let mut message = format!("task {} failed on {}: {cause}", task.id, task.host);
-        if is_batch && count == MAX_LOGGED_BATCH_FAILURES {
-            message += "; 'meseta status' shows further failed tasks";
-        }
-        self.publish(name, EventKind::TaskFailed, &message);
-    }
-
-    pub(super) fn check_events(&self) {
-        let indexed: usize = self.activity.values().map(|own| own.events.len()).sum();
-        assert_eq!(indexed, self.tables.events.len(), "each event must be indexed");
-        self.check_deliveries();
     }
 }

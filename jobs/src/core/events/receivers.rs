@@ -5,35 +5,11 @@ use api::job_file::limits::MAX_NAME_BYTES;
 use api::notifications::{MAX_RULES, NotifyRule, Recipient, UrlSource};
 use libactor::Time;
 use protocol::{Owner, TeamName};
-use serde::{Deserialize, Serialize};
 
-use super::{EventId, LoggedEvent, ReceiverKey};
-use crate::core::{JobVersion, Jobs, Refusal};
+use super::EventWriter;
+use crate::core::answers::Refusal;
+use crate::core::store::{EventId, JobVersion, LoggedEvent, ReceiverKey, ReceiverRecord};
 use crate::limits::{MAX_JOB_RECEIVERS, NOTICE_LIFETIME};
-
-/// A webhook or a mail address, with the state of its deliveries.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReceiverRecord {
-    /// The recipient. The kinds apply only to the rule of a team.
-    pub rule: NotifyRule,
-    /// The owner whose secrets and networks the deliveries can use.
-    pub owner: Owner,
-    /// The time of the last event.
-    pub used_at: Time,
-    /// Number of events that were accepted.
-    pub delivered: u64,
-    /// Number of events that were given up.
-    pub dropped: u64,
-    /// The part of `dropped` of which the receiver has been informed.
-    pub announced_drops: u64,
-    /// The reason why the last attempt has failed.
-    pub error: Option<String>,
-    /// Whether the present trouble has had its event.
-    pub is_reported: bool,
-    /// Number of failed attempts of this scheduler since the last success.
-    #[serde(skip)]
-    pub(super) failures: u32,
-}
 
 impl ReceiverRecord {
     fn new(rule: NotifyRule, owner: Owner) -> Self {
@@ -86,12 +62,13 @@ impl DeliveryAbilities {
     }
 }
 
-impl Jobs {
-    /// Creates or replaces a rule of a team. The events that wait go to the new recipient.
-    ///
-    /// # Errors
-    /// The name is invalid, the recipient is not permitted, or the team has too many rules.
-    pub fn set_notify_rule(&mut self, name: &str, rule: NotifyRule, owner: Owner) -> Result<(), Refusal> {
+impl EventWriter<'_> {
+    pub(crate) fn set_notify_rule(
+        &mut self,
+        name: &str,
+        rule: NotifyRule,
+        owner: Owner,
+    ) -> Result<(), Refusal> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.chars().all(is_allowed) {
             let problem = format!(
@@ -99,22 +76,21 @@ impl Jobs {
             );
             return Err(Refusal::Invalid(problem));
         }
-        self.delivery_abilities.check(&rule.to, &owner)?;
+
         let key = ReceiverKey { team: owner.team.clone(), name: name.to_owned() };
         if self.team_rules(&key.team).filter(|other| **other != key).count() >= MAX_RULES {
             return Err(Refusal::Conflict(format!("a team can have at most {MAX_RULES} rules; remove one")));
         }
-        let record = match self.tables.receivers.remove(&key) {
+        let record = match self.receivers.remove(&key) {
             Some(old) => ReceiverRecord { rule, owner, ..old },
             None => ReceiverRecord::new(rule, owner),
         };
-        self.tables.receivers.insert(key.clone(), record);
+        self.receivers.insert(key.clone(), record);
         self.leave_mailbox(&key);
         self.retry_soon(&key);
         Ok(())
     }
 
-    /// Sends an event to an existing receiver alone.
     pub(crate) fn test_receiver(&mut self, key: &ReceiverKey) {
         let message = format!("test of the notification rule {key}");
         let event = self.new_event(EventKind::Info, key.team.clone(), &message);
@@ -125,37 +101,34 @@ impl Jobs {
 
     pub(crate) fn remove_receiver(&mut self, key: &ReceiverKey) {
         self.remove_notices(key, EventId(u64::MAX));
-        self.tables.receivers.remove(key);
+        self.receivers.remove(key);
         self.leave_mailbox(key);
     }
 
     /// Removes the receivers of some teams, so that a later team of the same name does not inherit them.
-    pub(in crate::core) fn remove_receivers_of(&mut self, is_removed: impl Fn(&TeamName) -> bool) {
-        for key in self.tables.receivers.keys_where(|receiver| is_removed(&receiver.owner.team)) {
+    pub(crate) fn remove_receivers_of(&mut self, is_removed: impl Fn(&TeamName) -> bool) {
+        for key in self.receivers.keys_where(|receiver| is_removed(&receiver.owner.team)) {
             self.remove_receiver(&key);
         }
     }
 
     /// Removes the receivers of dissolved teams, and those that no job has used for long.
-    pub(in crate::core) fn sweep_receivers(&mut self) {
-        let directory = self.policy.directory.clone();
-        self.remove_receivers_of(|team| directory.is_dissolved(team));
-        for key in
-            self.tables.receivers.keys_where(|receiver| receiver.used_at + 2 * NOTICE_LIFETIME <= self.now)
-        {
-            if !key.is_team_rule() && self.deliveries.is_idle(&key) {
+    pub(crate) fn sweep_receivers(&mut self, is_dissolved: impl Fn(&TeamName) -> bool) {
+        self.remove_receivers_of(is_dissolved);
+        for key in self.receivers.keys_where(|receiver| receiver.used_at + 2 * NOTICE_LIFETIME <= self.now) {
+            if !key.is_team_rule() && self.log.deliveries.is_idle(&key) {
                 self.remove_receiver(&key);
             }
         }
     }
 
     fn team_rules(&self, team: &TeamName) -> impl Iterator<Item = &ReceiverKey> {
-        self.tables.receivers.keys_in(team).take_while(|key| key.is_team_rule())
+        self.receivers.keys_in(team).take_while(|key| key.is_team_rule())
     }
 
     pub(super) fn notify_team(&mut self, team: &TeamName, event: &LoggedEvent) {
         let is_interested = |key: &&ReceiverKey| {
-            let ReceiverRecord { rule, is_reported, .. } = &self.tables.receivers[*key];
+            let ReceiverRecord { rule, is_reported, .. } = &self.receivers[*key];
             // By default, only the administrators learn about agents.
             let is_concerned = event.team == *team || !rule.on.is_empty();
             rule.includes(event.kind)
@@ -170,7 +143,7 @@ impl Jobs {
     pub(super) fn notify_for_job(&mut self, version: &JobVersion, event: &LoggedEvent) {
         for rule in version.spec.notify.iter().filter(|rule| rule.includes(event.kind)) {
             let covers = |other: &NotifyRule| other.to == rule.to && other.includes(event.kind);
-            if self.team_rules(&event.team).any(|key| covers(&self.tables.receivers[key].rule)) {
+            if self.team_rules(&event.team).any(|key| covers(&self.receivers[key].rule)) {
                 continue;
             }
             if let Some(key) = self.job_receiver(&event.team, &rule.to, version.owner()) {
@@ -187,7 +160,7 @@ impl Jobs {
 
     /// Returns the receiver that all jobs of an owner share for a recipient, unless there is no room for a new one.
     fn job_receiver(&mut self, team: &TeamName, to: &Recipient, owner: Owner) -> Option<ReceiverKey> {
-        let receivers = &self.tables.receivers;
+        let receivers = &self.receivers;
         let existing = || receivers.keys_in(team).filter(|key| !key.is_team_rule());
         if let Some(key) =
             existing().find(|key| receivers[*key].rule.to == *to && receivers[*key].owner == owner)
@@ -195,13 +168,13 @@ impl Jobs {
             return Some(key.clone());
         }
         if existing().count() >= MAX_JOB_RECEIVERS {
-            let idle = existing().filter(|key| self.deliveries.is_idle(key));
+            let idle = existing().filter(|key| self.log.deliveries.is_idle(key));
             let oldest = idle.min_by_key(|key| receivers[*key].used_at)?.clone();
             self.remove_receiver(&oldest);
         }
         let key = ReceiverKey::of_jobs(team.clone(), self.random.next_u64());
         let rule = NotifyRule { to: to.clone(), on: [].into() };
-        self.tables.receivers.insert(key.clone(), ReceiverRecord::new(rule, owner));
+        self.receivers.insert(key.clone(), ReceiverRecord::new(rule, owner));
         Some(key)
     }
 

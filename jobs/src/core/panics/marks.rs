@@ -7,11 +7,11 @@ use api::job_file::JobId;
 use api::jobs::WaitReason;
 use libactor::Time;
 use libactor::panics::ContainedPanic;
-use serde::{Deserialize, Serialize};
 
-use super::JobFocus;
-use crate::core::unreadable::Impairment;
-use crate::core::{JobVersion, Jobs, RecordChange, StoredRecord, Tables, Wait};
+use crate::core::Jobs;
+use crate::core::answers::Wait;
+use crate::core::focus::JobFocus;
+use crate::core::store::{Impairment, JobVersion, PanicMark, RecordChange, StoredRecord, Tables};
 use crate::limits::MAX_MESSAGE_CHARS;
 
 /// A panic of the scheduler with its probable cause.
@@ -42,15 +42,6 @@ impl SchedulerPanic {
             stored.jobs.get(&version.spec.name).is_none_or(|job| job.version < version.number)
         })
     }
-}
-
-/// Sets a job aside until it gets a new version or is removed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PanicMark {
-    /// The message of the first panic.
-    message: String,
-    /// Whether the event about the mark was published.
-    is_reported: bool,
 }
 
 impl Tables {
@@ -86,9 +77,9 @@ impl Jobs {
         SchedulerPanic { version: newest.map(|(_, version)| version.clone()), ..panic }
     }
 
-    pub(in crate::core) fn explain_mark(&self, name: &JobId) -> Option<Wait> {
+    pub(super) fn explain_mark(&self, name: &JobId) -> Option<Wait> {
         let mark = self.tables.panics.get(name)?;
-        let effect = if self.is_frozen(name) {
+        let effect = if self.tables.is_frozen(name) {
             "Its tasks continue, but none is started or replaced. Submit the job again, stop it, or remove it"
         } else {
             "Submit the job again, or remove it"
@@ -96,10 +87,6 @@ impl Jobs {
         let message =
             format!("set aside after an internal error of the scheduler: {}. {effect}", mark.message);
         Some(Wait::new(WaitReason::Unreadable, message))
-    }
-
-    pub(in crate::core) fn is_marked(&self, name: &JobId) -> bool {
-        self.tables.panics.contains_key(name)
     }
 
     pub(super) fn report_mark(&mut self, name: &JobId) {
@@ -113,7 +100,7 @@ impl Jobs {
         }
     }
 
-    pub(in crate::core) fn remove_mark(&mut self, name: &JobId) {
+    pub(super) fn remove_mark(&mut self, name: &JobId) {
         let is_reported = self.tables.panics.get(name).is_some_and(|mark| mark.is_reported);
         // The end of a reported shortage publishes the recovery itself.
         if is_reported && !self.is_degraded(name) {
@@ -126,6 +113,6 @@ impl Jobs {
 
     /// Returns a number that changes when a request edits a record, or causes an output or an order.
     pub(crate) fn edits(&self) -> u64 {
-        self.tables.edits() + (self.held.len() + self.volume_orders.len()) as u64
+        self.tables.edits() + (self.held.outputs().len() + self.volumes.orders.len()) as u64
     }
 }

@@ -4,12 +4,10 @@
 //!   panic ──► JobFocus names the job ──► the machine is discarded ──► PanicMark is stored ──► the job is frozen
 //! ```
 
-mod focus;
+mod frozen;
 mod marks;
 mod refusals;
 mod upkeep;
 
-pub(crate) use focus::{JobFocus, PanicSite};
-pub use marks::PanicMark;
 pub(crate) use marks::SchedulerPanic;
 pub(crate) use refusals::RecentPanics;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use libactor::Time;
 
-use super::SchedulerPanic;
-use crate::core::{JobVersion, Jobs, RecordChange, Refusal, Tables};
+use super::marks::SchedulerPanic;
+use crate::core::Jobs;
+use crate::core::answers::Refusal;
+use crate::core::store::{JobVersion, RecordChange, Tables};
 use crate::limits::{MAX_RECENT_PANICS, PANIC_MEMORY};
 
 #[derive(Clone, Debug)]

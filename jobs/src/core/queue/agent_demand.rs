@@ -6,13 +6,12 @@ use api::job_file::JobId;
 use api::scaling::{AgentDemand, AgentNeed, AgentTie, IdleAgent};
 use protocol::AgentId;
 
-use super::bookings::Booking;
-use super::fleet::{Host, HostOrder};
-use super::placement::Placer;
+use super::handles::{QueueEditor, QueueView};
 use super::quotas::{Counted, LimitKey};
 use super::search::HostSearch;
 use super::waiting::{Demand, WaitingGroup};
-use crate::core::Jobs;
+use crate::core::fleet::{Booking, Host, HostOrder};
+use crate::core::placement::Placer;
 use crate::limits::MAX_AGENT_NEEDS;
 use crate::time::seconds;
 
@@ -37,12 +36,8 @@ fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
     }
 }
 
-impl Jobs {
-    /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
-    pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.awaits_agents() || self.recovery_hold().is_some() {
-            return AgentDemand { settling: true, ..AgentDemand::default() };
-        }
+impl QueueView<'_> {
+    pub(crate) fn demand_for_agents(&self) -> AgentDemand {
         let mut groups: Vec<&WaitingGroup> = self.queue.groups.values().collect();
         groups.sort_by_key(|group| group.by_rank.first().map(|rank| rank.queued_at));
         let mut awaited: BTreeSet<AgentId> =
@@ -75,8 +70,9 @@ impl Jobs {
         if !demand.version().spec.is_bound() {
             return demand.wanted.count as u64;
         }
-        let placer = Placer::new(self, demand.version(), []);
-        demand.wanted.positions().filter(|position| placer.claim(self, *position).is_none()).count() as u64
+        let placer = Placer::new(&self.sites, demand.version(), []);
+        demand.wanted.positions().filter(|position| placer.claim(&self.sites, *position).is_none()).count()
+            as u64
     }
 
     /// Returns the number of a group's tasks that would start in a cluster of any size, and charges them to `spent`.
@@ -114,23 +110,14 @@ impl Jobs {
 
     /// Returns the agents that have room for a member of a gang, and wait for the agents of the other members.
     fn agents_for_gang(&self, demand: &Demand) -> Vec<AgentId> {
-        let placer = Placer::new(self, demand.version(), []);
+        let placer = Placer::new(&self.sites, demand.version(), []);
         let search = HostSearch::new(self, demand, &placer);
         let with_room = search.hosts(HostOrder::Pack).filter(|host| search.has_room(host));
         with_room.take(demand.shape().members - 1).map(|host| host.id.clone()).collect()
     }
 
     fn serves_every_agent(&self, name: &JobId) -> bool {
-        self.find_current(name).is_some_and(|version| version.spec.every_agent)
-    }
-
-    /// Records that the agent of a booking has had work until now.
-    pub(super) fn note_agent_use(&mut self, booking: &Booking) {
-        if !self.serves_every_agent(booking.key.job())
-            && let Some(time) = self.queue.last_uses.get_mut(&booking.agent_id)
-        {
-            *time = self.now;
-        }
+        self.tables.find_current(name).is_some_and(|version| version.spec.every_agent)
     }
 
     fn idle_agents(&self, awaited: &BTreeSet<AgentId>) -> Vec<IdleAgent> {
@@ -141,7 +128,7 @@ impl Jobs {
                 && host.bookings.iter().all(|booking| self.serves_every_agent(booking.key.job()))
         };
         let mut idle = Vec::new();
-        for host in self.queue.fleet.all().filter(is_idle) {
+        for host in self.fleet.all().filter(is_idle) {
             let resources = &host.info().resources;
             let needed_for =
                 if claimed.contains(&host.id) || resources.iter().any(|one| one.volume().is_some()) {
@@ -160,5 +147,16 @@ impl Jobs {
             });
         }
         idle
+    }
+}
+
+impl QueueEditor<'_> {
+    /// Records that the agent of a booking has had work until now.
+    pub(super) fn note_agent_use(&mut self, booking: &Booking) {
+        if !self.view().serves_every_agent(booking.key.job())
+            && let Some(time) = self.queue.last_uses.get_mut(&booking.agent_id)
+        {
+            *time = self.inputs.now;
+        }
     }
 }

@@ -7,14 +7,14 @@ use api::jobs::{QueuePlace, WaitReason};
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, Resource, Resources, Scalar};
 
-use super::UNKNOWN;
-use super::fleet::{Host, HostOrder};
-use super::placement::{Obstacle, Placer};
+use super::handles::QueueView;
 use super::quotas::Counted;
 use super::search::{Hindrance, HostSearch};
 use super::waiting::Demand;
-use crate::core::review::{Wanted, free_positions};
-use crate::core::{Jobs, Wait};
+use crate::core::answers::Wait;
+use crate::core::fleet::{Host, HostOrder, Obstacle, UNKNOWN};
+use crate::core::placement::Placer;
+use crate::core::store::Wanted;
 use crate::limits::MAX_EXPLAINED_AGENTS;
 use crate::time::{format_briefly, from_seconds};
 
@@ -43,8 +43,9 @@ fn port_remedy(obstacles: &BTreeMap<Obstacle, Vec<&Resources>>) -> Option<String
 impl<'a> HostSearch<'a> {
     /// Returns an agent in quarantine on which the task would fit.
     fn quarantined_host(self) -> Option<&'a Host> {
-        let mut hosts = self.jobs.quarantines().filter_map(|(id, _)| self.fleet().get(id));
-        hosts.find(|host| self.placer.fit(self.jobs, host, &host.total, self.position).is_ok())
+        let active = self.view.tables.quarantines.iter().filter(|(_, quarantine)| !quarantine.is_probation);
+        let mut hosts = active.filter_map(|(id, _)| self.fleet().get(id));
+        hosts.find(|host| self.placer.fit(&self.view.sites, host, &host.total, self.position).is_ok())
     }
 
     /// Describes an obstacle that agents with these resources have in common.
@@ -73,7 +74,7 @@ impl<'a> HostSearch<'a> {
                 let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
                 let needed = self.demand.shape().size.clone()
                     + volumes.collect::<protocol::Resources>()
-                    + self.jobs.space_for_named_volumes(spec);
+                    + self.view.sites.volumes.space_for_named_volumes(spec);
                 let amounts = available.iter().map(|free| free.allocatable_to(&spec.role()).scalar(name));
                 format!(
                     "{name}: {} needed, {} available",
@@ -89,10 +90,10 @@ impl<'a> HostSearch<'a> {
 
     /// Returns the most lasting reason why the task does not start.
     pub(super) fn explain(self) -> Wait {
-        let plan = &self.jobs.queue.plan;
+        let plan = &self.view.queue.plan;
         let is_borrowing = plan.borrowed.values().any(|borrower| *borrower == self.demand.group)
             && self
-                .jobs
+                .view
                 .queue
                 .groups
                 .get(&self.demand.group)
@@ -111,10 +112,11 @@ impl<'a> HostSearch<'a> {
     /// Explains why the task would not start even if all agents were idle.
     pub(super) fn explain_impossible(self) -> Option<Wait> {
         let is_usable = |id: &_| self.fleet().get(id).is_some_and(|host| host.is_usable);
-        if let Some(message) = self.jobs.explain_lender(&self.demand.version().spec, is_usable) {
+        if let Some(message) = self.view.sites.volumes.explain_lender(&self.demand.version().spec, is_usable)
+        {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
-        if let Some(message) = self.jobs.explain_named_volumes(&self.demand.version().spec) {
+        if let Some(message) = self.view.sites.volumes.explain_named_volumes(&self.demand.version().spec) {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
         if let Some(host) = self.quarantined_host()
@@ -126,7 +128,7 @@ impl<'a> HostSearch<'a> {
             );
             return Some(Wait::new(WaitReason::NoAgents, message));
         }
-        if let Some(claim) = self.placer.claim(self.jobs, self.position)
+        if let Some(claim) = self.placer.claim(&self.view.sites, self.position)
             && self.fleet().get(&claim.agent_id).is_none_or(|host| !host.is_usable)
         {
             let message = format!(
@@ -138,10 +140,10 @@ impl<'a> HostSearch<'a> {
             );
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
-        if self.fleet().usable == 0 {
+        if self.fleet().usable_agents() == 0 {
             return Some(Wait::new(WaitReason::NoAgents, "waits for agents: none is connected and active"));
         }
-        if let Some(limit) = self.jobs.allowances(&self.demand.group).iter().find(|one| one.exceeds_max()) {
+        if let Some(limit) = self.view.allowances(&self.demand.group).iter().find(|one| one.exceeds_max()) {
             let message = format!(
                 "can never fit here: it needs {} {}, and the limit of {} is {}",
                 Scalar::from_millis(limit.needed),
@@ -170,7 +172,7 @@ impl<'a> HostSearch<'a> {
     fn explain_idle_agents(self) -> Wait {
         let fleet = self.fleet();
         if let Some(host) = self.post().and_then(|id| fleet.get(id))
-            && let Err(obstacle) = self.placer.fit(self.jobs, host, &host.total, self.position)
+            && let Err(obstacle) = self.placer.fit(&self.view.sites, host, &host.total, self.position)
         {
             let message = format!(
                 "can never fit on the agent {}: {}; exclude that agent with a constraint",
@@ -182,7 +184,7 @@ impl<'a> HostSearch<'a> {
         let mut obstacles: BTreeMap<Obstacle, Vec<&Resources>> = BTreeMap::new();
         for host in fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
             let total = &host.total;
-            if let Err(obstacle) = self.placer.fit(self.jobs, host, total, self.position) {
+            if let Err(obstacle) = self.placer.fit(&self.view.sites, host, total, self.position) {
                 obstacles.entry(obstacle).or_default().push(total);
             }
         }
@@ -190,10 +192,13 @@ impl<'a> HostSearch<'a> {
         for (obstacle, totals) in &obstacles {
             causes.push(format!("{} ({})", self.describe(obstacle, totals), agents(totals.len())));
         }
-        if fleet.usable > MAX_EXPLAINED_AGENTS {
-            causes.push(format!("these or other causes ({})", agents(fleet.usable - MAX_EXPLAINED_AGENTS)));
+        if fleet.usable_agents() > MAX_EXPLAINED_AGENTS {
+            causes.push(format!(
+                "these or other causes ({})",
+                agents(fleet.usable_agents() - MAX_EXPLAINED_AGENTS)
+            ));
         }
-        let unusable = fleet.all().len() - fleet.usable;
+        let unusable = fleet.all().len() - fleet.usable_agents();
         if unusable > 0 {
             causes.push(format!(
                 "disconnected, deactivated or at the limit of executors ({})",
@@ -201,8 +206,8 @@ impl<'a> HostSearch<'a> {
             ));
         }
         let causes = causes.join("; ");
-        let alone = Placer::new(self.jobs, self.demand.version(), []);
-        let search = HostSearch::new(self.jobs, self.demand, &alone).at_position(self.position);
+        let alone = Placer::new(&self.view.sites, self.demand.version(), []);
+        let search = HostSearch::new(self.view, self.demand, &alone).at_position(self.position);
         if search.suitable_hosts().next().is_some() {
             Wait::new(WaitReason::OtherTasks, format!("does not fit beside its other tasks: {causes}"))
         } else {
@@ -215,11 +220,11 @@ impl<'a> HostSearch<'a> {
 
     /// Explains why limits or guarantees do not allow a number of starts.
     pub(super) fn explain_limits(self, starts: u64) -> Option<Wait> {
-        let queue = &self.jobs.queue;
+        let queue = self.view.queue;
         let group = &self.demand.group;
-        for limit in self.jobs.allowances(group) {
+        for limit in self.view.allowances(group) {
             let starts = if limit.key.counted == Counted::RunningJobs { 1 } else { starts };
-            if self.jobs.starts_within(self.demand, &limit) >= starts {
+            if self.view.starts_within(self.demand, &limit) >= starts {
                 continue;
             }
             if limit.is_headroom() {
@@ -247,7 +252,7 @@ impl<'a> HostSearch<'a> {
 
     /// Explains why suitable agents do not take the task now.
     pub(super) fn explain_agents(self) -> Option<Wait> {
-        let reservation = self.jobs.queue.plan.of(self.demand.name());
+        let reservation = self.view.queue.plan.of(self.demand.name());
         let with_room = || self.hosts(HostOrder::Pack).filter(|host| self.has_room(host));
         if self.placer.choose_members(with_room()).is_some() {
             if self.place().is_some() {
@@ -267,7 +272,7 @@ impl<'a> HostSearch<'a> {
     }
 
     pub(super) fn explain_busy(self, host: &Host, free: &Resources) -> Option<Wait> {
-        let cause = match self.placer.carve(self.jobs, host, free, self.position) {
+        let cause = match self.placer.carve(&self.view.sites, host, free, self.position) {
             Err(obstacle) => self.describe(&obstacle, &[free]),
             Ok(_) if self.can_use(host, || free.clone()) => return None,
             Ok(_) => "the job needs a whole agent".to_owned(),
@@ -305,7 +310,7 @@ impl<'a> HostSearch<'a> {
                 let latest_end = reservation.start - self.demand.version().spec.kill_grace();
                 let remedy = if reservation.start >= UNKNOWN {
                     "; a job with a time limit could use them".to_owned()
-                } else if latest_end > self.jobs.now {
+                } else if latest_end > self.view.now {
                     format!("; a job whose time limit ends by {} could use them", format_briefly(latest_end))
                 } else {
                     String::new()
@@ -319,7 +324,7 @@ impl<'a> HostSearch<'a> {
     }
 }
 
-impl Jobs {
+impl<'v> QueueView<'v> {
     /// Returns why the job directly before another one is ahead of it.
     fn describe_predecessor(&self, demand: &Demand, ahead: &Demand) -> &'static str {
         let own = demand.standing();
@@ -369,59 +374,52 @@ impl Jobs {
         wait
     }
 
-    pub(in crate::core) fn explain_demand(&self, name: &JobId) -> Option<Wait> {
+    pub(crate) fn explain_demand(&self, name: &JobId) -> Option<Wait> {
         let demand = self.queue.demands.get(name)?;
         if let Some(wait) = self.explain_subscription(&demand.standing().role) {
             return Some(wait);
         }
-        let placer = Placer::new(self, demand.version(), self.tasks(name));
+        let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
         let wait = HostSearch::new(self, demand, &placer).explain();
         Some(self.with_place(wait, demand, || self.queue_place(name).unwrap_or_default()))
     }
 
-    /// Explains why a job would not start even if the present agents were idle.
-    pub fn why_impossible(&self, name: &JobId) -> Option<String> {
-        let version = self.current(name);
-        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+    pub(crate) fn why_impossible(&self, name: &JobId) -> Option<String> {
+        let version = self.tables.current(name);
+        let wanted = Wanted::one(version.clone());
         let demand = self.new_demand(wanted, &version.spec);
-        let wait = HostSearch::new(self, &demand, &Placer::new(self, version, [])).explain_impossible();
+        let wait =
+            HostSearch::new(self, &demand, &Placer::new(&self.sites, version, [])).explain_impossible();
         let message =
-            wait.map(|wait| wait.message).or_else(|| self.explain_missing_feature(&version.spec))?;
+            wait.map(|wait| wait.message).or_else(|| self.sites.explain_missing_feature(&version.spec))?;
         Some(format!("the job {message}"))
     }
 
     /// Reports whether a job could start if all usable agents besides these were idle.
-    pub(in crate::core) fn fits_without(&self, name: &JobId, barred: Vec<AgentId>) -> bool {
-        let version = self.current(name);
-        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+    pub(crate) fn fits_without(&self, name: &JobId, barred: Vec<AgentId>) -> bool {
+        let version = self.tables.current(name);
+        let wanted = Wanted::one(version.clone());
         let demand = self.new_demand(wanted, &version.spec);
-        let mut placer = Placer::new(self, version, []);
+        let mut placer = Placer::new(&self.sites, version, []);
         placer.barred = barred;
         // The placer admits a barred agent if that has the job's volumes.
         let hosts = HostSearch::new(self, &demand, &placer).suitable_hosts();
         placer.choose_members(hosts.filter(|host| !placer.barred.contains(&host.id))).is_some()
     }
 
-    /// Returns the number of agents that can get tasks.
-    pub(in crate::core) fn usable_agents(&self) -> usize {
-        self.queue.fleet.usable
-    }
-
-    /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.
-    pub fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'_>> {
+    pub(crate) fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'v>> {
         let Some(demand) = self.queue.demands.get(name) else { return Vec::new() };
-        let placer = Placer::new(self, demand.version(), self.tasks(name));
+        let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
         let mut unfit = Vec::new();
-        for host in self.queue.fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
-            if let Err(obstacle) = placer.fit(self, host, &host.free, demand.next_position()) {
+        for host in self.fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
+            if let Err(obstacle) = placer.fit(&self.sites, host, &host.free, demand.next_position()) {
                 unfit.push(UnfitAgent { id: &host.id, info: host.info(), obstacle });
             }
         }
         unfit
     }
 
-    /// Returns the time at which the agents were last found to have no room for a waiting job.
-    pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
-        self.waiting_since(name).map(|since| since.max(self.queue.next_pass_at.min(self.now)))
+    pub(crate) fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
+        self.queue.waiting_since(name).map(|since| since.max(self.queue.next_pass_at.min(self.now)))
     }
 }

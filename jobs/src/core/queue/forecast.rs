@@ -12,14 +12,15 @@ use api::job_file::JobId;
 use api::jobs::{QueueEntry, QueuePlace, WaitReason};
 use libactor::Time;
 
+use super::JobQueue;
 use super::bookings::Tenure;
+use super::handles::QueueView;
 use super::lineup::{Lineup, QueueTurn};
-use super::placement::Placer;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Shape};
-use super::{NEVER, UNKNOWN};
-use crate::core::Jobs;
+use crate::core::fleet::{NEVER, UNKNOWN};
+use crate::core::placement::Placer;
 use crate::limits::{
     FORECAST_AGE_PER_STEP, FORECAST_SHAPES, FREE_STEPS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
 };
@@ -115,7 +116,7 @@ pub(super) struct Forecast {
 }
 
 struct Forecaster<'a> {
-    jobs: &'a Jobs,
+    view: &'a QueueView<'a>,
     numbers: BTreeMap<Supply<'a>, usize>,
     supplies: Vec<Availability>,
     groups: BTreeMap<&'a GroupKey, GroupNeeds>,
@@ -131,8 +132,8 @@ impl HostSearch<'_> {
             self.fleet().count_steps(host.bookings.len());
             let mut load = host.free_load;
             let mut counted = self.copies_in(host, load, || host.free.clone()).min(most);
-            places.add(self.after_maintenance(host, self.jobs.now), counted);
-            let releases = host.releases(self.demand.standing(), self.jobs.now);
+            places.add(self.after_maintenance(host, self.view.now), counted);
+            let releases = host.releases(self.demand.standing(), self.view.now);
             for (position, release) in releases.iter().enumerate() {
                 load = load.plus(release.load);
                 let free = || releases[..=position].iter().map(|one| one.resources).chain([&host.free]).sum();
@@ -148,8 +149,8 @@ impl HostSearch<'_> {
         let mut supply = Availability::default();
         for host in self.fleet().all_usable() {
             self.fleet().count_steps(host.bookings.len());
-            supply.add(self.jobs.now, host.free.scalar(name).millis());
-            for release in host.releases(self.demand.standing(), self.jobs.now) {
+            supply.add(self.view.now, host.free.scalar(name).millis());
+            for release in host.releases(self.demand.standing(), self.view.now) {
                 supply.add(release.at, release.resources.scalar(name).millis());
             }
         }
@@ -157,18 +158,18 @@ impl HostSearch<'_> {
     }
 
     fn limit_supply(self, allowance: &Allowance) -> Availability {
-        let queue = &self.jobs.queue;
+        let queue = self.view.queue;
         let mut supply = Availability::default();
-        supply.add(self.jobs.now, allowance.available());
+        supply.add(self.view.now, allowance.available());
         let mut excess = allowance.missing_for(0);
-        for release in self.jobs.limit_releases(self.demand.standing(), &allowance.key, u64::MAX) {
+        for release in self.view.limit_releases(self.demand.standing(), &allowance.key, u64::MAX) {
             supply.add(release.at, release.amount.saturating_sub(excess));
             excess = excess.saturating_sub(release.amount);
         }
         if allowance.key.counted == Counted::RunningJobs {
             for job in queue.consumption.batch_jobs(&allowance.key.scope) {
-                let bookings = self.jobs.bookings_of(job).inspect(|_| queue.fleet.count_steps(1));
-                supply.add(bookings.map(|booking| booking.end).fold(self.jobs.now, Time::max), ONE_JOB);
+                let bookings = self.view.bookings_of(job).inspect(|_| self.fleet().count_steps(1));
+                supply.add(bookings.map(|booking| booking.end).fold(self.view.now, Time::max), ONE_JOB);
             }
         }
         supply
@@ -189,14 +190,14 @@ impl<'a> Forecaster<'a> {
         if let Some(known) = self.groups.get(&*demand.group) {
             return known.clone();
         }
-        let jobs = self.jobs;
-        let _focus = jobs.focus_on(demand.name());
+        let view = self.view;
+        let _focus = view.focus.on(demand.name());
         let shape = demand.shape();
-        let placer = Placer::new(jobs, demand.version(), jobs.tasks(demand.name()));
-        let search = HostSearch::new(jobs, demand, &placer);
-        let allowances = jobs.allowances(&demand.group);
+        let placer = Placer::new(&view.sites, demand.version(), view.tables.tasks(demand.name()));
+        let search = HostSearch::new(view, demand, &placer);
+        let allowances = view.allowances(&demand.group);
         let is_early = self.groups.len() < FORECAST_SHAPES;
-        let can_start = jobs.is_permitted(&demand.standing().role)
+        let can_start = view.is_permitted(&demand.standing().role)
             && !allowances.iter().any(Allowance::exceeds_max)
             && search.fits_eventually();
         let needs = can_start.then(|| {
@@ -231,9 +232,9 @@ impl<'a> Forecaster<'a> {
             return NEVER;
         }
         let times = needs.clone().map(|need| self.supplies[need.supply].earliest(need.amount * at_once));
-        let reservation = self.jobs.queue.plan.of(demand.name()).filter(|_| is_first);
+        let reservation = self.view.queue.plan.of(demand.name()).filter(|_| is_first);
         let start = reservation
-            .map_or_else(|| times.fold(self.jobs.now, Time::max), |one| one.start.max(self.jobs.now));
+            .map_or_else(|| times.fold(self.view.now, Time::max), |one| one.start.max(self.view.now));
         let tenure = match demand.tenure {
             Tenure::Limited(length) => Tenure::Limited(length.saturating_mul(count.div_ceil(at_once) as u32)),
             other => other,
@@ -252,15 +253,15 @@ impl Forecast {
     }
 
     /// Predicts the queue. With a `further` job that was not submitted, the prediction ends at that job.
-    fn new<'a>(jobs: &'a Jobs, further: Option<&'a Demand>) -> Self {
-        let queue = &jobs.queue;
-        let first_step = queue.fleet.steps();
+    fn new<'a>(view: &'a QueueView<'a>, further: Option<&'a Demand>) -> Self {
+        let queue = view.queue;
+        let first_step = view.fleet.steps();
         let mut forecaster =
-            Forecaster { jobs, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
+            Forecaster { view, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
         let mut forecast = Self::default();
-        let mut lineup = Lineup::new(jobs, further);
+        let mut lineup = Lineup::new(view, further);
         let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
-        while let Some(turn) = lineup.next_turn(jobs) {
+        while let Some(turn) = lineup.next_turn(view) {
             let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };
             let GroupNeeds { reason, needs } = forecaster.needs_of(demand);
             // The tasks of an array alternate with other jobs. Growing portions approximate that in a few steps.
@@ -278,7 +279,7 @@ impl Forecast {
                 lineup.use_promotion();
             }
             // Each charge sorts the members of a team again. Far back in a huge queue, that is not worth its time.
-            if start < NEVER && queue.fleet.steps() - first_step < MAX_FORECAST_STEPS {
+            if start < NEVER && view.fleet.steps() - first_step < MAX_FORECAST_STEPS {
                 let length =
                     if let Tenure::Limited(length) = demand.tenure { length } else { ASSUMED_TENURE };
                 let tasks = u128::from(count) * demand.shape().members as u128;
@@ -294,24 +295,23 @@ impl Forecast {
             }
         }
         let steps =
-            (queue.fleet.steps() - first_step).saturating_sub(FREE_STEPS).try_into().unwrap_or(u32::MAX);
-        forecast.expires_at = jobs.now + FORECAST_AGE_PER_STEP.saturating_mul(steps).min(MAX_FORECAST_AGE);
+            (view.fleet.steps() - first_step).saturating_sub(FREE_STEPS).try_into().unwrap_or(u32::MAX);
+        forecast.expires_at = view.now + FORECAST_AGE_PER_STEP.saturating_mul(steps).min(MAX_FORECAST_AGE);
         forecast
     }
 }
 
-impl Jobs {
+impl JobQueue {
     /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
-    pub(in crate::core) fn expire_forecast(&mut self) {
-        let queue = &mut self.queue;
-        if queue.has_stale_forecast
-            && queue.forecast.get().is_none_or(|forecast| forecast.expires_at <= self.now)
-        {
-            queue.forecast.take();
-            queue.has_stale_forecast = false;
+    pub(crate) fn expire_forecast(&mut self, now: Time) {
+        if self.has_stale_forecast && self.forecast.get().is_none_or(|forecast| forecast.expires_at <= now) {
+            self.forecast.take();
+            self.has_stale_forecast = false;
         }
     }
+}
 
+impl QueueView<'_> {
     fn forecast(&self) -> &Forecast {
         self.queue.forecast.get_or_init(|| Forecast::new(self, None))
     }
@@ -322,20 +322,20 @@ impl Jobs {
         let reservation = self.queue.plan.of(name);
         let start = reservation.map(|one| one.start).or(expected.map(|expected| expected.at));
         QueuePlace {
-            position: expected.map_or(self.queue_len(), |expected| expected.position),
+            position: expected.map_or(self.queue.queue_len(), |expected| expected.position),
             estimated_start: start.filter(|start| *start < UNKNOWN).map(|start| seconds(start.max(self.now))),
             reserved: reservation.is_some(),
         }
     }
 
-    /// Returns the place of a job that waits for resources.
-    pub fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
-        self.waits_for_resources(name).then(|| self.place_in(self.forecast(), name))
+    pub(crate) fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
+        self.queue.waits_for_resources(name).then(|| self.place_in(self.forecast(), name))
     }
 
     /// Returns the reason of a job that waits for resources, without a further inspection of the agents.
-    pub(in crate::core) fn reason_in_queue(&self, name: &JobId) -> Option<WaitReason> {
-        self.waits_for_resources(name)
+    pub(crate) fn reason_in_queue(&self, name: &JobId) -> Option<WaitReason> {
+        self.queue
+            .waits_for_resources(name)
             .then(|| self.forecast().starts.get(name).map_or(WaitReason::Resources, |start| start.reason))
     }
 
@@ -350,8 +350,7 @@ impl Jobs {
         self.queue.demands.get(self.forecast().order.get(position.checked_sub(2)?)?)
     }
 
-    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
-    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
+    pub(crate) fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
         let forecast = self.forecast();
         let demands =
             forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));

@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use libactor::Time;
 
-use super::NEVER;
-use super::shares::ShareKey;
-use super::standing::{Standing, Tier};
+use super::handles::{QueueEditor, QueueView};
 use super::waiting::{Demand, Rank};
-use crate::core::{Jobs, TaskKey};
+use crate::core::fleet::{NEVER, Standing, Tier};
+use crate::core::store::{ShareKey, TaskKey};
 use crate::limits::{AGE_STEP, FLOOD_JOBS, MAX_AGE_STEPS, PROMOTION_PAUSE};
 
 /// The claims of a job that come before fair share. The lowest value is first.
@@ -91,28 +90,28 @@ pub(super) struct Lineup {
 
 impl Lineup {
     /// Lines up the first job of each group, and a further job that is not in the queue.
-    pub(super) fn new(jobs: &Jobs, further: Option<&Demand>) -> Self {
+    pub(super) fn new(view: &QueueView<'_>, further: Option<&Demand>) -> Self {
         let mut lineup = Self::default();
         let mut numbers = BTreeMap::new();
-        let heads = jobs.queue.groups.values().filter_map(|group| group.by_rank.first());
-        for demand in heads.map(|rank| &jobs.queue.demands[&rank.job]).chain(further) {
+        let heads = view.queue.groups.values().filter_map(|group| group.by_rank.first());
+        for demand in heads.map(|rank| &view.queue.demands[&rank.job]).chain(further) {
             let standing = &demand.group.standing;
             let key = (standing.tier, standing.inner_priority, &standing.account.member);
             let lane = *numbers.entry(key).or_insert(lineup.lanes.len());
             if lane == lineup.lanes.len() {
                 lineup.lanes.push(OwnerLane { standing: standing.clone(), turns: BTreeSet::new() });
             }
-            lineup.lanes[lane].turns.insert(jobs.turn_of(demand));
+            lineup.lanes[lane].turns.insert(view.turn_of(demand));
         }
-        lineup.order = (0..lineup.lanes.len()).filter_map(|lane| lineup.precedence(jobs, lane)).collect();
+        lineup.order = (0..lineup.lanes.len()).filter_map(|lane| lineup.precedence(view, lane)).collect();
         lineup
     }
 
-    fn precedence(&self, jobs: &Jobs, lane: usize) -> Option<Precedence> {
-        jobs.queue.fleet.count_steps(1);
+    fn precedence(&self, view: &QueueView<'_>, lane: usize) -> Option<Precedence> {
+        view.fleet.count_steps(1);
         let OwnerLane { standing, turns } = &self.lanes[lane];
         let turn = turns.first()?;
-        let levels = jobs.share_levels(&standing.account, |key| self.expected.get(key).copied().unwrap_or(0));
+        let levels = view.share_levels(&standing.account, |key| self.expected.get(key).copied().unwrap_or(0));
         Some(Precedence {
             tier: Reverse(standing.tier),
             seniority: turn.seniority,
@@ -124,12 +123,12 @@ impl Lineup {
         })
     }
 
-    pub(super) fn next_turn(&mut self, jobs: &Jobs) -> Option<QueueTurn> {
-        let previous = self.current.take().and_then(|lane| self.precedence(jobs, lane));
+    pub(super) fn next_turn(&mut self, view: &QueueView<'_>) -> Option<QueueTurn> {
+        let previous = self.current.take().and_then(|lane| self.precedence(view, lane));
         self.order.extend(previous);
         loop {
             let first = self.order.pop_first()?;
-            let actual = self.precedence(jobs, first.lane)?;
+            let actual = self.precedence(view, first.lane)?;
             if actual == first {
                 self.current = Some(first.lane);
                 return self.lanes[first.lane].turns.pop_first();
@@ -163,7 +162,7 @@ impl Lineup {
     }
 }
 
-impl Jobs {
+impl QueueView<'_> {
     /// Returns the turn of the first job of a group.
     pub(super) fn turn_of(&self, demand: &Demand) -> QueueTurn {
         let mut turn = QueueTurn::of_rank(&demand.rank, false);
@@ -177,12 +176,14 @@ impl Jobs {
         }
         turn
     }
+}
 
+impl QueueEditor<'_> {
     /// Records that the last task of a job has started because of its age.
     pub(super) fn start_promotion(&mut self, demand: &Demand) {
         let task = TaskKey { job: demand.name().clone(), serial: self.tables.jobs[demand.name()].launched };
         // A task that runs for very long must not keep its owner's other jobs from aging.
-        let promotion = Promotion { task, until: self.now + AGE_STEP };
+        let promotion = Promotion { task, until: self.inputs.now + AGE_STEP };
         self.queue.promotions.insert(demand.standing().account.member.clone(), promotion);
     }
 
@@ -192,7 +193,8 @@ impl Jobs {
             let own = self.queue.groups.iter().filter(|(key, _)| key.standing.account == standing.account);
             let backlog: usize = own.map(|(_, group)| group.by_rank.len()).sum();
             // If each job of a flood fills the cluster, then one promotion after the other would keep everybody out.
-            promotion.until = if backlog > FLOOD_JOBS { self.now + PROMOTION_PAUSE } else { self.now };
+            promotion.until =
+                if backlog > FLOOD_JOBS { self.inputs.now + PROMOTION_PAUSE } else { self.inputs.now };
         }
     }
 }

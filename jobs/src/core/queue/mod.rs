@@ -6,22 +6,21 @@
 //!                ▲               └──► reservation ──► preemption                       │
 //!                └──────────────────────── the master reports a conflict ◄─────────────┘
 //! ```
+//!
+//! [`JobQueue`] has the state. [`QueueView`] answers questions, and [`QueueEditor`] changes demands and bookings.
+//! A [`PassRunner`] decides about launches and preemptions, and a [`PassHost`] carries them out.
 
 mod agent_demand;
 mod bookings;
 mod causes;
-mod fair_size;
-mod features;
+mod conflicts;
 mod fitting;
-mod fleet;
 mod forecast;
 mod gpus;
-mod launches;
+mod handles;
 mod lineup;
-mod load;
 mod partitions;
 mod pass;
-mod placement;
 mod plan;
 mod pledges;
 mod preemption;
@@ -30,7 +29,8 @@ mod reservations;
 mod rivals;
 mod search;
 mod shares;
-mod standing;
+#[cfg(test)]
+mod tests;
 mod timeline;
 mod waiting;
 mod whole_agents;
@@ -38,40 +38,34 @@ mod whole_agents;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::job_file::JobId;
 use libactor::Time;
-use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::planning::{Capacity, RolePolicy};
 use protocol::{AgentId, Owner, Resources, Role};
 
-pub(super) use bookings::KeptPlace;
+pub(super) use bookings::{BookingTerms, KeptPlace};
 pub use causes::UnfitAgent;
-pub(super) use launches::ip_of;
-pub use placement::Obstacle;
+pub(super) use handles::{QueueEditor, QueueInputs, QueueView};
+pub(super) use pass::{PassHost, PassRunner};
 pub(crate) use shares::ShareBalance;
-pub use shares::{ShareKey, ShareRecord, ShareSettings};
+pub use shares::ShareSettings;
 
-use super::Jobs;
-use crate::limits::{AGENTS_INTERVAL, RESERVATION_RECOVERY, WAITING_AGENTS_INTERVAL};
-use bookings::{Booking, BookingKey};
-use launches::ConflictPause;
-use standing::Standing;
+use super::fleet::{Booking, BookingKey, Standing};
+use super::placement::has_same_hardware;
+use super::store::ShareKey;
+use crate::limits::RESERVATION_RECOVERY;
+use conflicts::ConflictPause;
 use waiting::{Demand, GroupKey, WaitingGroup};
-
-/// The end of a task that does not end by itself.
-const NEVER: Time = Time::from_nanos(u64::MAX);
-/// The end of a batch task without a time limit, or of a task of another framework. It follows all known times.
-const UNKNOWN: Time = Time::from_nanos(u64::MAX - 1);
 
 /// The state of the queue that a new leader derives from the records and from the master.
 #[derive(Debug, Default)]
 pub(super) struct JobQueue {
     settings: ShareSettings,
-    pub(super) roles: RolePolicy,
+    roles: RolePolicy,
     /// The resources of other frameworks in the roles with a quota.
     used_by_others: BTreeMap<Role, Resources>,
-    fleet: fleet::Fleet,
+
     /// The last time at which work ended on each registered agent, or else the time at which the agent appeared.
     last_uses: BTreeMap<AgentId, Time>,
     bookings: BTreeMap<BookingKey, Arc<Booking>>,
@@ -92,7 +86,7 @@ pub(super) struct JobQueue {
     paused_groups: BTreeMap<Arc<GroupKey>, ConflictPause>,
     rivalry: rivals::Rivalry,
     /// Whether anything has changed since the last pass that could start a job or move a reservation.
-    pub(super) needs_pass: bool,
+    needs_pass: bool,
     /// The end of the pause after the last pass.
     next_pass_at: Time,
     /// The time of the alarm for a pass.
@@ -104,8 +98,7 @@ pub(super) struct JobQueue {
     default_partition: Option<String>,
     /// Varies the ports of tasks and the IDs of volumes.
     salt: u64,
-    /// The version of the last launch, so that an array does not hash its description for each task.
-    last_work: protocol::recovery::Work,
+
     forecast: OnceCell<forecast::Forecast>,
     has_stale_forecast: bool,
 }
@@ -117,13 +110,21 @@ pub(super) struct RoleOfOwner<'a> {
     pub(super) is_waiting: bool,
 }
 
+/// The effect of a change of an agent.
+pub(super) struct AgentChange {
+    /// The jobs that need a review.
+    pub(super) affected: BTreeSet<JobId>,
+    /// Whether the agent has come or gone, or has another state or address.
+    pub(super) has_new_state: bool,
+}
+
 impl JobQueue {
     pub(super) fn new(now: Time, is_successor: bool) -> Self {
         Self { recovers_until: now + RESERVATION_RECOVERY, is_successor, ..Self::default() }
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.demands.is_empty() && self.bookings.is_empty() && !self.rivalry.has_offers()
+        !self.is_waiting() && self.bookings.is_empty()
     }
 
     pub(super) fn roles_of_owners(&self) -> impl Iterator<Item = RoleOfOwner<'_>> {
@@ -149,90 +150,84 @@ impl JobQueue {
             *time = convert(*time);
         }
     }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.demands.is_empty() || self.rivalry.has_offers()
+    }
+
+    pub(super) fn request_pass(&mut self) {
+        self.needs_pass = true;
+    }
+
+    pub(super) fn needs_pass(&self) -> bool {
+        self.needs_pass
+    }
+
+    pub(super) fn pass_due(&self) -> Option<Time> {
+        self.pass_due
+    }
+
+    /// Plans the next pass for the end of the pause after the last one. Returns whether that pause continues.
+    pub(super) fn postpone_pass(&mut self, now: Time) -> bool {
+        self.pass_due = Some(self.next_pass_at);
+        now < self.next_pass_at
+    }
+
+    pub(super) fn set_salt(&mut self, salt: u64) {
+        self.salt = salt;
+    }
+
+    /// Notes a job that needs a review when an agent with other hardware registers.
+    pub(super) fn await_size(&mut self, name: &JobId) {
+        self.open_sizes.insert(name.clone());
+    }
+
+    /// Returns whether the settings have changed, so that all tasks must be booked again.
+    pub(super) fn replace_settings(&mut self, settings: ShareSettings) -> bool {
+        std::mem::replace(&mut self.settings, settings) != settings
+    }
+
+    /// Returns whether the roles have changed, so that all tasks must be booked again.
+    pub(super) fn replace_roles(&mut self, roles: RolePolicy) -> bool {
+        std::mem::replace(&mut self.roles, roles) != self.roles
+    }
+
+    pub(super) fn note_rivals(&mut self, used_by_others: BTreeMap<Role, Resources>, has_rivals: bool) {
+        self.needs_pass |= self.used_by_others != used_by_others;
+        self.used_by_others = used_by_others;
+        self.rivalry.note_update(has_rivals);
+    }
+
+    /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
+    pub(super) fn sweep_queue(&mut self, now: Time) {
+        self.open_sizes.retain(|name| self.demands.contains_key(name));
+        self.standings.retain(|standing| Arc::strong_count(standing) > 1);
+        self.promotions.retain(|_, promotion| promotion.until + crate::limits::AGE_STEP > now);
+        self.needs_pass |= !self.demands.is_empty();
+    }
 }
 
-impl Jobs {
-    /// Returns an agent that is registered.
-    pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
-        self.queue.fleet.get(id).map(|host| &host.capacity)
+impl QueueView<'_> {
+    pub(super) fn check_queue(&self) {
+        let queue = self.queue;
+        self.fleet.check();
+        let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
+        assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
+        let booked = queue
+            .bookings
+            .keys()
+            .filter(|key| matches!(key, BookingKey::Task(task) if !self.tables.is_marked(&task.job)));
+        let tasks = self.tables.tasks.keys().filter(|key| !self.tables.is_marked(&key.job));
+        assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
     }
+}
 
-    /// Returns the IDs of the registered agents.
-    pub(super) fn agent_ids(&self) -> impl Iterator<Item = &AgentId> {
-        self.queue.fleet.all().map(|host| &host.id)
-    }
-
-    /// Returns the time after which the machine needs the next update of the cluster, unless it is idle.
-    pub fn cluster_interval(&self) -> Option<Duration> {
-        let is_waiting = !self.queue.demands.is_empty() || self.queue.rivalry.has_offers();
-        self.needs_agents().then_some(if is_waiting { WAITING_AGENTS_INTERVAL } else { AGENTS_INTERVAL })
-    }
-
-    /// Returns the resources of a registered agent that no task uses.
-    pub(super) fn free_on(&self, id: &AgentId) -> Option<&Resources> {
-        self.queue.fleet.get(id).map(|host| &host.free)
-    }
-
-    /// Returns the registered agents that may have volumes.
-    pub(super) fn agents_with_reservations(&self) -> impl Iterator<Item = &AgentId> {
-        self.queue.fleet.all().filter(|host| !host.is_plain).map(|host| &host.id)
-    }
-
-    /// Discards the findings that jobs fit nowhere, after a network disk has stopped excluding agents.
-    pub(super) fn reconsider_agents(&mut self) {
-        self.queue.fleet.epoch += 1;
-        self.queue.needs_pass = true;
-    }
-
-    /// Keeps new tasks from an agent, or admits them again. The agent need not be registered.
-    pub fn exclude_agent(&mut self, id: &AgentId, is_excluded: bool) {
-        self.queue.fleet.exclude(id, is_excluded);
-        self.stale.extend(self.rosters.keys().cloned());
-        self.queue.needs_pass = true;
-    }
-
-    /// Returns the number of agents and jobs that decisions have visited so far. It measures their cost without a clock.
-    pub fn decision_steps(&self) -> u64 {
-        self.queue.fleet.steps()
-    }
-
-    /// Sets the way in which use is counted from now on.
-    pub fn set_share_settings(&mut self, settings: ShareSettings) {
-        if std::mem::replace(&mut self.queue.settings, settings) != settings {
-            self.rebuild_queue();
-        }
-    }
-
-    pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
-        if let Some(version) = update.masters_protocol {
-            self.masters_protocol = version;
-        }
-        if update.is_complete {
-            for host in self.queue.fleet.all() {
-                update.agents.entry(host.id.clone()).or_default();
-            }
-        }
-        for (id, capacity) in update.agents {
-            self.update_agent(&id, capacity);
-        }
-        let queue = &mut self.queue;
-        queue.needs_pass |= queue.used_by_others != update.used_by_others;
-        queue.used_by_others = update.used_by_others;
-        queue.rivalry.note_update(update.has_rivals);
-        if let Some(roles) = update.roles.filter(|roles| *roles != queue.roles) {
-            queue.roles = roles;
-            self.subscription.has_stale_roles = true;
-            self.rebuild_queue();
-        }
-        self.subscription.has_stale_roles |= self.subscription.lacks_roles;
-        self.destroy_released_volumes();
-        self.send_volume_orders();
-    }
-
-    pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) {
-        let old = self.agent(id);
+impl QueueEditor<'_> {
+    pub(super) fn replace_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) -> AgentChange {
+        let mut affected = BTreeSet::new();
+        let old = self.fleet.agent(id);
         if old == capacity.as_ref() {
-            return;
+            return AgentChange { affected, has_new_state: false };
         }
         let has_same_info = old.zip(capacity.as_ref()).is_some_and(|(old, new)| old.info == new.info);
         let has_same_state = old.zip(capacity.as_ref()).is_some_and(|(old, new)| {
@@ -242,65 +237,38 @@ impl Jobs {
                 && old.network == new.network
                 && old.address == new.address
         });
-        if capacity.as_ref().is_some_and(|new| old.is_none_or(|old| !fair_size::has_same_hardware(old, new)))
-        {
-            self.stale.append(&mut self.queue.open_sizes);
+        if capacity.as_ref().is_some_and(|new| old.is_none_or(|old| !has_same_hardware(old, new))) {
+            affected.append(&mut self.queue.open_sizes);
         }
         if !has_same_state {
-            self.network.is_outdated = true;
-            self.stale
-                .extend(self.queue.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
-            self.stale.append(&mut self.queue.unkept);
+            affected.extend(self.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
+            affected.append(&mut self.queue.unkept);
         }
         if capacity.is_none() {
             self.queue.last_uses.remove(id);
-        } else if self.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
-            self.queue.last_uses.insert(id.clone(), self.now);
+        } else if self.fleet.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
+            self.queue.last_uses.insert(id.clone(), self.inputs.now);
         }
         if !has_same_state || !has_same_info {
-            self.stale.extend(self.rosters.keys().cloned());
+            affected.extend(self.inputs.rosters.keys().cloned());
         }
-        self.queue.fleet.set(id, capacity);
+        self.fleet.set(id, capacity);
         self.queue.needs_pass = true;
+        AgentChange { affected, has_new_state: !has_same_state }
     }
 
-    /// Derives all bookings and demands again, after a failover or a change of the rules by which they are classified.
-    pub(super) fn rebuild_queue(&mut self) {
+    /// Removes all bookings. Returns the jobs that have had one, or have a demand.
+    pub(super) fn clear_bookings(&mut self) -> BTreeSet<JobId> {
+        let mut affected = BTreeSet::new();
         for key in self.queue.bookings.keys().cloned().collect::<Vec<_>>() {
             self.unbook(&key);
-            self.stale.insert(key.job().clone());
+            affected.insert(key.job().clone());
         }
         self.clear_rates();
-        for key in self.tables.tasks.keys_where(|_| true) {
-            self.work_on(&key.job, |jobs| jobs.book_task(&key));
-        }
-        self.stale.extend(self.queue.demands.keys().cloned());
+
+        affected.extend(self.queue.demands.keys().cloned());
         self.queue.forecast.take();
         self.queue.needs_pass = true;
-    }
-
-    /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
-    pub(super) fn sweep_queue(&mut self) {
-        if self.trusts_clock() {
-            self.forget_old_shares();
-        }
-        let queue = &mut self.queue;
-        queue.open_sizes.retain(|name| queue.demands.contains_key(name));
-        queue.standings.retain(|standing| Arc::strong_count(standing) > 1);
-        queue.promotions.retain(|_, promotion| promotion.until + crate::limits::AGE_STEP > self.now);
-        queue.needs_pass |= !queue.demands.is_empty();
-    }
-
-    pub(super) fn check_queue(&self) {
-        let queue = &self.queue;
-        queue.fleet.check();
-        let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
-        assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
-        let booked = queue
-            .bookings
-            .keys()
-            .filter(|key| matches!(key, BookingKey::Task(task) if !self.is_marked(&task.job)));
-        let tasks = self.tables.tasks.keys().filter(|key| !self.is_marked(&key.job));
-        assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
+        affected
     }
 }

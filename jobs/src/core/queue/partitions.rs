@@ -1,79 +1,17 @@
 //! Partitions, which are the words of an attribute of the agents, and the list of nodes that users see.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use api::job_file::{ALL_AGENTS, FEATURES_ATTRIBUTE, JobKind, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
+use api::job_file::{ALL_AGENTS, FEATURES_ATTRIBUTE, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
 use api::jobs::{MAX_PAGE, NodeList, NodeReport, NodeState};
-use protocol::{AgentInfo, Owner, Resources};
+use protocol::Resources;
 
-use super::fleet::Host;
-use crate::core::{Jobs, Refusal};
+use super::JobQueue;
+use super::handles::QueueView;
+use crate::core::answers::Refusal;
+use crate::core::fleet::Host;
 use crate::usage::raised_to;
-
-impl Jobs {
-    /// Sets the partition of the batch jobs that name none. Call it before the first input.
-    pub fn set_default_partition(&mut self, name: Option<String>) {
-        self.queue.default_partition = name;
-    }
-
-    /// Returns the partitions that a job may use. An empty list admits all agents.
-    pub(in crate::core) fn partitions_of<'a>(&'a self, spec: &'a JobSpec) -> &'a [String] {
-        // A job with volumes must follow them to their agent.
-        if spec.queue.partitions.is_empty() && spec.kind() != JobKind::Service && !spec.is_bound() {
-            return self.queue.default_partition.as_slice();
-        }
-        &spec.queue.partitions
-    }
-
-    /// Returns the first partition of a job that contains an agent.
-    pub(super) fn partition_on<'a>(&'a self, spec: &'a JobSpec, agent: &AgentInfo) -> Option<&'a str> {
-        let wanted = self.partitions_of(spec);
-        if wanted.is_empty() {
-            return Some(ALL_AGENTS);
-        }
-        let present = attribute_words(agent, PARTITION_ATTRIBUTE);
-        wanted.iter().find(|name| *name == ALL_AGENTS || present.contains(name)).map(String::as_str)
-    }
-
-    /// Returns the names of the partitions, with repetitions.
-    fn partition_names(&self) -> impl Iterator<Item = String> {
-        let of_agents =
-            self.queue.fleet.all().flat_map(|host| attribute_words(host.info(), PARTITION_ATTRIBUTE));
-        [ALL_AGENTS.to_owned()].into_iter().chain(self.queue.default_partition.clone()).chain(of_agents)
-    }
-
-    fn sorted_partitions(&self) -> Vec<String> {
-        self.partition_names().collect::<BTreeSet<_>>().into_iter().collect()
-    }
-
-    /// Refuses a partition without agents, unless the job has named it before.
-    pub(in crate::core) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let previous = self.find_current(&spec.name).map_or(&[][..], |old| &old.spec.queue.partitions);
-        let is_unknown =
-            |name: &&String| !previous.contains(name) && !self.partition_names().any(|known| known == **name);
-        match spec.queue.partitions.iter().find(is_unknown) {
-            Some(name) if !self.awaits_agents() => Err(Refusal::Invalid(format!(
-                "there is no partition '{name}'; the partitions are: {:.1000}",
-                self.sorted_partitions().join(", ")
-            ))),
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Returns a page of the agents, with the limits that the jobs of an owner have.
-    pub(crate) fn nodes(&self, offset: usize, owner: &Owner) -> NodeList {
-        let hosts = self.queue.fleet.all();
-        let rules = self.allowance(&owner.team, owner.submitter.as_deref());
-        NodeList {
-            next: Some(offset.saturating_add(MAX_PAGE)).filter(|next| *next < hosts.len()),
-            nodes: hosts.skip(offset).take(MAX_PAGE).map(Host::report).collect(),
-            partitions: self.sorted_partitions(),
-            default_partition: self.queue.default_partition.as_deref().unwrap_or(ALL_AGENTS).to_owned(),
-            default_time_secs: rules.default_time.map(|time| time.as_secs()),
-            max_time_secs: rules.max_time.map(|time| time.as_secs()),
-        }
-    }
-}
 
 impl Host {
     fn state(&self) -> NodeState {
@@ -125,6 +63,57 @@ impl Host {
                 .or_else(|| attribute_words(info, "gpu_model").pop()),
             total: (&(total + disk)).into(),
             allocated: (&allocated).into(),
+        }
+    }
+}
+
+impl JobQueue {
+    pub(crate) fn set_default_partition(&mut self, name: Option<String>) {
+        self.default_partition = name;
+    }
+}
+
+impl QueueView<'_> {
+    /// Returns the names of the partitions, with repetitions.
+    fn partition_names(&self) -> impl Iterator<Item = String> {
+        let of_agents = self.fleet.all().flat_map(|host| attribute_words(host.info(), PARTITION_ATTRIBUTE));
+        [ALL_AGENTS.to_owned()].into_iter().chain(self.queue.default_partition.clone()).chain(of_agents)
+    }
+
+    fn sorted_partitions(&self) -> Vec<String> {
+        self.partition_names().collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Refuses a partition without agents, unless the job has named it before.
+    pub(crate) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let previous = self.tables.find_current(&spec.name).map_or(&[][..], |old| &old.spec.queue.partitions);
+        let is_unknown =
+            |name: &&String| !previous.contains(name) && !self.partition_names().any(|known| known == **name);
+        match spec.queue.partitions.iter().find(is_unknown) {
+            Some(name) if !self.queue.awaits_agents(self.now) => Err(Refusal::Invalid(format!(
+                "there is no partition '{name}'; the partitions are: {:.1000}",
+                self.sorted_partitions().join(", ")
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns a page of the agents, with the limits that the jobs of an owner have.
+    pub(crate) fn node_list(
+        &self,
+        offset: usize,
+        default_time: Option<Duration>,
+        max_time: Option<Duration>,
+    ) -> NodeList {
+        let hosts = self.fleet.all();
+
+        NodeList {
+            next: Some(offset.saturating_add(MAX_PAGE)).filter(|next| *next < hosts.len()),
+            nodes: hosts.skip(offset).take(MAX_PAGE).map(Host::report).collect(),
+            partitions: self.sorted_partitions(),
+            default_partition: self.queue.default_partition.as_deref().unwrap_or(ALL_AGENTS).to_owned(),
+            default_time_secs: default_time.map(|time| time.as_secs()),
+            max_time_secs: max_time.map(|time| time.as_secs()),
         }
     }
 }

@@ -6,20 +6,19 @@ use std::collections::BTreeMap;
 use api::job_file::JobId;
 use libactor::Time;
 
-use super::launches::ConflictPause;
+use super::JobQueue;
+use super::conflicts::ConflictPause;
+use super::handles::{QueueEditor, QueueView};
 use super::lineup::{Lineup, QueueTurn};
-use super::placement::{Placer, counts_tasks};
 use super::pledges::LimitOpening;
 use super::preemption::Victim;
 use super::quotas::Allowance;
 use super::reservations::{AgentReservation, QueuePlan};
 use super::search::HostSearch;
-use super::shares::ShareKey;
-use super::standing::Tier;
 use super::waiting::Demand;
-use super::{NEVER, UNKNOWN};
-use crate::core::batch::only;
-use crate::core::{Alarm, Jobs};
+use crate::core::fleet::{BookingKey, NEVER, Standing, Tier, UNKNOWN};
+use crate::core::placement::{Placement, Placer, counts_tasks};
+use crate::core::store::{JobVersion, ShareKey, TaskKey, only};
 use crate::limits::{
     FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS, MAX_OWN_RESERVATIONS,
     MAX_PASS_PAUSE, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
@@ -81,132 +80,18 @@ struct Waiter<'a> {
 }
 
 impl<'a> Waiter<'a> {
-    fn search(&self, jobs: &'a Jobs) -> HostSearch<'a> {
-        HostSearch::new(jobs, self.demand, self.placer).starting_from(self.opening.at)
+    fn search(&self, view: &'a QueueView<'a>) -> HostSearch<'a> {
+        HostSearch::new(view, self.demand, self.placer).starting_from(self.opening.at)
     }
 }
 
-impl Jobs {
-    /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
-    /// anyway, so the changes of that time share one pass.
-    pub(in crate::core) fn run_queue(&mut self) {
-        let can_launch = self.subscription.connected && self.writing.is_none();
-        if !can_launch || !self.queue.needs_pass {
-            return;
-        }
-        if self.now < self.queue.next_pass_at {
-            self.schedule_pass(self.queue.next_pass_at);
-            return;
-        }
-        self.queue.salt = self.random.next_u64();
-        let mut pass = QueuePass {
-            previous: std::mem::take(&mut self.queue.plan),
-            placers: BTreeMap::new(),
-            first_step: self.queue.fleet.steps(),
-            launched: 0,
-            bytes: 0,
-            skipped_tier: None,
-            attempts: BTreeMap::new(),
-            failed_reservations: 0,
-            due: self.end_of_next_pause().unwrap_or(NEVER),
-        };
-        self.serve_returning(&mut pass);
-        self.serve_lineup(&mut pass);
-        // An expensive pass delays the next one, so that no queue can occupy the thread.
-        let steps = (self.queue.fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
-        let mut pause =
-            PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
-        if pass.is_full(self.queue.fleet.steps()) {
-            if steps + FREE_STEPS <= MAX_PASS_STEPS {
-                pause = FULL_TURN_PAUSE;
-            }
-            pass.repeat_at(self.now + pause, self.now);
-        }
-        self.queue.next_pass_at = self.now + pause;
-        self.queue.needs_pass = false;
-        self.queue.has_stale_forecast = true;
-        self.schedule_pass(pass.due);
-        self.publish_reservations();
+impl JobQueue {
+    pub(crate) fn next_pass(&self, now: Time) -> Option<Time> {
+        self.pass_due.filter(|time| *time > now)
     }
+}
 
-    fn schedule_pass(&mut self, time: Time) {
-        self.queue.pass_due = Some(time).filter(|time| *time < UNKNOWN);
-        if time < UNKNOWN {
-            self.timers.set(Alarm::Pass, time);
-        } else {
-            self.timers.cancel(&Alarm::Pass);
-        }
-    }
-
-    /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
-    pub fn next_pass(&self) -> Option<Time> {
-        self.queue.pass_due.filter(|time| *time > self.now)
-    }
-
-    /// Lets services replace the instances that have just released resources, before any other job can take these.
-    /// Services on every agent are next, because they cannot go elsewhere.
-    fn serve_returning(&mut self, pass: &mut QueuePass) {
-        let with_posts = self.rosters.keys().filter_map(|name| self.queue.demands.get(name));
-        let vacancies: BTreeMap<JobId, usize> = with_posts
-            .filter(|demand| demand.standing().tier.class == protocol::JobClass::Service)
-            .map(|demand| (demand.name().clone(), demand.wanted.count))
-            .collect();
-        for (name, count) in std::mem::take(&mut self.queue.returning).into_iter().chain(vacancies) {
-            for _ in 0..count {
-                let Some(demand) = self.queue.demands.get(&name).cloned() else { break };
-                let is_outranked = pass
-                    .previous
-                    .reservations
-                    .iter()
-                    .any(|one| one.group.standing.preempts(demand.standing()));
-                if is_outranked
-                    || pass.is_full(pass.first_step)
-                    || !self.takes_turn(&demand)
-                    || !self.start(pass, &demand)
-                {
-                    break;
-                }
-            }
-        }
-    }
-
-    fn serve_lineup(&mut self, pass: &mut QueuePass) {
-        let mut lineup = Lineup::new(self, None);
-        while !pass.is_full(self.queue.fleet.steps())
-            && let Some(turn) = lineup.next_turn(self)
-        {
-            let Some(demand) = self.queue.demands.get(&turn.rank.job).cloned() else { continue };
-            let _focus = self.focus_on(demand.name());
-            if !self.takes_turn(&demand) {
-                continue;
-            }
-            if self.start(pass, &demand) {
-                if turn.is_promoted() {
-                    self.start_promotion(&demand);
-                    lineup.use_promotion();
-                }
-                self.continue_after_start(&mut lineup, &turn, &demand);
-            } else if !turn.is_backfill {
-                let is_within_limits = self.plan_start(pass, &turn, &demand);
-                if turn.is_firm()
-                    && is_within_limits
-                    && self.now < self.queue.recovers_until
-                    && self.queue.plan.of(demand.name()).is_none()
-                {
-                    // Some reserved agents have not found the new leader yet. Later jobs would take the others.
-                    pass.repeat_at(self.queue.recovers_until, self.now);
-                    return;
-                }
-                let shortest = self.queue.groups[&demand.group].shortest();
-                if let Some(rank) =
-                    shortest.filter(|rank| self.queue.demands[&rank.job].tenure < demand.tenure)
-                {
-                    lineup.follow_with(QueueTurn::of_rank(rank, true));
-                }
-            }
-        }
-    }
-
+impl QueueView<'_> {
     fn continue_after_start(&self, lineup: &mut Lineup, turn: &QueueTurn, started: &Demand) {
         // An array changes its group with its first task.
         if let Some(rest) = self.queue.demands.get(started.name()).filter(|rest| rest.group != started.group)
@@ -226,8 +111,8 @@ impl Jobs {
 
     /// Reports whether a job may start or get a reservation in this pass.
     fn takes_turn(&self, demand: &Demand) -> bool {
-        let _focus = self.focus_on(demand.name());
-        self.subscription.roles.contains_key(&demand.standing().role)
+        let _focus = self.focus.on(demand.name());
+        self.subscription.has_role(&demand.standing().role)
             && !self.pause_of(demand).is_some_and(ConflictPause::is_lasting)
             && self.queue.plan.of(demand.name()).is_none()
             && !self.has_uncounted_tasks(demand)
@@ -241,100 +126,15 @@ impl Jobs {
     /// failover.
     fn has_uncounted_tasks(&self, demand: &Demand) -> bool {
         counts_tasks(&demand.version().spec)
-            && self.queue.fleet.bookings_away().any(|booking| {
-                let super::bookings::BookingKey::Task(key) = &booking.key else { return false };
+            && self.fleet.bookings_away().any(|booking| {
+                let BookingKey::Task(key) = &booking.key else { return false };
                 key.job == *demand.name() && self.tables.tasks[key].unreachable_since.is_none()
             })
     }
 
-    /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
-    fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
-        let _focus = self.focus_on(demand.name());
-        let name = demand.name();
-        if self.known_outlook(demand) == Some(false) || self.pause_of(demand).is_some() {
-            return false;
-        }
-        let mut reached = self.allowances(&demand.group);
-        reached.retain(|allowance| self.starts_within(demand, allowance) == 0);
-        if !reached.iter().all(Allowance::is_headroom) {
-            return false;
-        }
-        let new_placer = || Placer::new(self, demand.version(), self.tasks(name));
-        let placer = pass.placers.entry(name.clone()).or_insert_with(new_placer);
-        let found = HostSearch::new(self, demand, placer).each_instance().find_map(HostSearch::place);
-        let Some(placements) = found else { return false };
-        // Resources that are reserved for the job's role are no part of the headroom for guarantees.
-        let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();
-        if !reached.is_empty() && resources.all(|one| one.reservations.is_empty()) {
-            return false;
-        }
-        let mut rest = demand.wanted.clone();
-        for placement in &placements {
-            if demand.version().spec.nodes.is_none() {
-                placer.count(self.queue.fleet.visit(&placement.agent_id), true);
-            }
-            rest.positions.subtract(&only(placement.position));
-            rest.count -= 1;
-        }
-        pass.launched += placements.len();
-        pass.bytes += self.launch_bytes(demand.version()) * placements.len() as u64;
-        pass.previous.forget(name);
-        pass.bytes += self.launch(demand.version(), placements);
-        self.end_firm_reservation(name);
-        self.remove_demand(name);
-        if rest.count > 0 && demand.group.starts_job {
-            self.insert_demand(self.new_demand(rest, &self.current(name).spec));
-        } else if rest.count > 0 {
-            self.insert_demand(Demand { wanted: rest, since: self.now, ..demand.clone() });
-        }
-        true
-    }
-
-    /// Keeps agents and parts of limits for a job that cannot start, if it is one of the first such jobs, and preempts
-    /// tasks for it. Returns whether the job's own limits would let it start now.
-    fn plan_start(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) -> bool {
-        let name = demand.name();
-        let allowances = self.allowances(&demand.group);
-        let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();
-        let is_within_limits = reached.iter().all(|allowance| allowance.is_headroom());
-        if self.known_outlook(demand) == Some(false) {
-            return is_within_limits;
-        }
-        let placer = pass
-            .placers
-            .remove(name)
-            .unwrap_or_else(|| Placer::new(self, demand.version(), self.tasks(name)));
-        if !HostSearch::new(self, demand, &placer).fits_eventually() {
-            return is_within_limits;
-        }
-        let opening = self.limit_opening(demand, &reached);
-        let waiter =
-            Waiter { demand, placer: &placer, allowances: &allowances, opening, is_firm: turn.is_firm() };
-        // Agents do not idle for a job at its limit, unless backfill or possible victims have filled that limit.
-        let is_ready = reached.is_empty() || opening.is_by_preemption;
-        let had_agents = turn.is_firm() || pass.previous.of(name).is_some();
-        if opening.at < UNKNOWN && (is_ready || had_agents) {
-            self.queue.plan.hungry_roles.insert(demand.standing().role.clone());
-            if let Some(mut reservation) = self.find_reservation(pass, &waiter) {
-                reservation.yields_to_guarantees = reached.iter().any(|allowance| allowance.is_headroom());
-                self.make_reservation(pass, &waiter, reservation);
-            } else if is_ready {
-                self.preempt_without_reservation(pass, &waiter);
-            }
-        }
-        if opening.at < NEVER {
-            // The limit with the narrowest scope suffices: a user at their own limit must not idle that of the team.
-            let narrowest = reached.iter().map(|allowance| &allowance.key.scope).max();
-            for allowance in reached.iter().filter(|allowance| Some(&allowance.key.scope) == narrowest) {
-                self.pledge(demand, allowance, 1, opening.at);
-            }
-        }
-        is_within_limits
-    }
-
     fn find_reservation(&self, pass: &mut QueuePass, waiter: &Waiter<'_>) -> Option<AgentReservation> {
         let demand = waiter.demand;
-        let has_room = self.queue.plan.has_room_for(demand, waiter.is_firm, self.queue.fleet.usable);
+        let has_room = self.queue.plan.has_room_for(demand, waiter.is_firm, self.fleet.usable_agents());
         if !pass.begin_reservation(demand, has_room) {
             return None;
         }
@@ -348,6 +148,239 @@ impl Jobs {
         }
         found
     }
+}
+
+impl QueueEditor<'_> {
+    /// Puts a job before all others of its tier, and with it the jobs whose reservations precede its own.
+    fn make_firm(&mut self, name: &JobId) {
+        let earlier = self.queue.plan.reservations.iter().filter(|one| one.start < UNKNOWN);
+        let mut time = self.inputs.now;
+        for name in earlier.map(|one| &one.job).chain([name]) {
+            let since = self.tables.jobs[name].reserved_since;
+            if since.is_none() {
+                self.tables.jobs.edit(name).reserved_since = Some(time);
+            }
+            time = time.max(since.unwrap_or(time) + std::time::Duration::from_nanos(1));
+        }
+    }
+}
+
+/// The owner of the queue. Each launch and each preemption changes the bookings on which the rest of a pass depends,
+/// so the owner carries them out at once.
+pub(in crate::core) trait PassHost {
+    fn view(&self) -> QueueView<'_>;
+    fn editor(&mut self) -> QueueEditor<'_>;
+    /// Records and books one task, or all members of a gang. Returns the size of their launch in bytes.
+    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64;
+    fn preempt_task(&mut self, victim: &TaskKey, by: &Standing);
+}
+
+/// Runs one pass.
+pub(in crate::core) struct PassRunner<'h> {
+    host: &'h mut dyn PassHost,
+    now: Time,
+}
+
+impl<'h> PassRunner<'h> {
+    pub(crate) fn new(host: &'h mut dyn PassHost) -> Self {
+        Self { now: host.view().now, host }
+    }
+
+    fn view(&self) -> QueueView<'_> {
+        self.host.view()
+    }
+
+    fn editor(&mut self) -> QueueEditor<'_> {
+        self.host.editor()
+    }
+
+    pub(crate) fn run_pass(&mut self) {
+        let now = self.now;
+        let mut pass = QueuePass {
+            previous: std::mem::take(&mut self.editor().queue.plan),
+            placers: BTreeMap::new(),
+            first_step: self.view().fleet.steps(),
+            launched: 0,
+            bytes: 0,
+            skipped_tier: None,
+            attempts: BTreeMap::new(),
+            failed_reservations: 0,
+            due: self.editor().queue.end_of_next_pause(now).unwrap_or(NEVER),
+        };
+        self.serve_returning(&mut pass);
+        self.serve_lineup(&mut pass);
+        // An expensive pass delays the next one, so that no queue can occupy the thread.
+        let steps = (self.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
+        let mut pause =
+            PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
+        if pass.is_full(self.view().fleet.steps()) {
+            if steps + FREE_STEPS <= MAX_PASS_STEPS {
+                pause = FULL_TURN_PAUSE;
+            }
+            pass.repeat_at(self.now + pause, self.now);
+        }
+
+        let queue = self.editor().queue;
+        queue.next_pass_at = now + pause;
+        queue.needs_pass = false;
+        queue.has_stale_forecast = true;
+        queue.pass_due = Some(pass.due).filter(|time| *time < UNKNOWN);
+    }
+
+    /// Lets services replace the instances that have just released resources, before any other job can take these.
+    /// Services on every agent are next, because they cannot go elsewhere.
+    fn serve_returning(&mut self, pass: &mut QueuePass) {
+        let view = self.view();
+        let with_posts = view.sites.rosters.keys().filter_map(|name| view.queue.demands.get(name));
+        let vacancies: BTreeMap<JobId, usize> = with_posts
+            .filter(|demand| demand.standing().tier.class == protocol::JobClass::Service)
+            .map(|demand| (demand.name().clone(), demand.wanted.count))
+            .collect();
+        let returning = std::mem::take(&mut self.editor().queue.returning);
+        for (name, count) in returning.into_iter().chain(vacancies) {
+            for _ in 0..count {
+                let Some(demand) = self.view().queue.demands.get(&name).cloned() else { break };
+                let is_outranked = pass
+                    .previous
+                    .reservations
+                    .iter()
+                    .any(|one| one.group.standing.preempts(demand.standing()));
+                if is_outranked
+                    || pass.is_full(pass.first_step)
+                    || !self.view().takes_turn(&demand)
+                    || !self.start(pass, &demand)
+                {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn serve_lineup(&mut self, pass: &mut QueuePass) {
+        let mut lineup = Lineup::new(&self.view(), None);
+        while !pass.is_full(self.view().fleet.steps())
+            && let Some(turn) = lineup.next_turn(&self.view())
+        {
+            let Some(demand) = self.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
+            let _focus = self.view().focus.on(demand.name());
+            if !self.view().takes_turn(&demand) {
+                continue;
+            }
+            if self.start(pass, &demand) {
+                if turn.is_promoted() {
+                    self.editor().start_promotion(&demand);
+                    lineup.use_promotion();
+                }
+                self.view().continue_after_start(&mut lineup, &turn, &demand);
+            } else if !turn.is_backfill {
+                let is_within_limits = self.plan_start(pass, &turn, &demand);
+                if turn.is_firm()
+                    && is_within_limits
+                    && self.now < self.view().queue.recovers_until
+                    && self.view().queue.plan.of(demand.name()).is_none()
+                {
+                    // Some reserved agents have not found the new leader yet. Later jobs would take the others.
+                    pass.repeat_at(self.view().queue.recovers_until, self.now);
+                    return;
+                }
+                let shortest = self.view().queue.groups[&demand.group].shortest();
+                if let Some(rank) =
+                    shortest.filter(|rank| self.view().queue.demands[&rank.job].tenure < demand.tenure)
+                {
+                    lineup.follow_with(QueueTurn::of_rank(rank, true));
+                }
+            }
+        }
+    }
+
+    /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
+    fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
+        let view = self.view();
+        let _focus = view.focus.on(demand.name());
+        let name = demand.name();
+        if view.known_outlook(demand) == Some(false) || view.pause_of(demand).is_some() {
+            return false;
+        }
+        let mut reached = view.allowances(&demand.group);
+        reached.retain(|allowance| view.starts_within(demand, allowance) == 0);
+        if !reached.iter().all(Allowance::is_headroom) {
+            return false;
+        }
+        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let placer = pass.placers.entry(name.clone()).or_insert_with(new_placer);
+        let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
+        let Some(placements) = found else { return false };
+        // Resources that are reserved for the job's role are no part of the headroom for guarantees.
+        let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();
+        if !reached.is_empty() && resources.all(|one| one.reservations.is_empty()) {
+            return false;
+        }
+        let mut rest = demand.wanted.clone();
+        for placement in &placements {
+            if demand.version().spec.nodes.is_none() {
+                placer.count(view.fleet.visit(&placement.agent_id), true);
+            }
+            rest.positions.subtract(&only(placement.position));
+            rest.count -= 1;
+        }
+        pass.launched += placements.len();
+
+        pass.previous.forget(name);
+        pass.bytes += self.host.start_tasks(demand.version(), placements);
+        self.editor().end_firm_reservation(name);
+        self.editor().remove_demand(name);
+        if rest.count > 0 && demand.group.starts_job {
+            let rest = self.view().new_demand(rest, &self.view().tables.current(name).spec);
+            self.editor().insert_demand(rest);
+        } else if rest.count > 0 {
+            let rest = Demand { wanted: rest, since: self.now, ..demand.clone() };
+            self.editor().insert_demand(rest);
+        }
+        true
+    }
+
+    /// Keeps agents and parts of limits for a job that cannot start, if it is one of the first such jobs, and preempts
+    /// tasks for it. Returns whether the job's own limits would let it start now.
+    fn plan_start(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) -> bool {
+        let view = self.view();
+        let name = demand.name();
+        let allowances = view.allowances(&demand.group);
+        let reached: Vec<_> = allowances.iter().filter(|one| view.starts_within(demand, one) == 0).collect();
+        let is_within_limits = reached.iter().all(|allowance| allowance.is_headroom());
+        if view.known_outlook(demand) == Some(false) {
+            return is_within_limits;
+        }
+        let placer = pass
+            .placers
+            .remove(name)
+            .unwrap_or_else(|| Placer::new(&view.sites, demand.version(), view.tables.tasks(name)));
+        if !HostSearch::new(&view, demand, &placer).fits_eventually() {
+            return is_within_limits;
+        }
+        let opening = view.limit_opening(demand, &reached);
+        let waiter =
+            Waiter { demand, placer: &placer, allowances: &allowances, opening, is_firm: turn.is_firm() };
+        // Agents do not idle for a job at its limit, unless backfill or possible victims have filled that limit.
+        let is_ready = reached.is_empty() || opening.is_by_preemption;
+        let had_agents = turn.is_firm() || pass.previous.of(name).is_some();
+        if opening.at < UNKNOWN && (is_ready || had_agents) {
+            self.editor().queue.plan.hungry_roles.insert(demand.standing().role.clone());
+            if let Some(mut reservation) = self.view().find_reservation(pass, &waiter) {
+                reservation.yields_to_guarantees = reached.iter().any(|allowance| allowance.is_headroom());
+                self.make_reservation(pass, &waiter, reservation);
+            } else if is_ready {
+                self.preempt_without_reservation(pass, &waiter);
+            }
+        }
+        if opening.at < NEVER {
+            // The limit with the narrowest scope suffices: a user at their own limit must not idle that of the team.
+            let narrowest = reached.iter().map(|allowance| &allowance.key.scope).max();
+            for allowance in reached.iter().filter(|allowance| Some(&allowance.key.scope) == narrowest) {
+                self.editor().pledge(demand, allowance, 1, opening.at);
+            }
+        }
+        is_within_limits
+    }
 
     /// Adds a reservation to the plan, and preempts the tasks that are in its way.
     fn make_reservation(
@@ -356,15 +389,16 @@ impl Jobs {
         waiter: &Waiter<'_>,
         mut reservation: AgentReservation,
     ) {
+        let view = self.view();
         let demand = waiter.demand;
         let start = reservation.start;
-        let search = waiter.search(self).at_position(reservation.position);
+        let search = waiter.search(&view).at_position(reservation.position);
         reservation.is_preempting = search.is_preempting(&reservation)
             || (waiter.opening.is_by_preemption && waiter.opening.at == start);
         let victims = if reservation.is_preempting {
-            let wanted = self.queue.groups[&demand.group].tasks as u64;
+            let wanted = view.queue.groups[&demand.group].tasks as u64;
             let allowed =
-                waiter.allowances.iter().map(|allowance| self.starts_at(demand, allowance, wanted, start));
+                waiter.allowances.iter().map(|allowance| view.starts_at(demand, allowance, wanted, start));
             search.widen(&mut reservation, pass.previous.of(demand.name()), allowed.fold(wanted, u64::min))
         } else {
             search.victims(&reservation)
@@ -377,17 +411,17 @@ impl Jobs {
                 && !waiter.is_firm
                 && pass.skipped_tier != Some(demand.standing().tier)
             {
-                self.make_firm(demand.name());
+                self.editor().make_firm(demand.name());
             }
         }
         pass.repeat_at(start, self.now);
-        self.queue.plan.add(demand, reservation);
+        self.editor().queue.plan.add(demand, reservation);
     }
 
     fn preempt_without_reservation(&mut self, pass: &mut QueuePass, waiter: &Waiter<'_>) {
-        let Some(borrowed) = waiter.search(self).borrow_agents() else { return };
+        let Some(borrowed) = waiter.search(&self.view()).borrow_agents() else { return };
         for agent_id in borrowed.agents {
-            self.queue.plan.borrowed.insert(agent_id, waiter.demand.group.clone());
+            self.editor().queue.plan.borrowed.insert(agent_id, waiter.demand.group.clone());
         }
         self.preempt_when_due(pass, waiter.demand, borrowed.victims);
         self.clear_limits(pass, waiter, 1, borrowed.start);
@@ -396,9 +430,9 @@ impl Jobs {
     /// Makes sure that the limits of a job have room for a number of starts at a time.
     fn clear_limits(&mut self, pass: &mut QueuePass, waiter: &Waiter<'_>, starts: u64, start: Time) {
         for allowance in waiter.allowances {
-            let victims = self.limit_victims(waiter.demand, allowance, starts, start);
+            let victims = self.view().limit_victims(waiter.demand, allowance, starts, start);
             self.preempt_when_due(pass, waiter.demand, victims);
-            self.pledge(waiter.demand, allowance, starts, start);
+            self.editor().pledge(waiter.demand, allowance, starts, start);
         }
     }
 
@@ -406,21 +440,8 @@ impl Jobs {
         for victim in victims {
             pass.repeat_at(victim.due, self.now);
             if victim.due <= self.now {
-                self.preempt(&victim.task, demand.standing());
+                self.host.preempt_task(&victim.task, demand.standing());
             }
-        }
-    }
-
-    /// Puts a job before all others of its tier, and with it the jobs whose reservations precede its own.
-    fn make_firm(&mut self, name: &JobId) {
-        let earlier = self.queue.plan.reservations.iter().filter(|one| one.start < UNKNOWN);
-        let mut time = self.now;
-        for name in earlier.map(|one| &one.job).chain([name]) {
-            let since = self.tables.jobs[name].reserved_since;
-            if since.is_none() {
-                self.tables.jobs.edit(name).reserved_since = Some(time);
-            }
-            time = time.max(since.unwrap_or(time) + std::time::Duration::from_nanos(1));
         }
     }
 }

@@ -7,22 +7,21 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::JobPlan;
 use protocol::{AgentId, Resources};
 
-use super::bookings::BookingKey;
 use super::bookings::Tenure;
-use super::fleet::{Host, HostOrder};
-use super::placement::{Obstacle, Placer, counts_tasks};
+use super::handles::QueueView;
 use super::quotas::{Allowance, Counted};
 use super::search::HostSearch;
 use super::waiting::Demand;
-use crate::core::batch::max_active;
-use crate::core::review::{Wanted, free_positions};
-use crate::core::{Instance, JobVersion, Jobs, Refusal, Submission, TaskKey, Wait};
+use crate::core::answers::Wait;
+use crate::core::fleet::{BookingKey, Host, HostOrder, Obstacle};
+use crate::core::placement::{Placer, counts_tasks};
+use crate::core::store::{Attempt, JobVersion, TaskKey, Wanted, free_positions, max_active};
 use crate::limits::MAX_PASS_STEPS;
 
 /// The cluster after the tasks that a new version replaces have ended, with the new tasks that are placed so far.
 #[derive(Default)]
 struct DryRun<'a> {
-    kept: Vec<&'a Instance>,
+    kept: Vec<&'a Attempt>,
     /// Number of replaced tasks.
     stopped: usize,
     /// The free resources of the agents on which they differ from the present ones.
@@ -32,24 +31,27 @@ struct DryRun<'a> {
 }
 
 impl<'a> DryRun<'a> {
-    fn new(jobs: &'a Jobs, version: &JobVersion, free: BTreeMap<&'a AgentId, Resources>) -> Self {
-        let size = jobs.planned_size(version);
+    fn new(
+        view: &'a QueueView<'a>,
+        version: &JobVersion,
+        size: u32,
+        free: BTreeMap<&'a AgentId, Resources>,
+    ) -> Self {
         let mut run = Self { free, ..Self::default() };
-        for (key, task) in jobs.tables.tasks.of(&version.spec.name).filter(|(_, task)| task.kill_at.is_none())
-        {
+        for (key, task) in view.tables.tasks.of(&version.spec.name).filter(|(_, task)| !task.is_stopping()) {
             if task.template == version.template && run.kept.len() < size as usize {
                 run.kept.push(task);
                 continue;
             }
             run.stopped += 1;
-            if let Some(host) = jobs.queue.fleet.get(&task.agent_id).filter(|host| host.is_usable) {
-                *run.free.entry(&host.id).or_insert_with(|| host.free.clone()) += jobs.resources_of(key);
+            if let Some(host) = view.fleet.get(&task.agent_id).filter(|host| host.is_usable) {
+                *run.free.entry(&host.id).or_insert_with(|| host.free.clone()) += view.resources_of(key);
             }
         }
         run
     }
 
-    fn free_on(&self, host: &'a Host) -> &Resources {
+    fn remaining_on(&self, host: &'a Host) -> &Resources {
         self.free.get(&host.id).unwrap_or(&host.free)
     }
 
@@ -58,19 +60,19 @@ impl<'a> DryRun<'a> {
     }
 
     /// Returns enough agents for all tasks, the best first.
-    fn candidates(&self, jobs: &'a Jobs, demand: &Demand) -> VecDeque<&'a Host> {
-        let alone = Placer::new(jobs, demand.version(), []);
+    fn candidates(&self, view: &'a QueueView<'a>, demand: &Demand) -> VecDeque<&'a Host> {
+        let alone = Placer::new(&view.sites, demand.version(), []);
         let count = if counts_tasks(&demand.version().spec) {
             usize::MAX
         } else {
             demand.wanted.count + self.free.len() + self.kept.len()
         };
         let searches =
-            HostSearch::new(jobs, demand, &alone).each_instance().flat_map(HostSearch::by_preference);
+            HostSearch::new(view, demand, &alone).each_instance().flat_map(HostSearch::by_preference);
         let open = searches.flat_map(|search| search.open_hosts().take(count)).map(|host| &host.id);
         let mut seen = BTreeSet::new();
         let ids = open.chain(self.free.keys().copied()).filter(|id| seen.insert(*id));
-        ids.filter_map(|id| jobs.queue.fleet.get(id)).collect()
+        ids.filter_map(|id| view.fleet.get(id)).collect()
     }
 
     /// Places one task on the first of the agents that can take it. Full agents leave the list.
@@ -78,9 +80,9 @@ impl<'a> DryRun<'a> {
         for _ in 0..hosts.len() {
             search.fleet().count_steps(1);
             let host = hosts.pop_front()?;
-            match search.placer.fit(search.jobs, host, self.free_on(host), search.position) {
+            match search.placer.fit(&search.view.sites, host, self.remaining_on(host), search.position) {
                 Ok(mut fit)
-                    if search.can_use(host, || self.free_on(host).clone())
+                    if search.can_use(host, || self.remaining_on(host).clone())
                         && search.hindrance(host, self.next_copy(host)).is_none() =>
                 {
                     search.take_whole_agent(&mut fit);
@@ -98,11 +100,11 @@ impl<'a> DryRun<'a> {
     }
 
     /// Places tasks until one does not fit, and returns the reason for that.
-    fn place_all(&mut self, jobs: &'a Jobs, demand: &Demand) -> Option<Wait> {
-        let mut placer = Placer::new(jobs, demand.version(), self.kept.iter().copied());
-        let search = HostSearch::new(jobs, demand, &placer);
+    fn place_all(&mut self, view: &'a QueueView<'a>, demand: &Demand) -> Option<Wait> {
+        let mut placer = Placer::new(&view.sites, demand.version(), self.kept.iter().copied());
+        let search = HostSearch::new(view, demand, &placer);
         if let Some(wait) =
-            jobs.explain_subscription(&demand.standing().role).or_else(|| search.explain_impossible())
+            view.explain_subscription(&demand.standing().role).or_else(|| search.explain_impossible())
         {
             return Some(wait);
         }
@@ -113,11 +115,11 @@ impl<'a> DryRun<'a> {
             self.placed.extend(members.into_iter().map(|member| (member.agent_id, 1)));
             return None;
         }
-        let mut hosts = self.candidates(jobs, demand);
-        let last_step = jobs.queue.fleet.steps() + MAX_PASS_STEPS;
+        let mut hosts = self.candidates(view, demand);
+        let last_step = view.fleet.steps() + MAX_PASS_STEPS;
         for (position, count) in demand.wanted.positions().zip(1_u64..) {
-            let search = HostSearch::new(jobs, demand, &placer).at_position(position);
-            if jobs.queue.fleet.steps() > last_step {
+            let search = HostSearch::new(view, demand, &placer).at_position(position);
+            if view.fleet.steps() > last_step {
                 let message = "has too many tasks with constraints to place all of them in a plan";
                 return Some(Wait::new(api::jobs::WaitReason::Resources, message));
             }
@@ -149,41 +151,22 @@ impl<'a> DryRun<'a> {
     }
 }
 
-impl Jobs {
-    fn planned_size(&self, version: &JobVersion) -> u32 {
-        if version.spec.every_agent {
-            return self.matching_agents(&version.spec).len() as u32;
-        }
-        self.inherited_size(version).unwrap_or_else(|| version.spec.size())
-    }
-
-    /// Returns what a submission would change, where its tasks would run once the replaced ones have ended, and when
-    /// it would start.
-    ///
-    /// # Errors
-    /// The submission would be refused.
-    pub fn plan(&self, submission: Submission) -> Result<JobPlan, Refusal> {
-        Ok(self.plan_together(self.check_submissions(vec![submission])?).remove(0))
-    }
-
-    /// Returns the plans of admitted versions. Each one gets the resources that the earlier ones leave.
-    pub(in crate::core) fn plan_together(&self, versions: Vec<JobVersion>) -> Vec<JobPlan> {
-        let mut free = BTreeMap::new();
-        versions.into_iter().map(|version| self.plan_version(&Arc::new(version), &mut free)).collect()
-    }
-
-    fn plan_version<'a>(
+impl QueueView<'_> {
+    /// Plans `size` tasks of a version on the resources that earlier plans have left. `unmet` is its open dependency.
+    pub(crate) fn plan_version<'a>(
         &'a self,
         version: &Arc<JobVersion>,
+        size: u32,
+        unmet: Option<Wait>,
         free: &mut BTreeMap<&'a AgentId, Resources>,
     ) -> JobPlan {
         let spec = &version.spec;
         let name = &spec.name;
-        let exists = self.is_active(name);
-        let mut run = DryRun::new(self, version, std::mem::take(free));
+        let exists = self.tables.is_active(name);
+        let mut run = DryRun::new(self, version, size, std::mem::take(free));
         let is_running_batch = exists && spec.kind() == JobKind::Batch;
         let done = if is_running_batch { self.tables.jobs[name].tally.done.count() as usize } else { 0 };
-        let size = self.planned_size(version);
+
         let start = (size as usize).saturating_sub(run.kept.len() + done);
         let count = start.min(max_active(spec).saturating_sub(run.kept.len()));
         let positions = free_positions(size, run.kept.iter().map(|task| task.position));
@@ -195,14 +178,12 @@ impl Jobs {
             wait = wait
                 .map(|wait| self.with_place(wait, &demand, || *queue.insert(self.place_of_further(&demand))));
         }
-        let wait = wait.or_else(|| {
-            self.explain_unmet_dependency(spec).filter(|_| !exists && spec.application.is_none())
-        });
+        let wait = wait.or_else(|| unmet.filter(|_| !exists && spec.application.is_none()));
         let mut placements = BTreeMap::new();
         for (agent_id, count) in &run.placed {
-            *placements.entry(self.queue.fleet.visit(agent_id).info().hostname.clone()).or_default() += count;
+            *placements.entry(self.fleet.visit(agent_id).info().hostname.clone()).or_default() += count;
         }
-        let missing_feature = self.explain_missing_feature(spec);
+        let missing_feature = self.sites.explain_missing_feature(spec);
         if missing_feature.is_some() {
             placements.clear();
         }
@@ -211,7 +192,7 @@ impl Jobs {
         JobPlan {
             name: name.clone(),
             exists,
-            changes: if exists { spec.changes_since(&self.current(name).spec) } else { Vec::new() },
+            changes: if exists { spec.changes_since(&self.tables.current(name).spec) } else { Vec::new() },
             keep: run.kept.len(),
             stop: run.stopped,
             start,
@@ -223,7 +204,7 @@ impl Jobs {
     }
 
     /// Returns an old task of a service without which a waiting one could start, if the waiting one cannot otherwise.
-    pub(in crate::core) fn blocker<'a>(
+    pub(crate) fn blocker<'a>(
         &self,
         name: &JobId,
         old: impl Iterator<Item = &'a TaskKey>,
@@ -239,7 +220,7 @@ impl Jobs {
         };
         let mut reached = self.allowances(&demand.group);
         reached.retain(|limit| !limit.is_headroom() && limit.missing_for(1) > 0);
-        let fits_beside = has_room(&Placer::new(self, demand.version(), self.tasks(name)));
+        let fits_beside = has_room(&Placer::new(&self.sites, demand.version(), self.tables.tasks(name)));
         if self.queue.plan.is_preempting(&demand.group) || (fits_beside && reached.is_empty()) {
             return None;
         }
@@ -251,11 +232,11 @@ impl Jobs {
                 booking.standing.scopes.contains(&limit.key.scope)
                     && booking.size.scalar(name).millis() >= limit.missing_for(1)
             };
-            let others = self.tasks(name).filter(|other| other.id != task.id);
-            let placer = Placer::new(self, demand.version(), others);
-            let fits_in_place = self.queue.fleet.get(&task.agent_id).is_some_and(|host| {
+            let others = self.tables.tasks(name).filter(|other| other.id != task.id);
+            let placer = Placer::new(&self.sites, demand.version(), others);
+            let fits_in_place = self.fleet.get(&task.agent_id).is_some_and(|host| {
                 host.is_usable
-                    && placer.fit(self, host, &(host.free.clone() + self.resources_of(key)), 0).is_ok()
+                    && placer.fit(&self.sites, host, &(host.free.clone() + self.resources_of(key)), 0).is_ok()
             });
             reached.iter().all(frees_limit) && (fits_in_place || has_room(&placer))
         };

@@ -8,13 +8,11 @@ use std::sync::Arc;
 use api::job_file::JobId;
 use libactor::Time;
 
-use super::bookings::{Booking, BookingKey};
+use super::handles::{QueueEditor, QueueView};
 use super::preemption::Victim;
-use super::quotas::{Allowance, Counted, LimitKey, LimitScope};
-use super::standing::Standing;
+use super::quotas::{Allowance, Counted, LimitKey};
 use super::waiting::Demand;
-use super::{NEVER, UNKNOWN};
-use crate::core::Jobs;
+use crate::core::fleet::{Booking, BookingKey, LimitScope, NEVER, Standing, UNKNOWN};
 
 /// The part of a limit that is kept for a waiting job.
 #[derive(Debug)]
@@ -42,7 +40,7 @@ pub(super) struct LimitOpening {
     pub(super) is_by_preemption: bool,
 }
 
-impl Jobs {
+impl QueueView<'_> {
     fn pledge_against(&self, demand: &Demand, key: &LimitKey) -> Option<&Pledge> {
         self.queue.plan.pledges.get(key).filter(|pledge| pledge.job != *demand.name())
     }
@@ -66,7 +64,7 @@ impl Jobs {
         wanted: u64,
     ) -> Vec<LimitRelease<'_>> {
         let Counted::Resource(name) = &key.counted else { return Vec::new() };
-        let fleet = &self.queue.fleet;
+        let fleet = self.fleet;
         let is_headroom = key.scope == LimitScope::Headroom;
         let mut releases = Vec::new();
         for bookings in self.queue.consumption.bookings_by_standing(&key.scope) {
@@ -177,7 +175,9 @@ impl Jobs {
         }
         victims
     }
+}
 
+impl QueueEditor<'_> {
     /// Keeps the need of a job's next starts within a limit from a time on, unless an earlier job waits for the same limit.
     pub(super) fn pledge(&mut self, demand: &Demand, allowance: &Allowance, starts: u64, start: Time) {
         if self.queue.plan.pledges.contains_key(&allowance.key) {
@@ -185,7 +185,8 @@ impl Jobs {
         }
         let needed = allowance.needed.saturating_mul(starts);
         // Possible victims do not count: a later job must not become the cause of a further preemption.
-        let releases = self.limit_releases(demand.standing(), &allowance.key, needed);
+        let view = self.view();
+        let releases = view.limit_releases(demand.standing(), &allowance.key, needed);
         let ending =
             releases.iter().filter(|release| release.booking.end <= start && release.booking.end < UNKNOWN);
         let released: u64 = ending.map(|release| release.amount).sum();

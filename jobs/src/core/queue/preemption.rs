@@ -7,13 +7,10 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::AgentId;
 
-use super::UNKNOWN;
-use super::bookings::{Booking, BookingKey};
-use super::fleet::{Host, HostOrder};
 use super::reservations::AgentReservation;
 use super::search::HostSearch;
-use super::standing::Standing;
-use crate::core::{Jobs, TaskKey};
+use crate::core::fleet::{Booking, BookingKey, Host, HostOrder, Load, UNKNOWN};
+use crate::core::store::TaskKey;
 use crate::limits::MAX_PREEMPTED_AGENTS;
 
 /// A task that must end for a reservation.
@@ -33,7 +30,7 @@ pub(super) struct BorrowedAgents {
 impl HostSearch<'_> {
     /// Returns the tasks that must be preempted, so that an agent has room for `copies` of the task at a time.
     fn victims_on(self, host: &Host, start: Time, copies: u64) -> Vec<Victim> {
-        let now = self.jobs.now;
+        let now = self.view.now;
         let can_end = |booking: &&Arc<Booking>| booking.end_for(self.demand.standing(), now) <= start;
         let ending = host.bookings.iter().filter(can_end);
         let mut candidates: Vec<_> = ending.clone().filter(|booking| booking.end > start).collect();
@@ -47,7 +44,7 @@ impl HostSearch<'_> {
         let mut victims = Vec::new();
         for booking in candidates {
             let rest = free.clone() - booking.resources.clone();
-            let has_room = self.copies_in(host, super::load::Load::of(&rest), || rest.clone()) >= copies;
+            let has_room = self.copies_in(host, Load::of(&rest), || rest.clone()) >= copies;
             if has_room && self.can_use(host, || rest.clone()) {
                 free = rest;
             } else if let BookingKey::Task(task) = &booking.key {
@@ -69,9 +66,9 @@ impl HostSearch<'_> {
         let mut bookings = reservation.agents.keys().flat_map(|id| self.fleet().bookings_on(id));
         bookings.any(|booking| {
             booking.notice.is_none()
-                && booking.end.max(self.jobs.now) == reservation.start
+                && booking.end.max(self.view.now) == reservation.start
                 && self.demand.standing().preempts(&booking.standing)
-        }) || self.victims(reservation).iter().any(|victim| victim.due <= self.jobs.now)
+        }) || self.victims(reservation).iter().any(|victim| victim.due <= self.view.now)
     }
 
     /// Extends a preempting reservation to as many as `tasks` of its group. They would otherwise wait for one notice
@@ -92,14 +89,14 @@ impl HostSearch<'_> {
         {
             return self.victims(reservation);
         }
-        let now = self.jobs.now;
+        let now = self.view.now;
         let standing = self.demand.standing();
         let known = reservation.agents.keys().chain(previous.iter().flat_map(|one| one.agents.keys()));
         let mut hosts: Vec<&Host> = known.filter_map(|id| self.fleet().get(id)).collect();
         hosts.extend(
             self.hosts(HostOrder::Below(standing.tier)).take(MAX_PREEMPTED_AGENTS.min(tasks as usize)),
         );
-        hosts.retain(|host| self.admits(host) && self.jobs.queue.plan.is_unreserved(&host.id));
+        hosts.retain(|host| self.admits(host) && self.view.queue.plan.is_unreserved(&host.id));
         // The first round counts on the tasks that are leaving already, and the second one on further victims.
         let mut victims = self.victims(reservation);
         let mut missing = tasks.saturating_sub(1);
@@ -129,8 +126,8 @@ impl HostSearch<'_> {
 
     /// Finds agents on which only victims are in the way, and on which the job ends before any reservation begins.
     pub(super) fn borrow_agents(self) -> Option<BorrowedAgents> {
-        let now = self.jobs.now;
-        let plan = &self.jobs.queue.plan;
+        let now = self.view.now;
+        let plan = &self.view.queue.plan;
         let standing = self.demand.standing();
         let breadth = MAX_PREEMPTED_AGENTS + self.demand.shape().members;
         let mut hosts: Vec<&Host> = self.hosts(HostOrder::Below(standing.tier)).take(breadth).collect();
@@ -163,30 +160,6 @@ impl HostSearch<'_> {
                 });
             }
             hosts.retain(is_in_time);
-        }
-    }
-}
-
-impl Jobs {
-    /// Stops a task for a more important job. The members of a gang stop together.
-    pub(super) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
-        let task = &self.tables.tasks[victim];
-        if task.kill_at.is_some() {
-            return;
-        }
-        let name = &victim.job;
-        let task = task.clone();
-        let event = format!(
-            "{} is preempted by a job of the class {} in the role '{}'",
-            task.id, by.tier.class, by.role
-        );
-        self.record_event(name, event);
-        if !self.current(name).spec.queue.no_requeue {
-            self.count_restart(name, task.template, task.position);
-        }
-        for key in self.members_beside(victim, task.position) {
-            self.tables.tasks.edit(&key).preempted_at = Some(self.now);
-            self.stop_task(&key);
         }
     }
 }

@@ -7,35 +7,15 @@ use std::sync::Arc;
 
 use access::QueueLimits;
 use api::job_file::JobId;
+use api::jobs::WaitReason;
 use libactor::Time;
-use protocol::{Resources, Role, Scalar, TeamName};
+use protocol::{Resources, Role, Scalar, validate};
 
-use super::bookings::{Booking, BookingKey};
-use super::standing::Standing;
+use super::handles::QueueView;
 use super::waiting::GroupKey;
-use crate::core::Jobs;
-use crate::core::review::{Wanted, free_positions};
-
-/// The jobs that count against one limit. The widest scope is first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LimitScope {
-    /// All jobs. They must leave the unused guarantees of other roles free. Source: Mesos.
-    Headroom,
-    Role(Role),
-    Team(TeamName),
-    User(String),
-}
-
-impl fmt::Display for LimitScope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Headroom => f.write_str("the cluster"),
-            Self::Role(role) => write!(f, "the role '{role}'"),
-            Self::Team(team) => write!(f, "the team '{team}'"),
-            Self::User(user) => write!(f, "the user '{user}'"),
-        }
-    }
-}
+use crate::core::answers::Wait;
+use crate::core::fleet::{Booking, BookingKey, LimitScope, Standing};
+use crate::core::store::Wanted;
 
 /// The thing that a limit counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,7 +152,7 @@ impl GroupKey {
     }
 }
 
-impl Jobs {
+impl QueueView<'_> {
     fn maxima(&self, scope: &LimitScope) -> BTreeMap<Counted, Scalar> {
         let directory = &self.policy.directory;
         let limits = match scope {
@@ -241,9 +221,9 @@ impl Jobs {
     }
 
     /// Returns the number of further instances that the limits of a service's role, team and user allow.
-    pub(in crate::core) fn starts_within_limits(&self, name: &JobId) -> u32 {
-        let version = self.current(name);
-        let wanted = Wanted { version: version.clone(), positions: free_positions(1, []), count: 1 };
+    pub(crate) fn starts_within_limits(&self, name: &JobId) -> u32 {
+        let version = self.tables.current(name);
+        let wanted = Wanted::one(version.clone());
         let limits = self.allowances(&self.new_demand(wanted, &version.spec).group);
         let starts =
             limits.iter().filter(|limit| !limit.is_headroom()).map(|limit| limit.available() / limit.needed);
@@ -282,8 +262,27 @@ impl Jobs {
                 of_others = of_others.saturating_add(unused);
             }
         }
-        let free = self.queue.fleet.free_load.named(name).filter(|_| of_others > 0)?;
+        let free = self.fleet.free_load().named(name).filter(|_| of_others > 0)?;
         let key = LimitKey { scope: LimitScope::Headroom, counted: Counted::Resource(name.into()) };
         Some(Allowance { key, max: free, used: of_others, assured, needed: group.need(name) })
+    }
+
+    /// Reports whether the master accepts a role. The roles of teams need not be listed.
+    pub(crate) fn is_permitted(&self, role: &Role) -> bool {
+        let listed = &self.queue.roles.listed;
+        let is_listed = listed.is_empty() || role.is_default() || listed.contains(role);
+        let has_team =
+            || self.policy.separates_teams() && !self.policy.directory.team_of_role(role).is_default();
+        (is_listed || has_team()) && validate::role(role).is_ok()
+    }
+
+    /// Explains why the framework does not ask for offers in a role.
+    pub(super) fn explain_subscription(&self, role: &Role) -> Option<Wait> {
+        if self.is_permitted(role) {
+            return self.subscription.explain_role(role);
+        }
+        let message =
+            format!("the role '{role}' is not present in the master's --roles; choose another role");
+        Some(Wait::new(WaitReason::FrameworkRejected, message))
     }
 }

@@ -11,17 +11,15 @@ use api::job_file::{GpuFilter, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, Resource, Resources, Role};
 
-use super::bookings::Booking;
-use super::fleet::{Host, HostOrder};
+use super::JobQueue;
 use super::gpus::GpuRivalry;
-use super::load::Load;
+use super::handles::{QueueEditor, QueueView};
 use super::pledges::Pledge;
 use super::quotas::LimitKey;
 use super::search::HostSearch;
-use super::standing::{Standing, Tier};
 use super::waiting::{Demand, GroupKey, Outlook};
-use super::{NEVER, UNKNOWN};
-use crate::core::{Jobs, volumes};
+use crate::core::fleet::{Booking, Host, HostOrder, Load, NEVER, Standing, Tier, UNKNOWN};
+use crate::core::volumes::is_ordinary;
 use crate::limits::{COMPARED_AGENTS, MAX_RESERVATIONS, MIN_SCAVENGED_TIME, RESERVED_PART};
 
 /// Agents that are kept for a waiting job from a certain time on.
@@ -172,9 +170,9 @@ impl<'a> HostSearch<'a> {
     /// Returns the first time at which an agent has room for the task, or [`NEVER`].
     pub(super) fn room_at(self, host: &Host) -> Time {
         if self.has_room(host) {
-            return self.jobs.now;
+            return self.view.now;
         }
-        let releases = host.releases(self.demand.standing(), self.jobs.now);
+        let releases = host.releases(self.demand.standing(), self.view.now);
         let mut load = host.free_load;
         for (position, release) in releases.iter().enumerate() {
             load = load.plus(release.load);
@@ -194,15 +192,15 @@ impl<'a> HostSearch<'a> {
     /// Reports whether the job fits once the batch tasks have ended. Services never end, so a job that does not fit
     /// beside them gets no reservation.
     pub(super) fn fits_eventually(self) -> bool {
-        if let Some(fits) = self.jobs.known_outlook(self.demand) {
+        if let Some(fits) = self.view.known_outlook(self.demand) {
             return fits;
         }
         let fits = self.each_instance().any(|search| {
             let hosts = search.hosts(HostOrder::Size).filter(|host| search.room_at(host) < NEVER);
             self.placer.choose_members(hosts).is_some()
         });
-        if let Some(group) = self.jobs.queue.groups.get(&self.demand.group) {
-            group.outlook.set(Some(Outlook { epoch: self.fleet().epoch, fits }));
+        if let Some(group) = self.view.queue.groups.get(&self.demand.group) {
+            group.outlook.set(Some(Outlook { epoch: self.fleet().epoch(), fits }));
         }
         fits
     }
@@ -210,9 +208,9 @@ impl<'a> HostSearch<'a> {
     /// Returns the unreserved agents that promise the earliest start: those of the previous reservation, and at most
     /// `breadth` from each index.
     fn candidates(self, previous: Option<&AgentReservation>, breadth: usize) -> Vec<Opening<'a>> {
-        let is_unreserved = |host: &&Host| self.jobs.queue.plan.is_unreserved(&host.id);
+        let is_unreserved = |host: &&Host| self.view.queue.plan.is_unreserved(&host.id);
         let mut hosts: Vec<&Host> = Vec::new();
-        if breadth >= self.fleet().usable {
+        if breadth >= self.fleet().usable_agents() {
             hosts.extend(self.hosts(HostOrder::Size).filter(is_unreserved));
         } else {
             let earlier =
@@ -268,7 +266,7 @@ impl<'a> HostSearch<'a> {
         let breadth = if is_exact { usize::MAX } else { 2 * shape.members + COMPARED_AGENTS };
         let mut openings = self.candidates(previous, breadth);
         let Some(start) = self.earliest_start(&mut openings) else {
-            return if breadth < self.fleet().usable { self.reserve(previous, true) } else { None };
+            return if breadth < self.fleet().usable_agents() { self.reserve(previous, true) } else { None };
         };
         let mut hosts = self.placer.choose_members(openings.iter().map(|opening| opening.host))?;
         let is_busy_until = |opening: &Opening<'_>| {
@@ -292,7 +290,7 @@ impl<'a> HostSearch<'a> {
             position: self.position,
             start,
             agents: hosts.iter().map(|host| (host.id.clone(), 1)).collect(),
-            made_at: previous.map_or(self.jobs.now, |previous| previous.made_at),
+            made_at: previous.map_or(self.view.now, |previous| previous.made_at),
             has_idle_resources: hosts.iter().any(is_idle),
             is_preempting: false,
             yields_to_guarantees: false,
@@ -302,12 +300,12 @@ impl<'a> HostSearch<'a> {
 
     /// Reports whether `copies` of the task, if they start now on an agent, could delay its reservation.
     pub(super) fn would_delay(self, reservation: &AgentReservation, host: &Host, copies: u64) -> bool {
-        let now = self.jobs.now;
+        let now = self.view.now;
         let GroupKey { standing, shape, .. } = &*reservation.group;
         let is_in_time = |end: Time| end <= reservation.start && end < UNKNOWN;
         if reservation.job == *self.demand.name()
-            || self.jobs.makes_way(self.demand, standing, reservation.start)
-            || (reservation.yields_to_guarantees && self.jobs.is_guaranteed(&self.demand.group))
+            || self.view.makes_way(self.demand, standing, reservation.start)
+            || (reservation.yields_to_guarantees && self.view.is_guaranteed(&self.demand.group))
         {
             return false;
         }
@@ -320,7 +318,7 @@ impl<'a> HostSearch<'a> {
         if rivalry == GpuRivalry::Delays {
             return true;
         }
-        let is_usable = |one: &Resource| one.allocatable_to(&standing.role) && volumes::is_ordinary(one);
+        let is_usable = |one: &Resource| one.allocatable_to(&standing.role) && is_ordinary(one);
         let free = if host.is_plain { free } else { free.filtered(is_usable) };
         let own = self.demand.group.size_on(host);
         let needed = reservation.group.size_on(host);
@@ -333,11 +331,17 @@ impl<'a> HostSearch<'a> {
     }
 }
 
-impl Jobs {
+impl JobQueue {
+    pub(crate) fn reserved_start(&self, name: &JobId) -> Option<Time> {
+        self.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
+    }
+}
+
+impl QueueView<'_> {
     /// Returns the last result of [`HostSearch::fits_eventually`], if that is still valid.
     pub(super) fn known_outlook(&self, demand: &Demand) -> Option<bool> {
         let outlook = self.queue.groups.get(&demand.group)?.outlook.get()?;
-        (outlook.epoch == self.queue.fleet.epoch).then_some(outlook.fits)
+        (outlook.epoch == self.fleet.epoch()).then_some(outlook.fits)
     }
 
     /// Reports whether a task may start now on resources that another job needs from `start` on: the task is more
@@ -351,15 +355,12 @@ impl Jobs {
         let notice = self.preemption_notice(&demand.version().spec, own);
         waiting.preempts(own) && is_in_time(self.now + MIN_SCAVENGED_TIME + notice)
     }
+}
 
+impl QueueEditor<'_> {
     pub(super) fn end_firm_reservation(&mut self, name: &JobId) {
         if self.tables.jobs.get(name).is_some_and(|job| job.reserved_since.is_some()) {
             self.tables.jobs.edit(name).reserved_since = None;
         }
-    }
-
-    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
-    pub fn reserved_start(&self, name: &JobId) -> Option<Time> {
-        self.queue.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
     }
 }

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use libactor::Time;
 use protocol::messages::{Call, Request};
 use protocol::{Filters, Offer, OfferId, Role};
 
-use crate::core::{Jobs, Output};
+use super::JobQueue;
+use super::handles::QueueEditor;
 use crate::launch::port_resources;
 
 /// The state of the scheduler's competition with other frameworks.
@@ -33,47 +35,47 @@ impl Rivalry {
     }
 }
 
-impl Jobs {
-    pub(in crate::core) fn receive_offers(&mut self, offers: Vec<Offer>) {
+impl JobQueue {
+    pub(crate) fn receive_offers(&mut self, now: Time, offers: Vec<Offer>) {
         for offer in offers {
-            if let Some(role) = self.subscription.roles.get_mut(&offer.role) {
-                role.offered_at = Some(self.now);
+            if let Some(pause) = self.paused_agents.get_mut(&offer.agent_id) {
+                pause.until = pause.until.min(now + crate::limits::MIN_CONFLICT_PAUSE);
             }
-            if let Some(pause) = self.queue.paused_agents.get_mut(&offer.agent_id) {
-                pause.until = pause.until.min(self.now + crate::limits::MIN_CONFLICT_PAUSE);
-            }
-            self.queue.rivalry.new_offers.push(offer.id);
+            self.rivalry.new_offers.push(offer.id);
         }
-        self.queue.needs_pass = true;
+        self.needs_pass = true;
     }
 
     /// Returns the offers that a pass has had the chance to use. The master ignores those that a launch has used up.
-    pub(in crate::core) fn decline_offers(&mut self) {
-        if !self.queue.needs_pass && !self.queue.rivalry.seen_offers.is_empty() {
-            let offer_ids = std::mem::take(&mut self.queue.rivalry.seen_offers);
-            self.held.push(Output::Call(Call::Decline { offer_ids, filters: Filters::default() }));
+    pub(crate) fn decline_offers(&mut self) -> Option<Call> {
+        if self.needs_pass || self.rivalry.seen_offers.is_empty() {
+            return None;
         }
+        let offer_ids = std::mem::take(&mut self.rivalry.seen_offers);
+        Some(Call::Decline { offer_ids, filters: Filters::default() })
     }
 
     /// Forgets the offers and reservations at the master, which drops them with each subscription.
-    pub(in crate::core) fn reset_rivalry(&mut self) {
-        self.queue.rivalry = Rivalry { has_rivals: self.queue.rivalry.has_rivals, ..Rivalry::default() };
-        self.queue.needs_pass = true;
+    pub(crate) fn reset_rivalry(&mut self) {
+        self.rivalry = Rivalry { has_rivals: self.rivalry.has_rivals, ..Rivalry::default() };
+        self.needs_pass = true;
     }
 
     /// Returns the roles that need turns.
-    pub(in crate::core) fn contested_roles(&self) -> BTreeSet<Role> {
-        if self.queue.rivalry.has_rivals { self.queue.plan.hungry_roles.clone() } else { BTreeSet::new() }
+    pub(crate) fn contested_roles(&self) -> BTreeSet<Role> {
+        if self.rivalry.has_rivals { self.plan.hungry_roles.clone() } else { BTreeSet::new() }
     }
+}
 
-    /// Sends the reservations that bind other frameworks, if they have changed.
-    pub(super) fn publish_reservations(&mut self) {
+impl QueueEditor<'_> {
+    /// Returns the reservations that bind other frameworks, if they have changed.
+    pub(crate) fn publish_reservations(&mut self) -> Option<Call> {
         let queue = &mut self.queue;
         let lowest_priority = queue.roles.priorities.values().copied().fold(0, i32::min);
         let mut requests = Vec::new();
         for reservation in &mut queue.plan.reservations {
             let standing = &reservation.group.standing;
-            let offered_at = self.subscription.roles.get(&standing.role).and_then(|role| role.offered_at);
+            let offered_at = self.inputs.subscription.last_offer(&standing.role);
             // A full cluster makes no offers, so a job that may preempt other frameworks cannot wait for one.
             let may_preempt =
                 queue.roles.preemption_notice.is_some() && standing.tier.role_priority > lowest_priority;
@@ -85,7 +87,7 @@ impl Jobs {
             let shape = &reservation.group.shape;
             let ports = port_resources(&shape.ports.iter().flatten().copied().collect::<Vec<_>>());
             for (agent_id, copies) in &reservation.agents {
-                let Some(host) = queue.fleet.get(agent_id) else { continue };
+                let Some(host) = self.fleet.get(agent_id) else { continue };
                 let size = reservation.group.size_on(host);
                 requests.push(Request {
                     agent_id: Some(agent_id.clone()),
@@ -94,9 +96,10 @@ impl Jobs {
                 });
             }
         }
-        if requests != queue.rivalry.published {
-            queue.rivalry.published.clone_from(&requests);
-            self.held.push(Output::Call(Call::Request { requests }));
+        if requests == queue.rivalry.published {
+            return None;
         }
+        queue.rivalry.published.clone_from(&requests);
+        Some(Call::Request { requests })
     }
 }

@@ -7,19 +7,19 @@ use api::job_file::{Constraint, Rule, Written};
 use libactor::Time;
 use protocol::{AgentId, Resources};
 
-use super::NEVER;
 use super::bookings::Tenure;
-use super::fleet::{Fleet, Host, HostOrder};
-use super::placement::{Placement, Placer};
+use super::handles::QueueView;
 use super::reservations::AgentReservation;
 use super::waiting::Demand;
-use crate::core::Jobs;
+use crate::core::fleet::{Fleet, Host, HostOrder, NEVER, UNKNOWN};
+use crate::core::placement::{Placement, Placer};
+use crate::core::store::{VolumeKey, each_position};
 use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS};
 
 /// The question where the next task of a job can run.
 #[derive(Clone, Copy)]
 pub(super) struct HostSearch<'a> {
-    pub(super) jobs: &'a Jobs,
+    pub(super) view: &'a QueueView<'a>,
     pub(super) demand: &'a Demand,
     pub(super) placer: &'a Placer,
     pub(super) position: u32,
@@ -53,8 +53,8 @@ struct Drawbacks {
 }
 
 impl<'a> HostSearch<'a> {
-    pub(super) fn new(jobs: &'a Jobs, demand: &'a Demand, placer: &'a Placer) -> Self {
-        Self { jobs, demand, placer, position: demand.next_position(), not_before: jobs.now, preferred: &[] }
+    pub(super) fn new(view: &'a QueueView<'a>, demand: &'a Demand, placer: &'a Placer) -> Self {
+        Self { view, demand, placer, position: demand.next_position(), not_before: view.now, preferred: &[] }
     }
 
     pub(super) fn at_position(self, position: u32) -> Self {
@@ -66,12 +66,12 @@ impl<'a> HostSearch<'a> {
     }
 
     pub(super) fn fleet(self) -> &'a Fleet {
-        &self.jobs.queue.fleet
+        self.view.fleet
     }
 
     /// Returns the agent that the task belongs to, if its service runs on every agent.
     pub(super) fn post(self) -> Option<&'a AgentId> {
-        self.jobs.vacant_post(self.demand.name(), self.position)
+        self.view.sites.vacant_post(self.demand.name(), self.position)
     }
 
     /// Returns the few agents to which a volume or a constraint limits the task, if there is such a limit.
@@ -81,7 +81,7 @@ impl<'a> HostSearch<'a> {
             fleet.count_steps(1);
             return Some(fleet.get(id).into_iter().collect());
         }
-        if let Some(claim) = self.placer.claim(self.jobs, self.position) {
+        if let Some(claim) = self.placer.claim(&self.view.sites, self.position) {
             return Some(fleet.get(&claim.agent_id).into_iter().collect());
         }
         let constraints = self.placer.version.spec.constraints.iter().chain(self.preferred);
@@ -99,7 +99,7 @@ impl<'a> HostSearch<'a> {
         host.is_usable
             && self.post().is_none_or(|id| *id == host.id)
             && host.total_load.contains(self.demand.shape().load)
-            && self.placer.admits(self.jobs, host, self.position).is_ok()
+            && self.placer.admits(&self.view.sites, host, self.position).is_ok()
             && self.preferred.iter().all(|preference| preference.admits(host.info()))
     }
 
@@ -123,10 +123,10 @@ impl<'a> HostSearch<'a> {
         if self.demand.shape().is_whole_agent {
             let resources = resources();
             return self.demand.group.covers_agent(host, &resources)
-                && self.placer.carve(self.jobs, host, &resources, self.position).is_ok();
+                && self.placer.carve(&self.view.sites, host, &resources, self.position).is_ok();
         }
         self.placer.is_simple_on(host)
-            || self.placer.carve(self.jobs, host, &resources(), self.position).is_ok()
+            || self.placer.carve(&self.view.sites, host, &resources(), self.position).is_ok()
     }
 
     pub(super) fn has_room(self, host: &Host) -> bool {
@@ -140,25 +140,25 @@ impl<'a> HostSearch<'a> {
         let begin = Time::from_nanos(window.start.0);
         let collides = match self.demand.tenure {
             Tenure::Limited(length) => start + length > begin,
-            Tenure::Unknown | Tenure::Endless => start >= begin && start < super::UNKNOWN,
+            Tenure::Unknown | Tenure::Endless => start >= begin && start < UNKNOWN,
         };
         if collides { start.max(window.duration.map_or(NEVER, |length| begin + length)) } else { start }
     }
 
     /// Returns why `copies` of the task must not start on an agent that has room for them.
     pub(super) fn hindrance(self, host: &Host, copies: u64) -> Option<Hindrance<'a>> {
-        let now = self.jobs.now;
-        if let Some(pause) = self.jobs.queue.paused_agents.get(&host.id).filter(|pause| pause.until > now) {
+        let now = self.view.now;
+        if let Some(pause) = self.view.queue.paused_agents.get(&host.id).filter(|pause| pause.until > now) {
             return Some(Hindrance::Conflict(&pause.message));
         }
         if self.after_maintenance(host, now) > now {
             return Some(Hindrance::Maintenance);
         }
-        let borrower = self.jobs.queue.plan.borrowed.get(&host.id);
+        let borrower = self.view.queue.plan.borrowed.get(&host.id);
         if borrower.is_some_and(|borrower| borrower.standing.tier >= self.demand.standing().tier) {
             return Some(Hindrance::Preemption);
         }
-        let reservation = self.jobs.queue.plan.on(&host.id)?;
+        let reservation = self.view.queue.plan.on(&host.id)?;
         self.would_delay(reservation, host, copies).then_some(Hindrance::Reservation(reservation))
     }
 
@@ -169,7 +169,7 @@ impl<'a> HostSearch<'a> {
     }
 
     fn drawbacks(self, host: &Host, avoided: &[AgentId]) -> Drawbacks {
-        let is_ahead = |window: protocol::Unavailability| window.start.0 > self.jobs.now.as_nanos();
+        let is_ahead = |window: protocol::Unavailability| window.start.0 > self.view.now.as_nanos();
         Drawbacks {
             has_failed_there: avoided.contains(&host.id),
             has_maintenance: self.demand.tenure >= Tenure::Unknown
@@ -210,13 +210,13 @@ impl<'a> HostSearch<'a> {
     /// Places the task, or all members of a gang in the order of their ranks.
     pub(super) fn place(self) -> Option<Vec<Placement>> {
         let shape = self.demand.shape();
-        if self.fleet().free_load.copies(shape.load) < shape.members as u64 {
+        if self.fleet().free_load().copies(shape.load) < shape.members as u64 {
             return None;
         }
-        let avoided = self.jobs.avoided_agents(self.demand.name(), self.position);
+        let avoided = self.view.sites.avoided_agents(self.demand.name(), self.position);
         let hosts = self.by_preference().find_map(|search| search.best_hosts(&avoided))?;
         let placements = hosts.into_iter().zip(self.position..).map(|(host, position)| {
-            let mut fit = self.placer.carve(self.jobs, host, &host.free, position).ok()?;
+            let mut fit = self.placer.carve(&self.view.sites, host, &host.free, position).ok()?;
             self.take_whole_agent(&mut fit);
             Some(Placement { position, agent_id: host.id.clone(), fit })
         });
@@ -236,13 +236,13 @@ impl<'a> HostSearch<'a> {
         };
         let mut has_unbound = false;
         let differs = move |position: &u32| {
-            let key = crate::core::VolumeKey::of_instance(self.demand.name(), *position);
-            self.placer.claim(self.jobs, *position).is_some()
-                || self.jobs.tables.disks.contains_key(&key)
+            let key = VolumeKey::of_instance(self.demand.name(), *position);
+            self.placer.claim(&self.view.sites, *position).is_some()
+                || self.view.tables.disks.contains_key(&key)
                 || self.at_position(*position).post().is_some()
                 || !std::mem::replace(&mut has_unbound, true)
         };
-        crate::core::review::each_position(&wanted.positions)
+        each_position(&wanted.positions)
             .take(count)
             .filter(differs)
             .map(move |position| self.at_position(position))

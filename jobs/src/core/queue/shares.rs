@@ -3,18 +3,15 @@
 //! A record changes only when a task starts or ends. Between these moments, the use follows from a formula, so no timer
 //! samples it, and a burst of short tasks is charged exactly.
 
-use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::Time;
 use protocol::planning::RolePolicy;
 use protocol::{Role, Scalar, TeamName};
-use serde::{Deserialize, Serialize};
 
-use super::load::Load;
-use crate::core::keys::RecordKey;
-use crate::core::{JobVersion, Jobs};
+use super::handles::{QueueEditor, QueueView};
+use crate::core::fleet::{Branch, Load, ShareAccount};
+use crate::core::store::{JobVersion, ShareKey, ShareRecord};
 use crate::limits::{FORGOTTEN_AFTER_HALF_LIVES, SHARE_LOOKAHEAD};
 
 /// The number 1 in the fixed-point fractions of this module.
@@ -57,32 +54,6 @@ impl ShareSettings {
     }
 }
 
-/// Identifies a team, or a member of a team, in the table of shares.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ShareKey(Arc<str>);
-
-impl fmt::Display for ShareKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl RecordKey for ShareKey {
-    fn parse(text: &str) -> Option<Self> {
-        Some(Self(text.into()))
-    }
-}
-
-/// The use of a team or of a member.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct ShareRecord {
-    /// The decayed use until `at`, in thousandths of a CPU times milliseconds.
-    used: u64,
-    at: Time,
-    /// The cost of the tasks that have been active since then, in thousandths of a CPU.
-    rate: u64,
-}
-
 /// Returns the fraction of a use that remains after a time. Both times are in milliseconds.
 fn remaining_fraction(elapsed: u128, half_life: u128) -> u128 {
     let exponent = elapsed % half_life * LN_2 / half_life;
@@ -106,25 +77,6 @@ impl ShareRecord {
         let added = (half_life * (ONE - remaining)).saturating_mul(self.rate.into()) / LN_2;
         (u128::from(self.used) * remaining / ONE + added).try_into().unwrap_or(u64::MAX)
     }
-}
-
-/// The upper level of the tree of shares.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Branch {
-    Team(TeamName),
-    /// All personal teams together, or the jobs without a team in a role.
-    Role(Role),
-}
-
-/// The team and the member to which a job is charged.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ShareAccount {
-    pub(super) member: ShareKey,
-    pub(super) team: ShareKey,
-    pub(super) person: String,
-    branch: Branch,
-    /// The role with the weight of the member, in a personal team.
-    personal_role: Option<Role>,
 }
 
 impl ShareAccount {
@@ -176,10 +128,9 @@ pub(crate) struct ShareBalance<'a> {
     pub(crate) used: u64,
 }
 
-impl Jobs {
-    /// Returns the balances of all teams and members that have used the cluster.
-    pub(crate) fn share_balances(&self) -> impl Iterator<Item = ShareBalance<'_>> {
-        self.tables.shares.iter().filter_map(|(key, record)| {
+impl<'v> QueueView<'v> {
+    pub(crate) fn share_balances(self) -> impl Iterator<Item = ShareBalance<'v>> {
+        self.tables.shares.iter().filter_map(move |(key, record)| {
             let (kind, rest) = key.0.split_once(':')?;
             let (group, person) =
                 rest.split_once("//").map_or((rest, None), |(group, person)| (group, Some(person)));
@@ -234,7 +185,9 @@ impl Jobs {
             member: level(&account.member, account.personal_role.as_ref()),
         }
     }
+}
 
+impl QueueEditor<'_> {
     /// Changes the cost of the active tasks of an account.
     pub(super) fn change_rate(&mut self, account: &ShareAccount, change: impl Fn(u64) -> u64) {
         self.settle_share(&account.team, &change);
@@ -246,19 +199,20 @@ impl Jobs {
             self.tables.shares.insert(key.clone(), ShareRecord::default());
         }
         let record = self.tables.shares.edit(key);
-        let used = record.used_at(self.now, self.queue.settings.half_life);
-        *record = ShareRecord { used, at: self.now, rate: change(record.rate) };
+        let used = record.used_at(self.inputs.now, self.queue.settings.half_life);
+        *record = ShareRecord { used, at: self.inputs.now, rate: change(record.rate) };
     }
 
     /// Charges all accounts up to now, and forgets their active tasks.
     pub(super) fn clear_rates(&mut self) {
-        for key in self.tables.shares.keys_where(|record| record.rate > 0 || record.at > self.now) {
+        for key in self.tables.shares.keys_where(|record| record.rate > 0 || record.at > self.inputs.now) {
             self.settle_share(&key, |_| 0);
         }
     }
 
-    pub(super) fn forget_old_shares(&mut self) {
-        let horizon = self.now - self.queue.settings.half_life.saturating_mul(FORGOTTEN_AFTER_HALF_LIVES);
+    pub(crate) fn forget_old_shares(&mut self) {
+        let horizon =
+            self.inputs.now - self.queue.settings.half_life.saturating_mul(FORGOTTEN_AFTER_HALF_LIVES);
         self.tables.shares.retain(|record| record.rate > 0 || record.at > horizon);
     }
 }

@@ -6,11 +6,8 @@ use api::job_file::JobId;
 use api::jobs::{AgentPeriod, AgentTimeline, PeriodKind, TimelinePage};
 use libactor::Time;
 
-use super::UNKNOWN;
-use super::bookings::Booking;
-use super::fleet::Host;
-use super::load::Load;
-use crate::core::Jobs;
+use super::handles::QueueView;
+use crate::core::fleet::{Booking, Host, Load, UNKNOWN};
 use crate::time::seconds;
 
 fn known(time: Time) -> Option<Time> {
@@ -69,7 +66,7 @@ impl Host {
     }
 }
 
-impl Jobs {
+impl QueueView<'_> {
     fn reserved_period(&self, host: &Host) -> Option<AgentPeriod> {
         let reservation = self.queue.plan.on(&host.id)?;
         let demand = self.queue.demands.get(&reservation.job)?;
@@ -86,9 +83,8 @@ impl Jobs {
         })
     }
 
-    /// Returns the present and planned work of at most `count` agents, after the first `skip` agents.
-    pub fn timeline(&self, skip: usize, count: usize) -> TimelinePage {
-        let mut hosts: Vec<&Host> = self.queue.fleet.all().collect();
+    pub(crate) fn timeline(&self, skip: usize, count: usize) -> TimelinePage {
+        let mut hosts: Vec<&Host> = self.fleet.all().collect();
         hosts.sort_by_cached_key(|&host| {
             let name = &host.info().hostname;
             // The length puts node9 before node10.

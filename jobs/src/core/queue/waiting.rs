@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use api::job_file::{GpuFilter, JobId, JobSpec};
 use libactor::Time;
-use protocol::Resources;
+use protocol::{JobClass, Resources, Role, TeamName};
 
+use super::JobQueue;
 use super::bookings::{Tenure, size_of_task};
-use super::load::Load;
-use super::placement::counts_tasks;
-use super::standing::Standing;
-use crate::core::review::Wanted;
-use crate::core::{JobVersion, Jobs};
+use super::handles::{QueueEditor, QueueView};
+use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
+use crate::core::placement::counts_tasks;
+use crate::core::store::{JobVersion, Wanted};
 
 /// The properties of a job that decide where it fits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,13 +152,31 @@ impl Demand {
     }
 }
 
-impl Jobs {
+impl JobQueue {
+    pub(crate) fn waits_for_resources(&self, name: &JobId) -> bool {
+        self.demands.contains_key(name)
+    }
+
+    pub(crate) fn waiting_since(&self, name: &JobId) -> Option<Time> {
+        self.demands.get(name).map(|demand| demand.since)
+    }
+
+    pub(crate) fn waiting_jobs(&self) -> Vec<JobId> {
+        self.demands.keys().cloned().collect()
+    }
+
+    pub(crate) fn queue_len(&self) -> usize {
+        self.demands.len()
+    }
+}
+
+impl QueueView<'_> {
     /// Describes wanted tasks. `current` is the newest description of their job, which has the class and the priority.
     pub(super) fn new_demand(&self, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
         let tenure = Tenure::of(current);
-        let mut shape = Shape::of(&wanted.version.spec, self.partitions_of(&wanted.version.spec));
-        if !self.barred_agents(name).is_empty() {
+        let mut shape = Shape::of(&wanted.version.spec, self.sites.partitions_of(&wanted.version.spec));
+        if !self.sites.faults.barred_agents(name).is_empty() {
             shape.job = Some(name.clone());
         }
         let key = GroupKey {
@@ -179,14 +197,45 @@ impl Jobs {
         }
     }
 
-    /// Replaces the tasks for which a job waits.
-    pub(in crate::core) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
+    /// Returns the standing of the tasks of a version. Their class is that of the job's current version.
+    pub(crate) fn standing(&self, version: &JobVersion, class: JobClass) -> Arc<Standing> {
+        let policy = &self.queue.roles;
+        let role = version.spec.role();
+        let owner = version.owner();
+        let path: Vec<Role> = role.with_ancestors().collect();
+        let top_levels = if TeamName::of_personal_role(role.as_str()).is_some() { 2 } else { 1 };
+        let (inner, top) = path.split_at(path.len().saturating_sub(top_levels));
+        let priority =
+            |roles: &[Role]| roles.iter().find_map(|role| policy.priorities.get(role)).map_or(0, |one| *one);
+        let mut scopes = vec![LimitScope::Team(owner.team.clone())];
+        scopes.extend(owner.submitter.clone().map(LimitScope::User));
+        let has_quota =
+            |role: &&Role| policy.limits.contains_key(*role) || policy.guarantees.contains_key(*role);
+        scopes.extend(path.iter().filter(has_quota).cloned().map(LimitScope::Role));
+        let standing = Standing {
+            tier: Tier { role_priority: priority(top), class },
+            inner_priority: priority(inner),
+            account: ShareAccount::of(version, policy),
+            has_preemptible_role: policy.preemption_notice.is_some()
+                && path.iter().any(|role| policy.preemptible.contains(role)),
+            guarantor: path.iter().find(|role| policy.guarantees.contains_key(*role)).cloned(),
+            role,
+            owner,
+            scopes,
+        };
+        self.queue.standings.get(&standing).cloned().unwrap_or_else(|| Arc::new(standing))
+    }
+}
+
+impl QueueEditor<'_> {
+    /// Replaces the tasks for which a job waits. Returns the role of a new demand.
+    pub(crate) fn replace_demand(&mut self, name: &JobId, wanted: Option<Wanted>) -> Option<Role> {
         let Some(wanted) = wanted else {
             self.remove_demand(name);
             self.end_firm_reservation(name);
-            return;
+            return None;
         };
-        let mut demand = self.new_demand(wanted, &self.current(name).spec);
+        let mut demand = self.view().new_demand(wanted, &self.tables.current(name).spec);
         if let Some(old) = self.queue.demands.get(name)
             && old.version().number == demand.version().number
         {
@@ -197,15 +246,16 @@ impl Jobs {
                 && old.wanted.count == demand.wanted.count;
             if is_same {
                 self.queue.demands.insert(name.clone(), demand);
-                return;
+                return None;
             }
         }
         self.remove_demand(name);
+        let role = demand.standing().role.clone();
         self.insert_demand(demand);
+        Some(role)
     }
 
     pub(super) fn insert_demand(&mut self, demand: Demand) {
-        self.want_role(&demand.standing().role);
         // Otherwise an owner could collect firm reservations, by putting one job after the other in front.
         let head = self.queue.groups.get(&demand.group).and_then(|group| group.by_rank.first());
         if let Some(displaced) = head.filter(|head| demand.rank < **head).cloned() {
@@ -235,24 +285,5 @@ impl Jobs {
             queue.groups.remove(&demand.group);
         }
         Some(demand)
-    }
-
-    /// Reports whether tasks of a job wait for resources.
-    pub fn waits_for_resources(&self, name: &JobId) -> bool {
-        self.queue.demands.contains_key(name)
-    }
-
-    /// Returns the start of a job's wait for resources, or the time of its last launch during that wait.
-    pub(crate) fn waiting_since(&self, name: &JobId) -> Option<Time> {
-        self.queue.demands.get(name).map(|demand| demand.since)
-    }
-
-    pub(in crate::core) fn waiting_jobs(&self) -> Vec<JobId> {
-        self.queue.demands.keys().cloned().collect()
-    }
-
-    /// Returns the number of jobs that wait for resources.
-    pub fn queue_len(&self) -> usize {
-        self.queue.demands.len()
     }
 }

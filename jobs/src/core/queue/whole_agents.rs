@@ -4,19 +4,17 @@ use std::borrow::Cow;
 
 use protocol::{Resources, Role};
 
-use super::fleet::Host;
-use super::load::Load;
-use super::placement::Fit;
 use super::search::HostSearch;
 use super::waiting::GroupKey;
-use crate::core::volumes;
+use crate::core::fleet::{Host, Load};
+use crate::core::placement::Fit;
+use crate::core::volumes::is_ordinary;
 use crate::usage::raised_to;
 
 /// Returns the CPUs and the memory that a role can use. Every task needs both, so their holder has the agent alone.
 fn cpus_and_memory(resources: &Resources, role: &Role) -> Resources {
-    resources.filtered(|one| {
-        matches!(&*one.name, "cpus" | "mem") && one.allocatable_to(role) && volumes::is_ordinary(one)
-    })
+    resources
+        .filtered(|one| matches!(&*one.name, "cpus" | "mem") && one.allocatable_to(role) && is_ordinary(one))
 }
 
 impl GroupKey {
@@ -45,9 +43,9 @@ impl HostSearch<'_> {
             return;
         }
         let mut further = cpus_and_memory(&fit.rest, &standing.role);
-        if shape.load.gpus == 0 && !self.jobs.limits_gpus(&self.demand.group) {
+        if shape.load.gpus == 0 && !self.view.limits_gpus(&self.demand.group) {
             further += fit.rest.filtered(|one| {
-                &*one.name == "gpus" && one.allocatable_to(&standing.role) && volumes::is_ordinary(one)
+                &*one.name == "gpus" && one.allocatable_to(&standing.role) && is_ordinary(one)
             });
         }
         fit.rest -= &further;

@@ -99,7 +99,7 @@ fn lost_gpus_restarts_of_agents_and_errors_of_registries_are_excused_up_to_a_lim
             status.reason = Some(Reason::ExecutorReregistrationTimeout);
         },
         |status| {
-            status.message = Some(format!("cannot pull: {}: 503", protocol::faults::TEMPORARY_ERROR));
+            status.cause = Some(protocol::task::StatusCause::TemporaryError);
             status.reason = Some(Reason::ContainerLaunchFailed);
         },
     ];
@@ -264,5 +264,22 @@ fn drain_replaces_instances_one_by_one_if_only_they_fill_the_quota() {
         cluster.run(120);
         assert_eq!(cluster.hosts(), hosts);
         assert!(cluster.min_serving >= min_serving);
+    }
+}
+
+#[test]
+fn gang_uses_no_retry_if_a_rank_fails_before_the_drain_of_another_is_reported() {
+    for (reason, result) in [(Some(Reason::AgentDraining), None), (None, Some(Failed))] {
+        let cluster = &mut ModelCluster::new(3);
+        cluster.submit("train", "batch", "command='work';nodes=3", 60);
+        let ranks = cluster.running_ids();
+        cluster.report(&ranks[0], TaskState::Failed, |status| status.exit_status = Some(1));
+        cluster.report(&ranks[1], TaskState::Killed, |status| status.reason = reason);
+        cluster.run(5);
+        assert_eq!(cluster.result("train"), result);
+        assert_eq!(cluster.running.len(), if result.is_none() { 3 } else { 0 });
+        let ended = cluster.jobs.tables.ended.values().map(|task| task.end.unwrap().cause.rule().name);
+        let second = if reason.is_some() { "drain" } else { "other_rank" };
+        assert_eq!(Vec::from_iter(ended), ["failure", second, "other_rank"]);
     }
 }

@@ -1,8 +1,5 @@
 //! Runs the scripts in `tests/golden`. Their README describes the inputs and the outputs.
 
-#[path = "../../../../libactor/tests/support/golden.rs"]
-mod runner;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +16,7 @@ use crate::model::Observer;
 #[test]
 fn golden_scripts_describe_the_machine() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/scripts");
-    runner::scripts(&folder, 10, |_| {
+    crate::golden::scripts(&folder, 10, |_| {
         let mut script = JobsScript::new();
         move |line: &str| script.step(line)
     });

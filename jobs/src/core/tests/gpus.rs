@@ -34,7 +34,7 @@ fn request(cluster: &mut ModelCluster, name: &str, gpus: &str, further: &str) {
 
 fn plan_of(cluster: &ModelCluster, name: &str) -> GpuPlan {
     let task = cluster.running.values().find(|task| command(&task.info) == name).unwrap();
-    GpuPlan::from_labels(&task.info.labels).unwrap()
+    *task.info.supervision.gpus.clone().unwrap()
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn assert_devices_suffice(cluster: &ModelCluster, agent: &AgentId) {
     let mut devices: BTreeMap<GpuModel, u32> = BTreeMap::new();
     let mut shares: BTreeMap<u32, u64> = BTreeMap::new();
     for task in cluster.running.values().filter(|task| task.info.agent_id == *agent) {
-        let plan = GpuPlan::from_labels(&task.info.labels).unwrap();
+        let plan = *task.info.supervision.gpus.clone().unwrap();
         let size = &cluster.jobs.current(&id(command(&task.info))).spec.resources;
         assert_eq!(plan.models.iter().map(|one| one.count).sum::<u32>(), size.gpus.devices());
         let is_new = plan.share.is_none_or(|share| !shares.contains_key(&share));

@@ -28,7 +28,7 @@ fn record_has_the_measurements_and_the_time_of_the_agent() {
     let used = MeasuredUse { cpu_ms: Some(1500), ..MeasuredUse::default() };
     let exited_at = UnixTime((cluster.now - Duration::from_secs(60)).as_nanos());
     cluster.report(&cluster.first_task(), TaskState::Finished, |status| {
-        status.labels.push(used.to_label());
+        status.usage.get_or_insert_default().cpu_ms = used.cpu_ms;
         status.timestamp = Some(exited_at);
     });
     cluster.run(1);

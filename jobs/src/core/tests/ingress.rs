@@ -98,7 +98,7 @@ fn replaced_instance_finishes_its_streams_within_a_limit() {
         let file = |command| format!("{};{more}", routed(command, "drain_timeout='40s'"));
         cluster.submit("web", "service", &file("v1"), 5);
         let old = cluster.first_task();
-        let task = cluster.jobs.tables.tasks.edit(&cluster.jobs.task_keys[&old]);
+        let task = cluster.jobs.tables.tasks.edit(&cluster.jobs.tables.task_keys()[&old].clone());
         task.ip = "10.0.0.1".to_owned();
         let address = SocketAddr::from(([10, 0, 0, 1], task.ports[0]));
         cluster.submit("web", "service", &file("v2"), 0);
@@ -122,7 +122,7 @@ fn replaced_instance_finishes_its_streams_within_a_limit() {
 fn task_without_a_port_on_its_host_is_no_endpoint() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("web", "service", &routed("x", "hsts=true"), 5);
-    let key = cluster.jobs.task_keys[&cluster.first_task()].clone();
+    let key = cluster.jobs.tables.task_keys()[&cluster.first_task()].clone();
     for (port, count) in [(31_000, 1), (0, 0)] {
         let task = cluster.jobs.tables.tasks.edit(&key);
         task.ip = "10.0.0.1".to_owned();

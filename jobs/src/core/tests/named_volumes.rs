@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use api::volumes::{VolumeAction, VolumeState, VolumeSummary};
 use protocol::TeamName;
-use protocol::volumes::BorrowedVolume;
 
 use super::*;
 
@@ -64,7 +63,7 @@ fn volume_outlives_updates_its_job_and_the_leader_until_it_is_released() {
     cluster.submit("shop/postgres", "service", &mounting(&["data"]), 5);
     assert_eq!(cluster.launched.len(), 3);
     for task in &cluster.launched {
-        assert_eq!(BorrowedVolume::from_labels(&task.labels).unwrap()[0].id, volume.address.volume_id);
+        assert_eq!(task.needs.borrowed_volumes[0].id, volume.address.volume_id);
     }
     cluster.jobs.remove(&id("shop/postgres"));
     cluster.jobs.release_application_volumes(&TeamName::default(), "shop");
@@ -78,7 +77,11 @@ fn renamed_service_waits_for_the_end_of_its_former_task() {
     cluster.submit("shop/db", "service", &mounting(&["data"]), 3);
     cluster.jobs.remove(&id("shop/db"));
     cluster.try_submit("shop/postgres", "service", &mounting(&["data"])).unwrap();
-    let wait = cluster.jobs.explain_named_volumes(&cluster.jobs.current(&id("shop/postgres")).spec).unwrap();
+    let wait = cluster
+        .jobs
+        .volume_view()
+        .explain_named_volumes(&cluster.jobs.current(&id("shop/postgres")).spec)
+        .unwrap();
     assert!(wait.contains("'shop/db' has stopped using"), "{wait}");
     cluster.run(10);
     assert_eq!(cluster.launched.len(), 2);
@@ -105,7 +108,7 @@ fn random_changes_and_failovers_neither_duplicate_a_volume_nor_block_a_service()
         }
         cluster.run(60);
         assert_eq!((volumes(cluster).len(), used_agents(cluster)), (3, 1), "seed {seed}");
-        assert_eq!(cluster.jobs.waiting_jobs().len(), 0, "seed {seed}");
+        assert_eq!(cluster.jobs.queue.waiting_jobs().len(), 0, "seed {seed}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::AgentId;
 use protocol::directory::{
-    DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, LabeledTarget, NetworkDirectory, ServiceMembership,
+    DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, LabeledTarget, NetworkDirectory,
 };
 use protocol::messages::Call;
 
@@ -90,7 +90,7 @@ fn instances_need_capable_agents_but_no_host_ports() {
     assert_eq!(variable(task, "PORT"), "5432");
     let network = task.details().container.unwrap().network_infos.remove(0);
     assert!(task.resources.ranges("ports").is_empty() && network.port_mappings.is_empty());
-    assert_eq!(ServiceMembership::of(&network).unwrap().service.as_deref(), Some("shop/db"));
+    assert_eq!(task.needs.membership.service.as_deref(), Some("shop/db"));
 }
 
 #[test]

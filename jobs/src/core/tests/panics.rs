@@ -187,7 +187,7 @@ fn end_during_the_freeze_is_recorded_and_applied_at_the_thaw() {
 #[test]
 fn task_whose_booking_panics_is_still_found_on_its_agent() {
     let cluster = cluster_with_faulty_service("book").cluster;
-    assert!(cluster.jobs.is_marked(&id("bad")));
+    assert!(cluster.jobs.tables.is_marked(&id("bad")));
     let agent_id = cluster.agents.keys().next().unwrap();
     assert_eq!(cluster.jobs.tasks_on(agent_id).count(), 1);
 }
@@ -197,7 +197,7 @@ fn step_of_a_marked_job_does_not_hide_the_panic_of_another_job() {
     let mut cluster = cluster_with_faulty_service("review").cluster;
     let result = contain(|| {
         cluster.jobs.work_on(&id("bad"), |jobs| {
-            let _focus = jobs.focus_on(&id("missing"));
+            let _focus = jobs.focus.on(&id("missing"));
             jobs.current(&id("missing")).number
         })
     });

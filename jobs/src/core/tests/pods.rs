@@ -1,7 +1,7 @@
 //! Tasks with sidecars.
 
+use protocol::TaskState;
 use protocol::pod::{MemberKind, MemberPolicy, Readiness};
-use protocol::{ResourceLimits, TaskState};
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{ModelCluster, id};
@@ -64,13 +64,13 @@ fn fields_of_containers_reach_their_tasks() {
     let [own, sidecar] = &cluster.launched[..] else { panic!("a pod must have two tasks") };
 
     let policy = MemberPolicy { readiness: Some(Readiness::Check), ..MemberPolicy::default() };
-    assert_eq!(MemberPolicy::from_labels(&own.labels), Ok(policy));
+    assert_eq!(own.supervision.member, policy);
     let fields = own.details();
-    assert!(ResourceLimits::from_wire(&fields.limits, &own.resources).unwrap().mem.is_some());
+    assert!(own.limits.mem.is_some());
     assert!(!fields.container.unwrap().linux_info.unwrap().share_cgroups());
 
     let policy = MemberPolicy { kind: MemberKind::Sidecar, may_fail: true, readiness: None };
-    assert_eq!(MemberPolicy::from_labels(&sidecar.labels), Ok(policy));
+    assert_eq!(sidecar.supervision.member, policy);
     assert_eq!(sidecar.command.as_ref().unwrap().user.as_deref(), Some("app"));
     assert_eq!(sidecar.max_completion_time, None);
     let fields = sidecar.details();

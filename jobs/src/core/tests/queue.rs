@@ -71,8 +71,7 @@ fn urgent_array_preempts_just_enough_tasks_at_once_and_they_return() {
     submit(cluster, "urgent", "class='urgent';array='1-6';resources.cpus=1");
     cluster.assert_explains("urgent", "has preempted");
     for remaining in (1..=6).rev() {
-        let victims: Vec<_> =
-            cluster.jobs.tasks(&id("slow")).filter(|task| task.preempted_at.is_some()).collect();
+        let victims: Vec<_> = cluster.jobs.tasks(&id("slow")).filter(|task| task.is_preempted()).collect();
         assert_eq!(victims.len(), remaining);
         cluster.report(&victims[0].id.clone(), TaskState::Killed, |_| {});
         cluster.run(2);
@@ -281,8 +280,7 @@ fn short_job_preempts_scavengers_on_reserved_agents() {
     submit(cluster, "slow", "class='scavenger';array='1-9';resources.cpus=2");
     submit(cluster, "short", "resources.cpus=4;time_limit='1m'");
     for _ in 0..2 {
-        let victim =
-            cluster.jobs.tasks(&id("slow")).find(|task| task.preempted_at.is_some()).unwrap().id.clone();
+        let victim = cluster.jobs.tasks(&id("slow")).find(|task| task.is_preempted()).unwrap().id.clone();
         cluster.report(&victim, TaskState::Killed, |_| {});
         cluster.run(2);
     }
@@ -302,8 +300,7 @@ fn clusters_with_six_cpus() -> [ModelCluster; 2] {
 /// Ends the preempted tasks of the job `slow` one after the other, and checks that no further ones are preempted.
 fn end_victims(cluster: &mut ModelCluster, count: usize) {
     for remaining in (0..=count).rev() {
-        let victims: Vec<_> =
-            cluster.jobs.tasks(&id("slow")).filter(|task| task.preempted_at.is_some()).collect();
+        let victims: Vec<_> = cluster.jobs.tasks(&id("slow")).filter(|task| task.is_preempted()).collect();
         assert_eq!(victims.len(), remaining);
         if let Some(victim) = victims.first() {
             cluster.report(&victim.id.clone(), TaskState::Killed, |_| {});

@@ -117,7 +117,7 @@ fn task_of_a_frozen_job_is_replaced_only_by_the_release_that_reads_the_job() {
         cluster.jobs.at(cluster.now).status_update(end.clone(), &mut outputs);
         outputs
             .iter()
-            .chain(&cluster.jobs.held)
+            .chain(cluster.jobs.held.outputs())
             .any(|output| matches!(output, Output::Call(Call::Acknowledge { .. })))
     };
     assert!(!acknowledges_end(&mut cluster));

@@ -1,7 +1,6 @@
 //! The list of volumes, their changes, and the volumes of batch jobs.
 
 use api::volumes::{VolumeAction, VolumeState, VolumeSummary};
-use protocol::volumes::BorrowedVolume;
 use protocol::{Resources, TaskState};
 
 use super::*;
@@ -133,7 +132,7 @@ fn runs_share_their_own_volume_and_borrow_that_of_a_running_service() {
         cluster.run(3);
         let task = cluster.launched.last().unwrap().clone();
         assert_eq!(task.agent_id, lent.agent_id);
-        assert_eq!(BorrowedVolume::from_labels(&task.labels).unwrap()[0].id, lent.volume_id);
+        assert_eq!(task.needs.borrowed_volumes[0].id, lent.volume_id);
         assert_eq!(volumes(cluster).iter().filter(|one| one.used_by.contains(&run)).count(), 2);
         cluster.report(&task.task_id, TaskState::Finished, |_| {});
         cluster.jobs.remove(&run);

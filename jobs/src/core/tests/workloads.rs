@@ -43,7 +43,7 @@ fn assert_nothing_idles(cluster: &ModelCluster, seed: u64) {
         |id: &AgentId| cluster.reserved.iter().any(|request| request.agent_id.as_ref() == Some(id));
     let free: Vec<_> =
         cluster.agents.keys().filter(|id| !is_reserved(id)).map(|id| cluster.free(id)).collect();
-    for name in cluster.jobs.waiting_jobs() {
+    for name in cluster.jobs.queue.waiting_jobs() {
         let spec = &cluster.jobs.current(&name).spec;
         let open = free.iter().filter(|free| free.contains(&spec.resources.resources())).count();
         assert!(

@@ -1,7 +1,7 @@
 //! Jobs on a shared file system, and the sizes that the scheduler chooses.
 
 use api::jobs::SubmitterEnvironment;
-use protocol::setup::{TaskSetup, WriteMode};
+use protocol::setup::WriteMode;
 use protocol::{AgentId, TaskInfo};
 
 use super::*;
@@ -112,7 +112,7 @@ fn only_the_first_run_of_the_only_writer_empties_a_file() {
     ] {
         let cluster = &mut ModelCluster::new(2);
         cluster.submit_and_run(&shared(&format!("command='exit 1';{lines}"), &[]), 10);
-        let mode = |task| TaskSetup::of(task).unwrap().unwrap().stderr.unwrap().mode;
+        let mode = |task: &protocol::TaskInfo| task.execution.setup.clone().unwrap().stderr.unwrap().mode;
         assert_eq!(cluster.launched.iter().map(mode).collect::<Vec<_>>(), expected, "{lines}");
     }
 }

@@ -11,13 +11,14 @@
 //! The agent learns of its drain again whenever it registers. One that is disconnected is never considered
 //! drained: tasks that were declared lost may still run there. Source: Mesos 1.11, `src/master`.
 //!
-//! Not in Mesos: the agent learns of its drain only when its tasks with [`MOVABLE_LABEL`] have ended, or their time is
+//! Not in Mesos: the agent learns of its drain only when its tasks with [`OnDrain::Move`] have ended, or their time is
 //! over. That time is the drain's maximum grace period, or else `--drain_move_timeout`; by default, there is none.
 //! [Resident](is_resident) tasks continue on a drained agent.
 
 use protocol::AgentId;
 use protocol::messages::AgentEvent;
-use protocol::planning::{MOVABLE_LABEL, is_resident};
+use protocol::planning::is_resident;
+use protocol::task::OnDrain;
 
 use super::Agent;
 use crate::core::turn::Turn;
@@ -62,7 +63,7 @@ impl Master {
         agent.tasks.iter().any(|(framework_id, task_id)| {
             let framework = self.frameworks.get(framework_id).filter(|one| one.scheduling.planning);
             let record = framework.and_then(|framework| framework.tasks.get(task_id));
-            record.is_some_and(|record| record.task.labels.iter().any(|label| label.key == MOVABLE_LABEL))
+            record.is_some_and(|record| record.task.supervision.on_drain == OnDrain::Move)
         })
     }
 

@@ -202,6 +202,8 @@ fn reconciliation_does_not_run_ahead_of_status_updates() {
         framework_id: "F".into(),
         executor_id: ExecutorId::from("t"),
         command_executor: true,
+        supervision: Default::default(),
+        has_disk: false,
         agent_id: "S1".into(),
         state: TaskState::Finished,
         resources: "cpus:1".parse().unwrap(),

@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use libactor::{Pid, Time};
 use protocol::messages::Event;
-use protocol::planning::LaunchConflict;
+use protocol::task::StatusCause;
 use protocol::{
     AgentId, Capability, FrameworkId, FrameworkInfo, OfferId, Role, Scalar, Task, TaskId, TaskState, Uuid,
 };
@@ -128,12 +128,9 @@ impl Framework {
 
     /// Sends an event to the framework's scheduler. Returns whether it is connected.
     pub(in crate::core) fn send(&mut self, turn: &mut Turn<'_>, mut event: Event) -> bool {
-        // Agents choose the labels of statuses. A forged conflict would make the framework launch a running task again.
-        if let Event::Update(status) = &mut event
-            && !status.labels.is_empty()
-        {
-            let reserved = LaunchConflict::Agent.to_label().key;
-            status.labels.retain(|label| label.key != reserved);
+        // Agents choose the causes in statuses. A forged conflict would make the framework launch a running task again.
+        if let Event::Update(status) = &mut event {
+            status.cause.take_if(|cause| matches!(cause, StatusCause::Conflict(_)));
         }
         self.send_unfiltered(turn, event)
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use protocol::limits::{MAX_FRAMEWORK_BYTES, MAX_TASKS_IN_CALL};
 use protocol::messages::Event;
 use protocol::planning::{DirectOffer, LaunchConflict};
+use protocol::task::StatusCause;
 use protocol::validate::{Invalid, framework_size};
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
@@ -300,7 +301,7 @@ impl Master {
     ) {
         let mut status = TaskStatus::new(task.task_id, TaskState::Dropped, Source::Master)
             .because(Reason::InvalidOffers, brief_reason(message));
-        status.labels.push(conflict.to_label());
+        status.cause = Some(StatusCause::Conflict(conflict));
         self.send_rejection(turn, framework_id, task.agent_id, status);
     }
 

@@ -21,11 +21,11 @@ impl Master {
         for (framework_id, task_id) in &agent.tasks {
             let record = self.frameworks.get(framework_id).and_then(|framework| framework.tasks.get(task_id));
             if let Some(record) = record.filter(|record| record.uses_resources()) {
-                shared.add(&record.task.resources, &record.task.labels);
+                shared.add(&record.task.resources, record.task.supervision.gpus.as_deref());
             }
         }
         for orphan in agent.orphans.values() {
-            shared.add(&orphan.resources, &[]);
+            shared.add(&orphan.resources, None);
         }
         shared
     }
@@ -67,7 +67,7 @@ impl Master {
         }
         let mut shared = self.shared_gpus(agent);
         for task in operations.iter().flat_map(Operation::tasks) {
-            shared.add(&task.resources, &task.labels);
+            shared.add(&task.resources, task.supervision.gpus.as_deref());
         }
         needed.gpus() + shared.rest() <= agent.unused().gpus()
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::messages::AgentEvent;
-use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskState};
+use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskSpec, TaskState};
 
 use super::accept::Pool;
 use super::validate::{self, GroupResources, LaunchContext, TaskResources, brief_reason};
@@ -98,7 +98,7 @@ impl Master {
         self.send_to_agent(
             turn,
             &pool.agent_id,
-            AgentEvent::RunTask { framework, task: Box::new(task), launch_executor },
+            AgentEvent::RunTask { framework, task: task.into(), launch_executor },
         );
     }
 
@@ -136,8 +136,7 @@ impl Master {
         }
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         let framework = framework.info.clone();
-        let event =
-            AgentEvent::RunTaskGroup { framework, executor: Box::new(executor), tasks, launch_executor };
+        let event = AgentEvent::RunTask { framework, task: TaskSpec::group(tasks), launch_executor };
         self.send_to_agent(turn, &pool.agent_id, event);
     }
 

@@ -144,7 +144,7 @@ impl Master {
                 id: main.task_id.clone(),
                 framework_id: main.framework_id.clone(),
                 origin,
-                gpus: protocol::gpus::GpuPlan::from_labels(&main.labels).map(Box::new),
+                gpus: main.supervision.gpus.clone().filter(|plan| plan.is_valid()),
                 resources: tasks.iter().map(|task| &task.resources).chain(of_executor).sum::<Resources>(),
                 since: main.statuses.first().and_then(|status| status.timestamp),
             });

@@ -130,6 +130,9 @@ fn latest_status(record: &TaskRecord, now: UnixTime) -> TaskStatus {
         status.healthy = last.healthy;
         status.labels = last.labels.clone();
         status.exit_status = last.exit_status;
+        status.cause = last.cause;
+        status.usage = last.usage.clone();
+        status.images = last.images.clone();
         status.details = last.details.clone();
     }
     status

@@ -147,13 +147,8 @@ impl SecretValues {
     /// The reason for the framework: it may not use one of the secrets, there is none with this name, or
     /// its value cannot be a variable.
     pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), RevealError> {
-        let (framework, executor, tasks) = match event {
-            AgentEvent::RunTask { framework, task, .. } => {
-                (framework, None, std::slice::from_mut(&mut **task))
-            }
-            AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
-                (framework, Some(executor), tasks.as_mut_slice())
-            }
+        let (framework, tasks) = match event {
+            AgentEvent::RunTask { framework, task, .. } => (framework, task.containers_mut()),
             AgentEvent::Files { owner, order, .. } => {
                 // The executor retains the values of external and of removed secrets, and reports any other missing one.
                 for (name, value) in &mut order.files.secrets {
@@ -178,9 +173,6 @@ impl SecretValues {
             if bytes > MAX_REVEALED_BYTES { Err(RevealError::TooLarge) } else { Ok(value) }
         };
         let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| Invalid(error.to_string()));
-        if let Some(executor) = executor {
-            executor.reveal_secrets(reveal).map_err(|invalid| RevealError::Task(invalid.0))?;
-        }
         tasks
             .iter_mut()
             .try_for_each(|task| task.reveal_secrets(reveal))
@@ -222,10 +214,9 @@ mod tests {
             let framework = FrameworkInfo { principal, ..FrameworkInfo::new("f") };
             let executor = ExecutorInfo::new("e", CommandInfo::shell("true").secret_env("PASSWORD", secret));
             let task = TaskInfo::with_executor("t", "S0".into(), "cpus:1".parse().unwrap(), executor.clone());
-            AgentEvent::RunTaskGroup {
+            AgentEvent::RunTask {
                 framework,
-                executor: Box::new(executor),
-                tasks: vec![task],
+                task: protocol::TaskSpec::group(vec![task]),
                 launch_executor: true,
             }
         };
@@ -242,15 +233,13 @@ mod tests {
         for principal in [Some("alice"), None] {
             let mut event = event(principal, "db");
             values.add_to(&mut event).unwrap();
-            let AgentEvent::RunTaskGroup { executor, tasks, .. } = &event else { unreachable!() };
-            let of_task = &tasks[0].executor.as_ref().unwrap().command;
-            for command in [&executor.command, of_task] {
-                assert_eq!(command.variables(), Ok(vec![("PASSWORD", "hunter2")]));
-            }
+            let AgentEvent::RunTask { task, .. } = &event else { unreachable!() };
+            assert_eq!(task.executor().unwrap().command.variables(), Ok(vec![("PASSWORD", "hunter2")]));
             assert!(!format!("{event:?}").contains("hunter2"));
         }
         let mut many = event(None, "db");
-        let AgentEvent::RunTaskGroup { executor, .. } = &mut many else { unreachable!() };
+        let AgentEvent::RunTask { task, .. } = &mut many else { unreachable!() };
+        let executor = task.containers_mut()[0].executor.as_mut().unwrap();
         let variable = executor.command.secrets[0].clone();
         executor.command.secrets = vec![variable; MAX_REVEALED_BYTES / "hunter2".len() + 1];
         assert!(

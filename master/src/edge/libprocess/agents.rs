@@ -102,13 +102,9 @@ impl MesosAgent {
 impl MasterWire {
     /// Returns the reason why the tasks of an event must not be sent to an agent.
     pub(crate) fn refusal(to: &Pid, event: &AgentEvent) -> Option<&'static str> {
-        let tasks = match event {
-            AgentEvent::RunTask { task, .. } => std::slice::from_ref(&**task),
-            AgentEvent::RunTaskGroup { tasks, .. } => tasks,
-            _ => return None,
-        };
+        let AgentEvent::RunTask { task, .. } = event else { return None };
         let refers_to_secrets =
-            to.is_libprocess() && tasks.iter().any(|task| task.check_secret_values().is_err());
+            to.is_libprocess() && task.containers().iter().any(|one| one.check_secret_values().is_err());
         refers_to_secrets.then_some(
             "Stored secrets are not sent to agents of Apache Mesos, whose connection is not encrypted",
         )

@@ -135,6 +135,7 @@ fn describe(snapshot: &Snapshot, &Candidate { framework, view }: &Candidate<'_>)
             framework.id, task.executor_id
         ),
         resources: Summary(&task.resources).amounts(),
+        resident: protocol::planning::is_resident(&framework.info, task),
         labels: task.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
     }
 }

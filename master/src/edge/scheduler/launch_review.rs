@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use access::Subject;
 use protocol::container::image_name;
+use protocol::container_options::ContainerOptions;
 use protocol::messages::Call;
 use protocol::user::user_of;
 use protocol::{
@@ -14,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::hooks::HookError;
-use crate::core::REFUSAL_LABEL;
 
 /// The input of the event.
 #[derive(Serialize)]
@@ -38,6 +38,7 @@ struct LaunchedTask<'a> {
     user: &'a str,
     command: Vec<&'a str>,
     image: Option<String>,
+    options: &'a ContainerOptions,
 }
 
 /// The output of the event. Each field has task IDs as its keys.
@@ -112,16 +113,17 @@ impl<'a> ReviewedTask<'a> {
             user: user_of(command.and_then(|command| command.user.as_deref()), inherited),
             command: command.map(words).unwrap_or_default(),
             image: container.as_ref().and_then(image_name).map(str::to_owned),
+            options: &task.needs.options,
         }
     }
 
     pub(super) fn is_refused(&self) -> bool {
-        self.task.labels.iter().any(|label| label.key == REFUSAL_LABEL)
+        self.task.refusal.is_some()
     }
 
     /// Marks the task, so that the machine rejects it. The first reason counts.
     pub(super) fn refuse(&mut self, reason: &str) {
-        self.task.labels.push(Label { key: REFUSAL_LABEL.to_owned(), value: Some(reason.to_owned()) });
+        self.task.refusal.get_or_insert_with(|| reason.to_owned());
     }
 
     /// Applies the output of a hook.
@@ -226,7 +228,7 @@ mod tests {
         }
         assert_eq!(json!(tasks[0].describe(&FrameworkInfo::new("f")).labels), json!({"color": "red"}));
         ReviewedTask::apply(&mut tasks, json!({"refuse": {"t": "no"}})).unwrap();
-        ReviewedTask::apply(&mut tasks, json!({"labels": {"t": {REFUSAL_LABEL: null}}})).unwrap();
+        ReviewedTask::apply(&mut tasks, json!({"refuse": {}})).unwrap();
         assert!(tasks[0].is_refused());
     }
 }

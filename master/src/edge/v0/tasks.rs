@@ -95,8 +95,9 @@ impl Serialize for Status<'_> {
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("state", status.state.name())?;
         map.serialize_entry("timestamp", &status.timestamp.unwrap_or_default().as_secs_f64())?;
-        if !status.labels.is_empty() {
-            map.serialize_entry("labels", &V0Labels(&status.labels))?;
+        let labels = wire::convert::status_labels(status);
+        if !labels.is_empty() {
+            map.serialize_entry("labels", &V0Labels(&labels))?;
         }
         let details: Option<wire::v1::TaskStatus> = status.details.as_ref().map(|details| details.read());
         if let Some(container) = details.and_then(|details| details.container_status) {

@@ -104,6 +104,7 @@ impl TaskEntry {
             agent_address: None,
             container_id: None,
             resources: Amounts::default(),
+            resident: false,
             labels: BTreeMap::new(),
         };
         Self { task, history: None }

@@ -1,10 +1,12 @@
 //! Jobs that download files with credentials from secrets.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::Command;
 
 use super::backups::{LOGIN, start_object_storage};
-use super::{JobsUser, TidyAgent};
+use super::{JobsUser, TidyAgent, UNUSED_PORTS};
 use crate::support::{Meseta, start_agent_with, start_master_with};
 
 fn set_secret(user: &JobsUser, name: &str, value: &str) {
@@ -37,6 +39,42 @@ fn downloads_of_tasks_and_pods_get_the_secrets_of_the_job_and_none_of_the_agent(
         );
         fs::write(&path, job).unwrap();
         user.expect(&["submit", "--wait", path.to_str().unwrap()], 0, "");
+    }
+}
+
+/// Starts a server that is busy at its first request, and answers the second. Returns its URL.
+fn start_busy_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/file", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for status in ["503 -\r\nRetry-After: 86400", "200 OK"] {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+            write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn busy_server_costs_no_retry_with_or_without_a_sidecar() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master_with(directory.path(), &[]);
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    for (name, sidecars) in [("task", ""), ("pod", "{ name = 'helper', command = 'sleep 600' }")] {
+        let path = directory.path().join("job.toml");
+        let url = start_busy_server();
+        let job = format!(
+            "name = '{name}'
+            type = 'batch'
+            command = 'test -e file'
+            fetch = [{{ uri = '{url}' }}]
+            sidecars = [{sidecars}]"
+        );
+        fs::write(&path, job).unwrap();
+        user.expect(&["submit", "--wait", path.to_str().unwrap()], 0, "succeeded");
+        user.expect(&["status", name], 0, "download_fault");
     }
 }
 

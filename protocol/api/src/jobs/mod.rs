@@ -734,6 +734,9 @@ pub struct TaskReport {
     pub exit_status: Option<i32>,
     /// Whether the task or a sidecar it depends on failed, as opposed to being stopped or moved.
     pub failed: bool,
+    /// The reason why this attempt has ended, such as `time_limit`, `update` or `drain`; absent while it is active.
+    #[serde(default)]
+    pub cause: Option<String>,
     /// Whether the task belongs to an earlier job of the same name, which had ended when this one was
     /// submitted.
     pub earlier: bool,

@@ -33,13 +33,15 @@ pub fn executor_event(event: &ExecutorEvent, context: &ExecutorEventContext) -> 
             Type::Subscribed
         }
         ExecutorEvent::Launch(task) => {
-            wire.launch = Some(event::Launch { task: task_info_to_wire(task, context.refined) });
-            Type::Launch
-        }
-        ExecutorEvent::LaunchGroup(tasks) => {
-            let tasks = tasks.iter().map(|task| task_info_to_wire(task, context.refined)).collect();
-            wire.launch_group = Some(event::LaunchGroup { task_group: v1::TaskGroupInfo { tasks } });
-            Type::LaunchGroup
+            let mut tasks = task.containers().iter().map(|one| task_info_to_wire(one, context.refined));
+            if task.is_group() {
+                wire.launch_group =
+                    Some(event::LaunchGroup { task_group: v1::TaskGroupInfo { tasks: tasks.collect() } });
+                Type::LaunchGroup
+            } else {
+                wire.launch = tasks.next().map(|task| event::Launch { task });
+                Type::Launch
+            }
         }
         ExecutorEvent::Kill { task_id, kill_policy } => {
             let kill_policy = kill_policy.map(kill_policy_to_wire);

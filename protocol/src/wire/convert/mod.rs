@@ -49,6 +49,7 @@ mod scheduler_event;
 mod secret;
 mod task;
 mod task_info;
+mod task_labels;
 mod task_status;
 #[cfg(test)]
 mod tests;
@@ -74,6 +75,8 @@ pub use scheduler_call::scheduler_call;
 pub use scheduler_event::{EventContext, scheduler_event};
 pub use task::task_to_wire;
 pub use task_info::{task_info, task_info_to_wire};
+pub(crate) use task_labels::READINESS_LABEL;
+pub use task_labels::{member_policy, origin_text, read_task_labels, status_labels};
 pub use task_status::{task_status, task_status_to_wire};
 pub use times::{
     duration, duration_to_wire, kill_policy, kill_policy_to_wire, seconds, time, time_to_wire,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::validate::Invalid;
 use crate::wire::v1;
-use crate::{CarriedSecrets, CommandInfo, Resources, TaskInfo};
+use crate::{CarriedSecrets, CommandInfo, ExecutorInfo, ResourceLimits, Resources, Role, TaskInfo};
 
 /// The first reason why a task cannot run as described.
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl Problem {
     }
 }
 
-/// Converts a task. Container, checks, discovery and limits are passed on. If a field is invalid or not
+/// Converts a task. Container, checks and discovery are passed on. If a field is invalid or not
 /// supported, the task's [`problem`](TaskInfo::problem) is the first reason in the order of Mesos's
 /// validation.
 pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
@@ -49,37 +49,25 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
             CommandInfo::argv("", [""; 0])
         })
     });
-    let executor = info.executor.map(|wire| {
-        if matches!(wire.r#type(), v1::executor_info::Type::Default) {
-            problem.note("'ExecutorInfo.type' must be 'CUSTOM'");
-        }
-        match executor_allocated_to(&wire, role.as_ref()) {
-            Ok(own) => role = role.take().or(own),
-            Err(why) => problem.note(why),
-        }
-        let (executor, why) = executor_info(wire);
-        if let Some(why) = why {
-            problem.note(why);
-        }
-        executor
-    });
+    let executor = info.executor.map(|wire| custom_executor(wire, &mut role, &mut problem));
     let mut details = v1::TaskInfo {
         container: info.container,
         health_check: info.health_check,
         check: info.check,
         discovery: info.discovery,
-        limits: info.limits,
         ..Default::default()
     };
     if let Err(why) = secrets(&mut details) {
         problem.note(why);
     }
+    let limits = ResourceLimits::parse(&info.limits).map_err(|why| problem.note(why)).unwrap_or_default();
     let (details, details_secrets) = CarriedSecrets::split(details);
     TaskInfo {
         name: info.name,
         task_id: info.task_id.into(),
         agent_id: info.agent_id.into(),
         resources,
+        limits,
         executor,
         command,
         data: info.data.unwrap_or_default(),
@@ -90,8 +78,28 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
         details,
         details_secrets,
         files: Default::default(),
+        supervision: Default::default(),
+        needs: Box::default(),
+        execution: Default::default(),
+        refusal: None,
         problem: problem.0,
     }
+}
+
+/// Converts the executor of a task, and takes the role from its resources if the task names none.
+fn custom_executor(wire: v1::ExecutorInfo, role: &mut Option<Role>, problem: &mut Problem) -> ExecutorInfo {
+    if matches!(wire.r#type(), v1::executor_info::Type::Default) {
+        problem.note("'ExecutorInfo.type' must be 'CUSTOM'");
+    }
+    match executor_allocated_to(&wire, role.as_ref()) {
+        Ok(own) => *role = role.take().or(own),
+        Err(why) => problem.note(why),
+    }
+    let (executor, why) = executor_info(wire);
+    if let Some(why) = why {
+        problem.note(why);
+    }
+    executor
 }
 
 /// Converts a task to Mesos's message, including the fields that were passed on, but without its problem.
@@ -109,6 +117,7 @@ pub fn task_info_to_wire(info: &TaskInfo, refined: bool) -> v1::TaskInfo {
         data: (!info.data.is_empty()).then(|| info.data.clone()),
         labels: labels_to_wire(&info.labels),
         max_completion_time: info.max_completion_time.map(duration_to_wire),
+        limits: info.limits.to_wire(),
         ..details
     }
 }

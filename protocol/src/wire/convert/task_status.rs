@@ -1,6 +1,6 @@
 //! Conversion of task statuses.
 
-use super::{ids, labels, labels_to_wire, seconds, time, time_to_wire};
+use super::{ids, labels, labels_to_wire, seconds, status_labels, time, time_to_wire};
 use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Carried, Reason, Source, TaskState, TaskStatus};
@@ -34,6 +34,9 @@ pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
         labels: labels(status.labels),
         unreachable_time: status.unreachable_time.and_then(time),
         exit_status: None,
+        cause: None,
+        usage: None,
+        images: Vec::new(),
         details: Carried::new(&details),
     })
 }
@@ -54,7 +57,7 @@ pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
         timestamp: status.timestamp.map(|time| time.as_secs_f64()),
         uuid: status.uuid.map(ids::uuid_to_wire),
         healthy: status.healthy,
-        labels: labels_to_wire(&status.labels),
+        labels: labels_to_wire(&status_labels(status)),
         unreachable_time: status.unreachable_time.map(time_to_wire),
         ..details
     }

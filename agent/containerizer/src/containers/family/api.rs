@@ -99,7 +99,7 @@ impl ContainerApi {
             Stage::NotStarted(_) if parent.is_some_and(|parent| parent.pid().is_none()) => {
                 Err(NotFound(relative.id.clone()))
             }
-            Stage::NotStarted(error) => Err(Failed(format!("Failed to launch container: {error}"))),
+            Stage::NotStarted(error) => Err(ContainerCallError::Launch(error)),
             _ => Ok(output),
         }
     }
@@ -214,6 +214,8 @@ fn describe(
         team: team.clone(),
         executor: ExecutorInfo::new(id.as_str(), command),
         command_executor: false,
+        needs: Box::default(),
+        gpus: None,
         sandbox: sandbox.strip_prefix(work_dir).unwrap_or(&sandbox).to_owned(),
         user: user.clone(),
         environment,

@@ -3,7 +3,7 @@
 use protocol::ContainerId;
 
 use crate::host::context::StepError;
-use crate::plan::SourceInMemory;
+use crate::plan::{PreparationError, SourceInMemory};
 use crate::provisioner::image::users::ImageUserError;
 
 /// Reason why a container cannot take over the properties of its parent.
@@ -44,4 +44,6 @@ pub enum ContainerCallError {
     Conflict(&'static str),
     #[error("{0}")]
     Failed(String),
+    #[error("Failed to launch container: {0}")]
+    Launch(PreparationError),
 }

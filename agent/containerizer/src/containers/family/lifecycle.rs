@@ -30,7 +30,7 @@ use crate::host::terminal;
 use crate::isolation::error::IsolationError;
 use crate::launch::monitor::{MonitorSpec, NEVER_STARTED};
 use crate::launch::zygote::clone_flags;
-use crate::plan::{ContainerEnd, ContainerSpec, LaunchSpec, Limitation, outlives_agent};
+use crate::plan::{ContainerEnd, ContainerSpec, LaunchSpec, Limitation, PreparationError, outlives_agent};
 
 /// Directory in the runtime directory with the exit statuses and sockets of monitors.
 pub(super) const MONITORS: &str = "monitors";
@@ -227,7 +227,7 @@ fn results_like<'a>(
 }
 
 /// Reports a failed launch to the clients that wait for the container.
-pub(crate) fn not_started(inner: &Inner, id: &ContainerId, error: String) {
+pub(crate) fn not_started(inner: &Inner, id: &ContainerId, error: PreparationError) {
     if let Some(relative) = inner.family.find(id) {
         lock(&relative.streams).clear();
         forget(inner, &relative);

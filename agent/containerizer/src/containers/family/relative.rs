@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::origin::{ContainerOrigin, ContainerResult};
 use super::streams::Console;
 use crate::containers::records::ContainerRecord;
+use crate::plan::PreparationError;
 
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
@@ -19,7 +20,7 @@ pub(super) enum Stage {
     /// Accepts no further nested containers.
     Stopping,
     Ended(ContainerResult),
-    NotStarted(String),
+    NotStarted(PreparationError),
 }
 
 /// A container of any kind.
@@ -93,7 +94,9 @@ impl Relative {
     pub async fn ended(&self) -> ContainerResult {
         match self.reach(|stage| matches!(stage, Stage::Ended(_) | Stage::NotStarted(_))).await {
             Stage::Ended(result) => result,
-            Stage::NotStarted(error) => ContainerResult { message: Some(error), ..Default::default() },
+            Stage::NotStarted(error) => {
+                ContainerResult { message: Some(error.message), ..Default::default() }
+            }
             _ => ContainerResult::default(),
         }
     }

@@ -33,10 +33,10 @@ use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, umask};
 use ring::digest;
 
-use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, Target};
+use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, TEMPORARY_FAILURE, Target};
 use super::uri::{Handling, Source};
 use crate::host::account::{Account, AccountError};
-use crate::host::os;
+use crate::host::{os, retry};
 use budget::{Budget, Exceeded};
 use sandbox::{Sandbox, SandboxPath};
 
@@ -115,7 +115,15 @@ pub fn main() -> ExitCode {
         Err(ProcessError::CacheFull) => ExitCode::from(CACHE_FULL),
         Err(error) => {
             eprintln!("{error}");
-            if error.lacks_room() { ExitCode::from(DISK_FULL) } else { ExitCode::FAILURE }
+            match error {
+                ProcessError::Http(cause) | ProcessError::Interrupted(cause)
+                    if retry::is_temporary(&cause) =>
+                {
+                    ExitCode::from(TEMPORARY_FAILURE)
+                }
+                error if error.lacks_room() => ExitCode::from(DISK_FULL),
+                _ => ExitCode::FAILURE,
+            }
         }
     }
 }

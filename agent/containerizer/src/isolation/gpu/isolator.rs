@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
-use protocol::gpus::{GpuPlan, GpuStock, WHOLE_GPU, is_part};
+use protocol::gpus::{GpuStock, WHOLE_GPU, is_part};
 use protocol::resources::Resource;
 use protocol::{ContainerId, Reason, Resources, Scalar};
 use serde::{Deserialize, Serialize};
@@ -219,7 +219,7 @@ impl Isolator for GpuIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         let mut pool = self.inner.pool();
-        if let Some(plan) = GpuPlan::from_labels(&container.spec.executor.labels) {
+        if let Some(plan) = container.spec.gpus.as_deref().cloned() {
             let framework_id = container.spec.framework_id.clone();
             pool.set_order(container_id, GpuOrder { framework_id, team: container.spec.team.clone(), plan });
         }

@@ -91,13 +91,7 @@ impl Isolator for PortsIsolator {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        if container
-            .spec
-            .executor
-            .labels
-            .iter()
-            .any(|label| label.key == protocol::job_access::ANY_PORT_LABEL)
-        {
+        if container.spec.needs.uses_any_port {
             return Ok(EXEMPT);
         }
         let listener = Listener { ports: container.spec.resources.ranges("ports"), ..Listener::default() };

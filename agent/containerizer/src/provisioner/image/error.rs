@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::reference::ImageNameError;
 use crate::host::actor::ActorStopped;
 use crate::host::context::StepError;
+use crate::host::retry;
 
 /// Reason why an image cannot be pulled.
 #[derive(Debug, thiserror::Error)]
@@ -13,8 +14,8 @@ pub(crate) enum PullError {
     #[error("it has no name")]
     Unnamed,
     /// Lists the failure of each source.
-    #[error("{}", .0.join("; "))]
-    Sources(Vec<String>),
+    #[error("{}", .messages.join("; "))]
+    Sources { messages: Vec<String>, is_temporary: bool },
     #[error(transparent)]
     Name(#[from] ImageNameError),
     #[error(transparent)]
@@ -26,4 +27,17 @@ pub(crate) enum PullError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Step(#[from] StepError),
+}
+
+impl PullError {
+    /// Reports whether a later pull may succeed.
+    pub(crate) fn is_temporary(&self) -> bool {
+        match self {
+            Self::Sources { is_temporary, .. } => *is_temporary,
+            Self::Shared(error) => error.is_temporary(),
+            Self::Io(error) => retry::is_temporary(error),
+            Self::Step(error) => retry::is_temporary(error),
+            Self::Unnamed | Self::Name(_) | Self::Stopped(_) => false,
+        }
+    }
 }

@@ -14,7 +14,7 @@
 mod archive;
 pub(super) mod copy;
 pub(super) mod digest;
-mod error;
+pub(super) mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod layer;

@@ -26,7 +26,7 @@ use super::{layer, login};
 use crate::host::files;
 use crate::host::http::WebClient;
 use crate::host::os::DiskSpace;
-use crate::host::retry::{RETRY_TIME, Retries, Trouble};
+use crate::host::retry::{RETRY_TIME, Retries, Trouble, is_temporary};
 use crate::plan::Overlay;
 
 /// Maximum number of layers of an image. Source: Docker.
@@ -65,17 +65,20 @@ impl Puller<'_> {
                 Err(error) if !source.starts_with('/') && Trouble::of_error(&error).is_some() => {
                     troubled.push((source, error))
                 }
-                Err(error) => errors.push(describe_failure(source, &error)),
+                Err(error) => errors.push((source, error)),
             }
         }
         for (source, error) in troubled {
             let waited = self.progress.wait(&mut Retries::new(RETRY_TIME), error);
             match waited.and_then(|()| self.pull_from(source, &image, RETRY_TIME)) {
                 Ok(lease) => return Ok(lease),
-                Err(error) => errors.push(describe_failure(source, &error)),
+                Err(error) => errors.push((source, error)),
             }
         }
-        Err(PullError::Sources(errors))
+        Err(PullError::Sources {
+            messages: errors.iter().map(|(source, error)| describe_failure(source, error)).collect(),
+            is_temporary: errors.iter().any(|(_, error)| is_temporary(error)),
+        })
     }
 
     fn pull_url(&self) -> io::Result<ImageLease> {

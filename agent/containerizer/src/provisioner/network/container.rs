@@ -12,6 +12,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, NO_NETWORK};
+use protocol::directory::ServiceMembership;
 use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId, Resources, TeamName};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,13 @@ pub(crate) struct ContainerNetwork<'a> {
     pub(crate) container_id: &'a ContainerId,
     /// The provisioner's directory for the container.
     pub(crate) directory: &'a Path,
+}
+
+/// The team and the service for which a container joins its networks.
+#[derive(Clone, Copy)]
+pub(crate) struct NetworkIdentity<'a> {
+    pub(crate) team: &'a TeamName,
+    pub(crate) membership: &'a ServiceMembership,
 }
 
 /// Returns the gateway in a line of `/proc/net/route`, if that line is a default route.
@@ -97,14 +105,14 @@ impl ContainerNetwork<'_> {
     pub(crate) fn create(
         &self,
         settings: &NetworkSettings,
-        team: &TeamName,
+        identity: NetworkIdentity<'_>,
         requests: &[NetworkInfo],
         hostname: &str,
     ) -> Result<(), StepError> {
         let namespace = self.create_namespace().during("cannot create a network namespace")?;
         let mut attachments = Vec::new();
         for request in requests.iter().filter(|request| request.name() != NO_NETWORK) {
-            self.add(settings, team, &namespace, request, &mut attachments)
+            self.add(settings, identity, &namespace, request, &mut attachments)
                 .during(format_args!("cannot join the network '{}'", request.name()))?;
         }
         let of_plugins = attachments.iter().filter_map(|one| one.plugins.as_ref()?.resolver());
@@ -179,7 +187,7 @@ impl ContainerNetwork<'_> {
     pub(crate) fn create_without_root(
         &self,
         settings: &NetworkSettings,
-        team: &TeamName,
+        identity: NetworkIdentity<'_>,
         requests: &[NetworkInfo],
         hostname: &str,
     ) -> Result<Option<Slirp>, StepError> {
@@ -189,7 +197,7 @@ impl ContainerNetwork<'_> {
         {
             hub.connect()?;
             hub.enter(|| {
-                self.create(settings, team, requests, hostname)?;
+                self.create(settings, identity, requests, hostname)?;
                 self.apply_resources(settings, &Resources::new())
             })?;
             return hub.forward(request).map(|()| None);
@@ -234,7 +242,7 @@ impl ContainerNetwork<'_> {
     fn add(
         &self,
         settings: &NetworkSettings,
-        team: &TeamName,
+        identity: NetworkIdentity<'_>,
         namespace: &File,
         request: &NetworkInfo,
         all: &mut Vec<Attachment>,
@@ -257,9 +265,9 @@ impl ContainerNetwork<'_> {
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
                 .map(|()| plugins.addresses())?,
             None if request.name() == CLUSTER_NETWORK => {
-                vec![attachment::attach(self, settings, team, namespace, name, request)?.into()]
+                vec![attachment::attach(self, settings, identity, namespace, name, request)?.into()]
             }
-            None => bridge::add(settings, team, namespace, name, request)?,
+            None => bridge::add(settings, identity.team, namespace, name, request)?,
         };
         *status = Carried::new(&NetworkInfo {
             ip_addresses: addresses.iter().copied().map(describe_address).collect(),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use net_client::csi::{CsiTopology, ServiceCapabilities};
 use prost::Message;
+use protocol::task::DiskAttachment;
 use protocol::volumes::node_attribute;
 use protocol::wire::v1::csi_plugin_container_info::Service;
 use protocol::wire::v1::volume::source::csi_volume::{StaticProvisioning, VolumeCapability};
@@ -175,13 +176,13 @@ impl CsiMount {
         Ok(files::names(&self.directory)?.iter().any(|name| name != "staging"))
     }
 
-    /// Stages the volume, which plugins do only once, and publishes it. Returns its path. `disk` is the label of a
+    /// Stages the volume, which plugins do only once, and publishes it. Returns its path. `disk` is present for a
     /// network disk, which only one container may use.
     pub(super) fn publish(
         &self,
         volume: &StaticProvisioning,
         read_only: bool,
-        disk: Option<&str>,
+        disk: Option<&DiskAttachment>,
     ) -> io::Result<PathBuf> {
         if disk.is_some() && self.has_users()? {
             return Err(io::Error::other("the disk is still mounted for an earlier container"));
@@ -198,7 +199,7 @@ impl CsiMount {
         };
         let stage = StageRequest {
             volume_id: self.volume_id.clone(),
-            publish_context: disk.map(serde_json::from_str).transpose()?.unwrap_or_default(),
+            publish_context: disk.map(|disk| disk.publish_context.clone()).unwrap_or_default(),
             staging_path: if self.stages { text(&staging) } else { String::new() },
             capability: volume.volume_capability.clone(),
             secrets: values(&volume.node_stage_secrets),

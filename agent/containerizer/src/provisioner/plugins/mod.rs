@@ -13,6 +13,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use protocol::ContainerId;
+use protocol::task::DiskAttachment;
 use protocol::wire::v1::volume::source::{DockerVolume, Type};
 use protocol::wire::v1::volume::{Mode, Source};
 use serde::{Deserialize, Serialize};
@@ -108,7 +109,7 @@ impl VolumePlugins {
         directory: &Path,
         source: &Source,
         mode: Mode,
-        disk: Option<&str>,
+        disk: Option<&DiskAttachment>,
     ) -> Result<PathBuf, VolumePluginError> {
         let earlier = read_record(directory)?;
         let user = format!("{container_id}-{}", earlier.len());

@@ -75,18 +75,19 @@ fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
     test.fails("down", in_docker(&test, "true"), "cannot connect to /var/run/docker.sock");
     let _dockerd = start_dockerd();
     check_basics(&test);
-    let labels = test.ended("default", TaskState::Finished).labels;
-    let build = labels.iter().find_map(protocol::container::ResolvedImage::from_label).unwrap().pinned_name();
+    let status = test.ended("default", TaskState::Finished);
+    let build = status.valid_images().next().unwrap().pinned_name();
     test.run(
         "pinned",
         in_docker(&test, "true").with("container.docker.image", build.replace('@', ":latest@")),
     );
     // The executor counts from the start of the container, whose shell needs a moment to set its trap.
-    let warning = json!([{"key": "meseta.warning_signal", "value": "XCPU@597"}]);
     let warned = in_docker(&test, "trap 'echo warned; exit 0' XCPU; sleep 600 & wait");
-    let warned =
-        warned.with("labels.labels", warning).with("max_completion_time.nanoseconds", 600_000_000_000_u64);
-    assert_eq!(test.run("warned", warned), "warned");
+    let warned = warned.with("max_completion_time.nanoseconds", 600_000_000_000_u64);
+    test.launch_adjusted("warned", "cpus:0.1;mem:32".parse().unwrap(), warned, |task| {
+        task.execution.warning = Some("XCPU@597".parse().unwrap());
+    });
+    assert_eq!(test.finished("warned"), "warned");
     write("/run/file", "host");
     let volumes = json!([
         {"mode": "RO", "container_path": "file", "host_path": "/run/file"},

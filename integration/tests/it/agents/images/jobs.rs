@@ -1,7 +1,5 @@
 //! Jobs with images: their users, and the builds of their versions.
 
-use protocol::container::ResolvedImage;
-
 use super::*;
 
 /// Runs a batch job, and returns its output.
@@ -49,8 +47,8 @@ fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_mo
     };
     let first = push("1");
     test.launch("first", in_image("app", "true"));
-    let labels = test.ended("first", TaskState::Finished).labels;
-    let reported = labels.iter().find_map(ResolvedImage::from_label).unwrap();
+    let status = test.ended("first", TaskState::Finished);
+    let reported = status.valid_images().next().unwrap();
     assert_eq!(reported.pinned_name(), format!("app@{first}"), "the digest is that of the index");
 
     let pinned = || in_image(&reported.pinned_name(), "cat /build");

@@ -156,11 +156,17 @@ impl ImageCluster {
     }
 
     /// Launches a task that is given as Mesos's JSON, with exactly these resources.
-    fn launch_using(&self, id: &str, resources: Resources, mut task: Value) {
+    fn launch_using(&self, id: &str, resources: Resources, task: Value) {
+        self.launch_adjusted(id, resources, task, |_| {});
+    }
+
+    /// Launches a task after `adjust` has set fields that Mesos's JSON does not have.
+    fn launch_adjusted(&self, id: &str, resources: Resources, mut task: Value, adjust: fn(&mut TaskInfo)) {
         task["name"] = json!(id);
         task["task_id"] = json!({"value": id});
         task["agent_id"] = json!({"value": "a"});
         let mut task = convert::task_info(wire::decode(Format::Json, task.to_string().as_bytes()).unwrap());
+        adjust(&mut task);
         task.command = task.command.map(|command| command.env(CLUSTER_VARIABLE, &self.cluster.name));
         self.framework.launch_on([id], resources.clone(), move |agent_id| Operation::Launch {
             tasks: vec![TaskInfo { agent_id, resources, ..task }],

@@ -7,7 +7,6 @@ use api::ErrorCode;
 use api::mesos::DrainPhase;
 use api::tasks::TaskQuery;
 use client::{Client, ClientError};
-use protocol::planning::RESIDENT_LABEL;
 
 use super::inventory::{Inventory, InventoryScope, KnownAgent};
 use crate::exit::not_found;
@@ -79,7 +78,7 @@ fn without_resident_tasks(client: &Client, agent: &KnownAgent) -> KnownAgent {
     let query = TaskQuery { agent: Some(agent.id.to_string()), ..TaskQuery::default() };
     // The number only appears in messages, so a failed search must not prevent the drain.
     let found = client.find_tasks(&query).map(|list| list.tasks).unwrap_or_default();
-    let resident = found.iter().filter(|task| task.labels.contains_key(RESIDENT_LABEL)).count();
+    let resident = found.iter().filter(|task| task.resident).count();
     KnownAgent { tasks: agent.tasks.map(|tasks| tasks.saturating_sub(resident as u64)), ..agent.clone() }
 }
 

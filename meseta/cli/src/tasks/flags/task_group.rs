@@ -92,7 +92,7 @@ fn import_task(task: v1::TaskInfo) -> anyhow::Result<Member> {
     reject("data", task.data.is_some())?;
     reject("discovery", task.discovery.is_some())?;
     let labels = convert::labels(task.labels);
-    let policy = MemberPolicy::from_labels(&labels).map_err(anyhow::Error::msg)?;
+    let policy = convert::member_policy(MemberPolicy::default(), &labels).map_err(anyhow::Error::msg)?;
     reject("meseta.pod.readiness=health_check", policy.readiness == Some(Readiness::HealthCheck))?;
     ensure!(
         task.check.is_some() == policy.readiness.is_some(),

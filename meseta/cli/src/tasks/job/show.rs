@@ -130,8 +130,10 @@ pub(super) fn ended_jobs(client: &Client) -> anyhow::Result<Listing> {
 }
 
 fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
-    let mut listing =
-        Listing::new(&["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "MESSAGE"], &["EXIT", "ENDED"]);
+    let mut listing = Listing::new(
+        &["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "CAUSE", "MESSAGE"],
+        &["EXIT", "ENDED"],
+    );
     for task in tasks {
         let is_unready = task.state == TaskState::Running && task.healthy == Some(false);
         let ports: Vec<String> = task.ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
@@ -142,6 +144,7 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
             task.host.clone(),
             ports.join(","),
             age(task.started_at),
+            optional(task.cause.as_ref()),
             task.message.clone(),
             optional(task.exit_status),
             date(task.ended_at),

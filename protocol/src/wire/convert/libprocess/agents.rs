@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use super::super::task_labels::{read_supervision, task_info_for_agent};
 use super::super::{
     agent_info, allocated_to, duration_to_wire, executor_info, executor_info_to_wire, framework_info,
     framework_info_to_wire, ids, kill_policy, kill_policy_to_wire, labels, resources, resources_to_wire,
-    task_info_to_wire, task_status,
+    task_status,
 };
 use super::{Packet, pack, status_update, unpack};
 use crate::messages::{AgentCall, AgentEvent};
 use crate::resources::created;
+use crate::task::Supervision;
 use crate::user::user_of;
 use crate::validate::Invalid;
 use crate::version::NodeVersion;
@@ -134,6 +136,9 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
 
 fn task(wire: v1::Task) -> Result<Task, Invalid> {
     let v1::Task { container, health_check, discovery, limits, .. } = wire;
+    let labels = labels(wire.labels);
+    let mut supervision = Supervision::default();
+    read_supervision(&mut supervision, &labels);
     Ok(Task {
         name: wire.name,
         framework_id: wire.framework_id.into(),
@@ -148,7 +153,9 @@ fn task(wire: v1::Task) -> Result<Task, Invalid> {
         status_update_state: wire.status_update_state.and_then(TaskState::from_number),
         status_update_uuid: wire.status_update_uuid.map(|uuid| ids::uuid(&uuid)).transpose()?,
         user: wire.user,
-        labels: labels(wire.labels),
+        labels,
+        supervision,
+        has_disk: false,
         kill_policy: wire.kill_policy.map(kill_policy),
         details: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
     })
@@ -235,26 +242,28 @@ fn framework_for_agent(framework: &FrameworkInfo) -> v1::FrameworkInfo {
 }
 
 fn write_launch(event: &AgentEvent) -> Option<Packet> {
-    match event {
-        AgentEvent::RunTask { framework, task, launch_executor } => Some(pack(&internal::RunTaskMessage {
+    let AgentEvent::RunTask { framework, task, launch_executor } = event else { return None };
+    let framework = framework_for_agent(framework);
+    let launch_executor = Some(*launch_executor);
+    let first = task.containers().first()?;
+    Some(if task.is_group() {
+        pack(&internal::RunTaskGroupMessage {
+            framework,
+            executor: executor_info_to_wire(task.executor()?, first.allocated_to.as_ref(), true),
+            task_group: v1::TaskGroupInfo {
+                tasks: task.containers().iter().map(task_info_for_agent).collect(),
+            },
+            launch_executor,
+        })
+    } else {
+        pack(&internal::RunTaskMessage {
             framework_id: None,
-            framework: framework_for_agent(framework),
-            task: task_info_to_wire(task, true),
+            framework,
+            task: task_info_for_agent(first),
             pid: Some(String::new()),
-            launch_executor: Some(*launch_executor),
-        })),
-        AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor } => {
-            Some(pack(&internal::RunTaskGroupMessage {
-                framework: framework_for_agent(framework),
-                executor: executor_info_to_wire(executor, tasks.first()?.allocated_to.as_ref(), true),
-                task_group: v1::TaskGroupInfo {
-                    tasks: tasks.iter().map(|task| task_info_to_wire(task, true)).collect(),
-                },
-                launch_executor: Some(*launch_executor),
-            }))
-        }
-        _ => None,
-    }
+            launch_executor,
+        })
+    })
 }
 
 fn reconciliation((framework_id, task_id): &(FrameworkId, TaskId)) -> internal::ReconcileTasksMessage {

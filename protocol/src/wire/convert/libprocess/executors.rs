@@ -103,10 +103,10 @@ pub fn write_event(
             })
         }
         // The schema of old drivers requires `framework_id` and `pid`.
-        ExecutorEvent::Launch(task) => pack(&internal::RunTaskMessage {
+        ExecutorEvent::Launch(task) if !task.is_group() => pack(&internal::RunTaskMessage {
             framework_id: Some(framework_id),
             framework: framework_info_to_wire(&driver.framework),
-            task: task_info_to_wire(task, refined),
+            task: task_info_to_wire(task.containers().first()?, refined),
             pid: Some(String::new()),
             launch_executor: None,
         }),

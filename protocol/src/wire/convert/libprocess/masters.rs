@@ -6,7 +6,8 @@ use super::super::operation::operation;
 use super::super::scheduler_event::wait_status;
 use super::super::{
     agent_info_to_wire, duration, executor_info_to_wire, framework_info, framework_info_to_wire, ids,
-    kill_policy, operation_state_to_wire, resource_change, resources_to_wire, task_info, task_to_wire,
+    kill_policy, operation_state_to_wire, read_task_labels, resource_change, resources_to_wire, task_info,
+    task_to_wire,
 };
 use super::{MESETA_AGENT_VERSION, Packet, pack, status_update_to_wire, unpack};
 use crate::messages::{AgentCall, AgentEvent, AgentOperation, OperationResult};
@@ -44,7 +45,7 @@ pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<
             Some((
                 AgentEvent::RunTask {
                     framework,
-                    task: Box::new(task),
+                    task: task.into(),
                     launch_executor: launch_executor.unwrap_or(true),
                 },
                 pid,
@@ -160,14 +161,15 @@ fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, Invalid> {
         launch_group: Some(v1::offer::operation::LaunchGroup { executor, task_group }),
         ..Default::default()
     };
-    let Some(Operation::LaunchGroup { executor, mut tasks }) = operation(launch) else {
+    let mut launch = operation(launch).ok_or("the task group is not valid")?;
+    read_task_labels(&mut launch);
+    let Operation::LaunchGroup { executor, mut tasks } = launch else {
         return Err(Invalid("the task group is not valid".to_owned()));
     };
     tasks.iter_mut().for_each(|task| task.executor = Some(executor.clone()));
-    Ok(AgentEvent::RunTaskGroup {
+    Ok(AgentEvent::RunTask {
         framework: framework_info(framework)?,
-        executor: Box::new(executor),
-        tasks,
+        task: crate::TaskSpec::group(tasks),
         launch_executor: launch_executor.unwrap_or(true),
     })
 }

@@ -43,7 +43,7 @@ fn subscription_names_the_agent() {
             r#"{"type": "ACKNOWLEDGED", "acknowledged": {"task_id": {"value": "t"}, "uuid": "MDEyMzQ1Njc4OWFiY2RlZg=="}}"#,
         ),
         (
-            ExecutorEvent::LaunchGroup(Vec::new()),
+            ExecutorEvent::Launch(crate::TaskSpec::group(Vec::new())),
             r#"{"type": "LAUNCH_GROUP", "launch_group": {"task_group": {}}}"#,
         ),
     ] {

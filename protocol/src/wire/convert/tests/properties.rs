@@ -144,7 +144,7 @@ proptest! {
         {
             for task in operations.iter().flat_map(crate::Operation::tasks) {
                 let _ = crate::validate::task(task);
-                let event = ExecutorEvent::Launch(task.clone());
+                let event = ExecutorEvent::Launch(task.clone().into());
                 let _ = encode(Format::Json, &executor_event(&event, &ExecutorEventContext::default()));
             }
         }

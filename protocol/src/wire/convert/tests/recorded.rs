@@ -139,6 +139,8 @@ fn check_task(recorded: &v1::Task) {
         framework_id: recorded.framework_id.clone().into(),
         executor_id: recorded.task_id.value.as_str().into(),
         command_executor: recorded.executor_id.is_none(),
+        supervision: Default::default(),
+        has_disk: false,
         agent_id: recorded.agent_id.clone().into(),
         state: TaskState::from_number(recorded.state).unwrap(),
         resources: resources(&recorded.resources).unwrap(),

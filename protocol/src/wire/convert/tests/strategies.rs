@@ -222,15 +222,12 @@ prop_compose! {
         container in of(a_container()),
         discovery in of(discovery()),
         checks in any::<[bool; 2]>(),
-        limits in proptest::collection::btree_map(text(), any::<u32>(), 0..3),
     ) -> (Option<Carried<v1::TaskInfo>>, CarriedSecrets) {
-        let scalar = |value: u32| v1::value::Scalar { value: value.into() };
         CarriedSecrets::split(v1::TaskInfo {
             container,
             discovery,
             health_check: checks[0].then(a_health_check),
             check: checks[1].then(a_check),
-            limits: limits.into_iter().map(|(name, value)| (name, scalar(value))).collect(),
             ..Default::default()
         })
     }
@@ -249,8 +246,9 @@ prop_compose! {
         max_completion_time in of(any_duration()),
         labels in labels(),
         role in of("[a-z]{1,3}"),
-        details in carried_of_a_task().boxed(),
+        (details, limits) in (carried_of_a_task(), any::<[Option<u16>; 2]>()).boxed(),
     ) -> TaskInfo {
+        let [cpus, mem] = limits.map(|units| Some(Limit::Amount(Scalar::from_units(units?.into()))));
         // Only resources name a role.
         let any = !resources.is_empty() || executor.as_ref().is_some_and(|own| !own.resources.is_empty());
         TaskInfo {
@@ -258,6 +256,7 @@ prop_compose! {
             task_id: ids.0.into(),
             agent_id: ids.1.into(),
             resources,
+            limits: ResourceLimits { cpus, mem },
             executor,
             command,
             data,
@@ -268,6 +267,10 @@ prop_compose! {
             details: details.0,
             details_secrets: details.1,
             files: Default::default(),
+            supervision: Default::default(),
+            needs: Box::default(),
+            execution: Default::default(),
+            refusal: None,
             problem: None,
         }
     }
@@ -305,6 +308,9 @@ prop_compose! {
             labels,
             unreachable_time,
             exit_status: None,
+            cause: None,
+            usage: None,
+            images: Vec::new(),
             details: Carried::new(&v1::TaskStatus { container_status, ..Default::default() }),
         }
     }

@@ -280,7 +280,7 @@ fn uninterpreted_fields_reach_the_executor() {
     let task = task(&fields);
     assert_eq!(task.problem, None);
     let event = executor_event(
-        &ExecutorEvent::Launch(task),
+        &ExecutorEvent::Launch(task.into()),
         &ExecutorEventContext { refined: true, container_id: None },
     );
     let arrived = event.launch.unwrap().task;

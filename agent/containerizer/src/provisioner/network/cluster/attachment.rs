@@ -14,16 +14,17 @@ use std::sync::Mutex;
 
 use libactor::sync::lock;
 use linux::netlink::route::{self, InterfacePair, PairOwner};
+use protocol::directory::ServiceMembership;
 use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
-use protocol::{Carried, ContainerId, TeamName};
+use protocol::{ContainerId, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::layout;
 use crate::host::context::{During, StepError};
 use crate::host::files;
 use crate::host::namespace::in_namespace;
-use crate::network::container::ContainerNetwork;
+use crate::network::container::{ContainerNetwork, NetworkIdentity};
 use crate::network::error::NetworkError;
 use crate::network::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
 use crate::network::{NetworkSettings, Subnet, conntrack};
@@ -60,8 +61,8 @@ pub struct ClusterAttachment {
     pub address: Ipv4Addr,
     /// The team that owns the container.
     pub team: TeamName,
-    /// The framework's request to join the network.
-    pub request: Carried<NetworkInfo>,
+    /// The part that the container claims to have in the network.
+    pub membership: ServiceMembership,
     /// The file at which the container's network namespace is mounted.
     pub namespace: PathBuf,
 }
@@ -95,7 +96,7 @@ fn attachments_in(parent: &Path) -> io::Result<Vec<ClusterAttachment>> {
 pub(crate) fn attach(
     container: &ContainerNetwork<'_>,
     settings: &NetworkSettings,
-    team: &TeamName,
+    identity: NetworkIdentity<'_>,
     namespace: &File,
     interface: &str,
     request: &NetworkInfo,
@@ -117,8 +118,8 @@ pub(crate) fn attach(
     let attachment = ClusterAttachment {
         container_id: container.container_id.clone(),
         address,
-        team: team.clone(),
-        request: Carried::new(request).expect("a request with a name must not be empty"),
+        team: identity.team.clone(),
+        membership: identity.membership.clone(),
         namespace: container.namespace(),
     };
     files::write_json(&container.directory.join(RECORD), &attachment).during("cannot record it")?;

@@ -11,7 +11,7 @@ use protocol::wire::v1::NetworkInfo;
 use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
 use crate::host::namespace::unshare_mounts;
 use crate::network::cluster::{Audience, ClusterHost, attachment, layout};
-use crate::network::container::ContainerNetwork;
+use crate::network::container::{ContainerNetwork, NetworkIdentity};
 use crate::network::{NetworkSettings, Subnet};
 
 #[test]
@@ -187,7 +187,8 @@ fn container_that_deletes_its_link_keeps_its_address_until_it_ends() {
     let settings = NetworkSettings { cluster: Some(Arc::new(SingleAddress)), ..NetworkSettings::default() };
     let requests = [NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ..NetworkInfo::default() }];
     let join = |container: &ContainerNetwork<'_>| {
-        container.create(&settings, &TeamName::default(), &requests, "name")
+        let identity = NetworkIdentity { team: &TeamName::default(), membership: &Default::default() };
+        container.create(&settings, identity, &requests, "name")
     };
     TestNetwork::new().run(|| {
         unshare_mounts().unwrap();

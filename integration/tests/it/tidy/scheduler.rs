@@ -1,0 +1,55 @@
+//! The parts of the scheduler import each other in one direction, and none imports `Jobs`.
+
+use super::{Source, assert_no_problems, sources};
+
+/// The modules of `jobs/src/core`. Each one may import those before it.
+const LAYERS: [&str; 12] = [
+    "store",
+    "answers",
+    "alarms",
+    "focus",
+    "events",
+    "framework",
+    "attempts",
+    "fleet",
+    "routing",
+    "volumes",
+    "placement",
+    "queue",
+];
+/// The parts that also contain methods of `Jobs`.
+const MIXED: [&str; 1] = ["volumes"];
+
+fn upward_imports(sources: &[Source]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (level, part) in LAYERS.iter().enumerate().filter(|(_, part)| !MIXED.contains(part)) {
+        let folder = format!("jobs/src/core/{part}");
+        for source in sources {
+            let Some(file) = source.path.strip_prefix(&folder) else { continue };
+            let is_top = matches!(file, ".rs" | "/mod.rs");
+            let text = if is_top {
+                source.text.replace("use super::", "use crate::core::")
+            } else {
+                source.text.clone()
+            };
+            for path in text.split("use crate::core::").skip(1) {
+                let target = path.split([':', ';']).next().unwrap_or_default();
+                if !LAYERS[..=level].contains(&target) {
+                    problems.push(format!("{} imports {target}", source.path));
+                }
+            }
+        }
+    }
+    problems
+}
+
+#[test]
+fn parts_of_the_scheduler_import_only_lower_parts() {
+    assert_no_problems(&upward_imports(&sources()));
+}
+
+#[test]
+fn upward_import_is_found() {
+    let text = "use crate::core::Jobs; use crate::core::store::Tables; use super::queue::JobQueue;";
+    assert_eq!(upward_imports(&[Source::new("jobs/src/core/fleet/mod.rs", text)]).len(), 2);
+}

@@ -1,0 +1,174 @@
+//! Changes of an active job's priority, class and time limit, and holds.
+//!
+//! Executors enforce time limits, so that these also hold while no master leads. The scheduler therefore repeats a
+//! new limit to each executor until that executor confirms it.
+
+use std::time::Duration;
+
+use api::job_file::{JobId, JobKind, JobSpec};
+use api::jobs::{JobAdjustment, WaitReason};
+use protocol::messages::Call;
+use protocol::time_limit::NewTimeLimit;
+use protocol::{ExecutorId, TaskId, TaskState};
+
+use super::allowances::written_limit;
+use super::submissions::Submission;
+use crate::core::answers::{Refusal, Wait};
+use crate::core::store::{JobVersion, LimitDelivery, Mandate};
+use crate::core::{Jobs, Output};
+use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
+
+impl Jobs {
+    fn require_active(&self, name: &JobId) -> Result<(), Refusal> {
+        if self.is_active(name) {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!("the job '{name}' has ended; submit it again")))
+    }
+
+    /// Changes settings of a job or a run, whose tasks continue.
+    ///
+    /// # Errors
+    /// The job has ended, a setting does not suit its type, or its team may not have that setting.
+    pub fn adjust(
+        &mut self,
+        name: &JobId,
+        adjustment: JobAdjustment,
+        mandate: Mandate,
+    ) -> Result<(), Refusal> {
+        self.require_active(name)?;
+        self.require_recovered(name)?;
+        let current = self.current(name).clone();
+        let mut submission = Submission::from(&*current);
+        let spec = &mut submission.spec;
+        spec.priority = adjustment.priority.unwrap_or(spec.priority);
+        spec.class = adjustment.class.or(spec.class);
+        match adjustment.time_limit_ms {
+            // In Slurm, zero means no limit. Here it would kill the tasks.
+            Some(0) => return Err(Refusal::Invalid("a time limit must be above zero".to_owned())),
+            Some(millis) => spec.time_limit = Some(written_limit(Duration::from_millis(millis))?),
+            None => {}
+        }
+        if *spec == current.spec {
+            return Ok(());
+        }
+        JobSpec { name: name.parent().unwrap_or_else(|| name.clone()), ..spec.clone() }.validate()?;
+        let version = JobVersion {
+            template: current.template,
+            digests: current.digests.clone(),
+            note: "adjusted".to_owned(),
+            ..self.next_version(submission)
+        };
+        self.grants_exception = mandate == Mandate::Operator;
+        let result = self.install(vec![version]);
+        self.grants_exception = false;
+        result
+    }
+
+    /// Lets a batch job start no further tasks.
+    ///
+    /// # Errors
+    /// The job has ended, or has another type.
+    pub fn hold_job(&mut self, name: &JobId, mandate: Mandate) -> Result<(), Refusal> {
+        self.require_active(name)?;
+        if self.current(name).spec.kind() != JobKind::Batch {
+            let advice = "scale a service to 0, or set 'paused' in a schedule";
+            return Err(Refusal::Invalid(format!("only a batch job can be held; {advice}")));
+        }
+        if self.tables.jobs[name].hold < Some(mandate) {
+            self.tables.jobs.edit(name).hold = Some(mandate);
+            self.record_event(name, "held".to_owned());
+            self.set_demand(name, None);
+            self.stale.insert(name.clone());
+        }
+        Ok(())
+    }
+
+    /// Returns a held job to the queue, where it ages from now on.
+    ///
+    /// # Errors
+    /// The job is not held, or an operator has held it and the client is none.
+    pub fn release_hold(&mut self, name: &JobId, mandate: Mandate) -> Result<(), Refusal> {
+        self.require_active(name)?;
+        let Some(hold) = self.tables.jobs[name].hold else {
+            return Err(Refusal::Conflict(format!("the job '{name}' is not held; see 'meseta why {name}'")));
+        };
+        if mandate < hold {
+            return Err(Refusal::Forbidden(format!(
+                "an operator has held the job '{name}'; ask one to release it"
+            )));
+        }
+        let job = self.tables.jobs.edit(name);
+        job.hold = None;
+        job.queued_at = Some(self.now);
+        self.record_event(name, "released".to_owned());
+        self.stale.insert(name.clone());
+        Ok(())
+    }
+
+    pub(in crate::core) fn explain_hold(&self, name: &JobId) -> Option<Wait> {
+        let person = match self.tables.jobs[name].hold? {
+            Mandate::Member => "you run",
+            Mandate::Operator => "an operator runs",
+        };
+        let message = format!("is held, and starts no tasks until {person} 'meseta job release {name}'");
+        Some(Wait { reason: WaitReason::Held, message })
+    }
+
+    /// Records that the running tasks of a job need the time limit of its new version.
+    pub(super) fn start_limit_delivery(&mut self, version: &JobVersion, old: &JobVersion) {
+        let name = &version.spec.name;
+        if let Some(limit) = version.spec.time_limit()
+            && old.spec.time_limit() != Some(limit)
+            && let Some((last, _)) = self.tables.tasks.of(name).next_back()
+        {
+            let delivery =
+                LimitDelivery { version: version.number, limit, last_task: last.serial, repeat_at: self.now };
+            self.tables.jobs.edit(name).limit_delivery = Some(Box::new(delivery));
+        }
+    }
+
+    /// Sends the time limit of a job to the tasks that have not confirmed it.
+    pub(in crate::core) fn deliver_limit(&mut self, name: &JobId) {
+        let Some(delivery) = &mut self.tables.jobs.edit_in_memory(name).limit_delivery else { return };
+        let change = NewTimeLimit { serial: delivery.version, limit: delivery.limit };
+        let last_task = delivery.last_task;
+        let older =
+            self.tables.tasks.of(name).filter(|(key, _)| key.serial <= last_task).map(|(_, task)| task);
+        let mut open = older.filter(|task| task.confirmed_limit < change.serial).peekable();
+        if open.peek().is_none() {
+            self.tables.jobs.edit(name).limit_delivery = None;
+            if self.tables.tasks.has_any(name) {
+                self.record_event(name, "has its new time limit in all running tasks".to_owned());
+            }
+            return;
+        }
+        // A time beyond the interval is from before the clock was set back.
+        if delivery.repeat_at > self.now && delivery.repeat_at <= self.now + RETRY_INTERVAL {
+            return;
+        }
+        delivery.repeat_at = self.now + RETRY_INTERVAL;
+        let has_executor = |state| matches!(state, TaskState::Starting | TaskState::Running);
+        let reachable = open.filter(|task| {
+            self.subscription.reaches(task) && (has_executor(task.state) || task.awaits_sidecars())
+        });
+        for task in reachable.take(TASKS_PER_TURN) {
+            self.held.push(Output::Call(Call::Message {
+                agent_id: task.agent_id.clone(),
+                executor_id: task.id.as_str().into(),
+                data: change.to_string().into(),
+            }));
+        }
+    }
+
+    /// Handles the message with which an executor confirms a time limit.
+    pub(in crate::core) fn confirm_limit(&mut self, executor_id: &ExecutorId, message: &[u8]) {
+        let Some(change) = NewTimeLimit::from_message(message) else { return };
+        let Some(key) = self.tables.task_keys().get(&TaskId::from(executor_id.as_str())).cloned() else {
+            return;
+        };
+        let task = self.tables.tasks.edit_in_memory(&key);
+        task.confirmed_limit = task.confirmed_limit.max(change.serial);
+        self.stale.insert(key.job);
+    }
+}

@@ -1,0 +1,222 @@
+//! The classes, the time limits and the number of waiting jobs that administrators allow. They apply to new versions: a
+//! job retains what it was granted earlier.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use access::QueueLimits;
+use api::job_file::limits::MAX_DURATION;
+use api::job_file::{JobId, JobKind, JobSpec, Written};
+use protocol::notation::Span;
+use protocol::{JobClass, TeamName};
+
+use super::submissions::{Submission, is_scaling};
+use crate::core::Jobs;
+use crate::core::answers::Refusal;
+use crate::core::store::JobVersion;
+use crate::limits::MAX_PREEMPTION_GRACE;
+
+/// The settings that apply to the jobs of one submitter in one team.
+pub(in crate::core) struct SubmitterRules {
+    classes: BTreeSet<JobClass>,
+    of_team: QueueLimits,
+    of_user: QueueLimits,
+    pub(crate) default_time: Option<Duration>,
+    pub(crate) max_time: Option<Duration>,
+}
+
+/// Converts a duration into the value of a job file.
+///
+/// # Errors
+/// The duration is too long.
+pub(super) fn written_limit(limit: Duration) -> Result<Written<Span>, Refusal> {
+    let readable = Written::new(&Span(limit))?;
+    // A fraction of a large unit, such as 1.00027777777778hrs, is neither readable nor exact.
+    if readable.to_string().contains('.') {
+        return Ok(format!("{limit:?}").parse()?);
+    }
+    Ok(readable)
+}
+
+impl Jobs {
+    pub(in crate::core) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
+        let directory = &self.policy.directory;
+        let rules = &self.policy.rules;
+        let settings = (!team.is_default()).then(|| directory.team(team));
+        let of_team = settings.map(|team| team.queue).unwrap_or_default();
+        let of_user =
+            principal.and_then(|name| directory.users.get(name)).map(|user| user.queue).unwrap_or_default();
+        let time = |seconds| Duration::from_secs(seconds).min(MAX_DURATION);
+        let max =
+            of_team.max_time_secs.into_iter().chain(of_user.max_time_secs).min().or(rules.max_time_secs);
+        let default = of_user.default_time_secs.or(of_team.default_time_secs).or(rules.default_time_secs);
+        SubmitterRules {
+            classes: settings.map_or_else(|| JobClass::ALL.into(), |team| team.allowed_classes()),
+            of_team,
+            of_user,
+            default_time: default.into_iter().chain(max).min().map(time),
+            max_time: max.map(time),
+        }
+    }
+
+    fn active_spec(&self, name: &JobId) -> Option<&JobSpec> {
+        self.is_active(name).then(|| &self.current(name).spec)
+    }
+
+    /// Writes the default time into a batch job, and a lower class into a job whose team lacks the usual one.
+    pub(super) fn apply_defaults(&self, submission: &mut Submission) {
+        let spec = &mut submission.spec;
+        let allowance = self.allowance(&spec.name.team(), submission.principal.as_deref());
+        match self.active_spec(&spec.name) {
+            Some(old) if spec.kind() == JobKind::Batch => {
+                spec.time_limit = spec.time_limit.take().or_else(|| old.time_limit.clone());
+                spec.class = spec.class.or(old.class);
+                return;
+            }
+            Some(old) if spec.size() <= old.size() && is_scaling(old, spec) => return,
+            Some(_) | None => {}
+        }
+        if spec.class.is_none() && !allowance.classes.contains(&spec.class()) {
+            spec.class = allowance.classes.range(..spec.class()).next_back().copied();
+        }
+        if spec.kind() == JobKind::Batch && spec.time_limit.is_none() {
+            spec.time_limit = allowance
+                .default_time
+                .map(|time| written_limit(time).expect("the default must be within the bounds of job files"));
+        }
+    }
+
+    /// Checks new versions of one team against what administrators allow.
+    pub(super) fn check_allowances(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let mut new_jobs = 0;
+        for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
+            let spec = &version.spec;
+            let allowance = self.allowance(team, version.principal.as_deref());
+            check_signal(spec, &allowance)?;
+            // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
+            if self.grants_exception && spec.kind() != JobKind::Scheduled {
+                continue;
+            }
+            self.check_class(version, &allowance)?;
+            self.check_time(spec, &allowance)?;
+            self.check_running_tasks(version)?;
+            if spec.kind() == JobKind::Batch && !self.is_active(&spec.name) {
+                new_jobs += 1;
+                self.check_waiting_jobs(version, &allowance, new_jobs)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_class(&self, version: &JobVersion, allowance: &SubmitterRules) -> Result<(), Refusal> {
+        let spec = &version.spec;
+        let class = spec.class();
+        let time_to_stop =
+            spec.kill_grace() + spec.shutdown_delay.as_ref().map_or(Duration::ZERO, |delay| delay.0);
+        if class == JobClass::Scavenger && time_to_stop > MAX_PREEMPTION_GRACE {
+            return Err(Refusal::Invalid(format!(
+                "a scavenger must stop within {}; shorten its kill_grace and its shutdown_delay",
+                Span(MAX_PREEMPTION_GRACE)
+            )));
+        }
+        let is_retained = self.active_spec(&spec.name).is_some_and(|old| {
+            old.class() == class
+                && spec.size() <= old.size()
+                && self.current(&spec.name).template == version.template
+        });
+        if is_retained || allowance.classes.contains(&class) {
+            return Ok(());
+        }
+        let team = spec.name.team();
+        let names: Vec<String> = allowance.classes.iter().rev().map(JobClass::to_string).collect();
+        Err(Refusal::Forbidden(format!(
+            "the team '{team}' may not use the class '{class}'; choose {}, or ask an administrator for \
+             'meseta team set {team} --classes={},{class}'",
+            names.join(" or "),
+            names.join(",")
+        )))
+    }
+
+    fn check_time(&self, spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {
+        let Some((limit, max)) = spec.time_limit().zip(allowance.max_time) else { return Ok(()) };
+        let old = self.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
+        if old.is_none() && spec.kill_grace() > MAX_PREEMPTION_GRACE {
+            return Err(Refusal::Conflict(format!(
+                "the job '{}' has a maximum time, so its kill_grace can be at most {}; use --signal for an earlier warning",
+                spec.name,
+                Span(MAX_PREEMPTION_GRACE)
+            )));
+        }
+        if limit <= max || old.is_some_and(|old| !is_extended(old, spec)) {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the time limit of the job '{}' can be at most {}; choose a shorter --time_limit, or ask an \
+             administrator for a higher --max_time",
+            spec.name,
+            Span(max)
+        )))
+    }
+
+    /// Refuses the changes that could delay a reservation. A task may have started on reserved agents only because it
+    /// ends in time, or because it can be preempted.
+    fn check_running_tasks(&self, version: &JobVersion) -> Result<(), Refusal> {
+        let spec = &version.spec;
+        let name = &spec.name;
+        let Some(old) =
+            self.active_spec(name).filter(|_| self.tasks(name).any(|task| task.template == version.template))
+        else {
+            return Ok(());
+        };
+        let setting = if is_extended(old, spec) {
+            "time limit"
+        } else if old.class() == JobClass::Scavenger && spec.class() != JobClass::Scavenger {
+            "class"
+        } else {
+            return Ok(());
+        };
+        if self.serves_admin {
+            return Ok(());
+        }
+        Err(Refusal::Forbidden(format!(
+            "the job '{name}' has running tasks, and a higher {setting} could delay waiting jobs; ask an operator to \
+             raise it with 'meseta job set', or stop the job and submit it again"
+        )))
+    }
+
+    fn check_waiting_jobs(
+        &self,
+        version: &JobVersion,
+        allowance: &SubmitterRules,
+        further: u64,
+    ) -> Result<(), Refusal> {
+        let check = |owner: String, waiting: u64, limits: QueueLimits| match limits.waiting_jobs {
+            Some(limit) if waiting + further > limit => Err(Refusal::Conflict(format!(
+                "{owner} can have at most {limit} waiting jobs; wait until one starts, submit many tasks as one \
+                 --array, or ask an administrator for a higher --max_waiting_jobs"
+            ))),
+            Some(_) | None => Ok(()),
+        };
+        let team = version.spec.name.team();
+        check(format!("the team '{team}'"), self.catalog.waiting_in(&team), allowance.of_team)?;
+        let Some(user) = &version.principal else { return Ok(()) };
+        check(format!("the user '{user}'"), self.catalog.waiting_of(user), allowance.of_user)
+    }
+}
+
+fn is_extended(old: &JobSpec, new: &JobSpec) -> bool {
+    new.time_limit().unwrap_or(Duration::MAX) > old.time_limit().unwrap_or(Duration::MAX)
+}
+
+/// Refuses a signal that would never be sent, or before the program can handle it.
+fn check_signal(spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {
+    match &spec.signal {
+        Some(signal) if spec.time_limit().or(allowance.default_time) <= Some(signal.notice) => {
+            Err(Refusal::Invalid(format!(
+                "the signal '{signal}' needs a time limit above {}; set a longer --time_limit",
+                Span(signal.notice)
+            )))
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,320 @@
+//! Indexes of the jobs, so that no request visits all of them. Each new version and each review updates a job's entries.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Bound;
+use std::str::FromStr;
+
+use api::job_file::limits::MAX_NAME_BYTES;
+use api::job_file::{JobId, JobKind};
+use api::jobs::JobState;
+use protocol::TeamName;
+
+use crate::core::Jobs;
+use crate::core::answers::Refusal;
+use crate::core::reconcile::{has_conditions, same_indices};
+use crate::core::store::{JobResult, responsible_team};
+use crate::launch::comparable_id;
+
+/// The place of a job in lists: the newest first. It lacks the name, because a page may end at a hidden job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ListCursor {
+    submitted_nanos: Reverse<u64>,
+    name_hash: u64,
+}
+
+impl fmt::Display for ListCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.submitted_nanos.0, self.name_hash)
+    }
+}
+
+impl FromStr for ListCursor {
+    type Err = Refusal;
+
+    fn from_str(text: &str) -> Result<Self, Refusal> {
+        let cursor = text.split_once('-').and_then(|(nanos, hash)| {
+            Some(Self { submitted_nanos: Reverse(nanos.parse().ok()?), name_hash: hash.parse().ok()? })
+        });
+        cursor.ok_or_else(|| Refusal::Invalid("'after' must be the value of 'next' in a page".to_owned()))
+    }
+}
+
+fn hash(text: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
+}
+
+/// The properties that the jobs of one [`Shelf`] have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ShelfKey {
+    pub(crate) team: TeamName,
+    /// The [`responsible_team`] of the jobs.
+    pub(crate) audience: TeamName,
+    pub(crate) state: JobState,
+}
+
+/// Jobs in the order of lists.
+pub(crate) type Shelf = BTreeMap<ListCursor, JobId>;
+
+/// The facts under which a job is indexed at present.
+#[derive(Debug, PartialEq)]
+struct CatalogEntry {
+    cursor: ListCursor,
+    state: JobState,
+    kind: JobKind,
+    principal: Option<Box<str>>,
+    /// Whether this batch job waits for its first task.
+    is_waiting: bool,
+    /// Whether this batch job is held, or waits for other jobs.
+    is_parked: bool,
+    number: u64,
+    /// The hash of the user and the title, while this batch job has a title and has not ended.
+    namesakes: Option<u64>,
+}
+
+/// The indexes of all jobs in memory.
+#[derive(Debug, Default)]
+pub struct JobCatalog {
+    entries: BTreeMap<JobId, CatalogEntry>,
+    shelves: BTreeMap<ShelfKey, Shelf>,
+    services: BTreeSet<(TeamName, JobId)>,
+    schedules: BTreeSet<(TeamName, JobId)>,
+    parked: BTreeSet<JobId>,
+    numbers: BTreeMap<u64, JobId>,
+    /// The numbers of jobs by [`CatalogEntry::namesakes`].
+    namesakes: BTreeSet<(u64, u64)>,
+    /// The jobs by the hash of the start of their tasks' IDs.
+    task_prefixes: BTreeSet<(u64, JobId)>,
+    waiting_by_team: BTreeMap<TeamName, u64>,
+    waiting_by_user: BTreeMap<Box<str>, u64>,
+}
+
+fn set_member<T: Ord>(set: &mut BTreeSet<T>, value: T, is_member: bool) {
+    if is_member {
+        set.insert(value);
+    } else {
+        set.remove(&value);
+    }
+}
+
+fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, is_added: bool) {
+    let old = counts.remove(&key).unwrap_or(0);
+    let new = if is_added { old + 1 } else { old - 1 };
+    if new > 0 {
+        counts.insert(key, new);
+    }
+}
+
+fn names_in<'a>(
+    set: &'a BTreeSet<(TeamName, JobId)>,
+    team: &TeamName,
+    start: &str,
+) -> impl Iterator<Item = &'a JobId> + use<'a> {
+    let end = JobId::from(format!("{start}{}", char::MAX));
+    set.range((team.clone(), JobId::from(start))..(team.clone(), end)).map(|(_, name)| name)
+}
+
+/// Returns the jobs of several shelves that follow a cursor, in their common order.
+pub(crate) fn merge<'a>(
+    shelves: &[&'a Shelf],
+    after: Option<ListCursor>,
+) -> impl Iterator<Item = (ListCursor, &'a JobId)> + use<'a> {
+    let first = |shelf: &'a Shelf, after: Option<ListCursor>| {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        shelf.range((start, Bound::Unbounded)).next().map(|(cursor, _)| (*cursor, shelf))
+    };
+    let mut heads: BTreeMap<_, _> = shelves.iter().filter_map(|shelf| first(shelf, after)).collect();
+    std::iter::from_fn(move || {
+        let (cursor, shelf) = heads.pop_first()?;
+        heads.extend(first(shelf, Some(cursor)));
+        Some((cursor, &shelf[&cursor]))
+    })
+}
+
+impl JobCatalog {
+    /// Returns the services of a team whose names start with a text, including the stopped ones.
+    pub fn services_in(&self, team: &TeamName, start: &str) -> impl Iterator<Item = &JobId> + use<'_> {
+        names_in(&self.services, team, start)
+    }
+
+    /// Returns the scheduled jobs of a team, including the stopped ones.
+    pub fn schedules_in(&self, team: &TeamName) -> impl Iterator<Item = &JobId> + use<'_> {
+        names_in(&self.schedules, team, "")
+    }
+
+    /// Returns the services that follow a name, in the order of their teams.
+    pub(crate) fn services_after(&self, after: Option<&JobId>) -> impl Iterator<Item = &JobId> + use<'_> {
+        let start = after.map_or(Bound::Unbounded, |name| Bound::Excluded((name.team(), name.clone())));
+        self.services.range((start, Bound::Unbounded)).map(|(_, name)| name)
+    }
+
+    /// Returns the jobs other than runs, by team and state.
+    pub(crate) fn shelves(&self) -> &BTreeMap<ShelfKey, Shelf> {
+        &self.shelves
+    }
+
+    /// Returns the batch jobs that are held, or wait for other jobs.
+    pub(crate) fn parked(&self) -> &BTreeSet<JobId> {
+        &self.parked
+    }
+
+    /// Returns the jobs that may have a task whose ID starts with a text. The text must reach the dot after the name.
+    pub(crate) fn with_task<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a JobId> {
+        let dots = text.match_indices('.').map(|(end, _)| end).take_while(|end| *end <= 2 * MAX_NAME_BYTES);
+        dots.map(|end| hash(&comparable_id(&text[..end]))).flat_map(|wanted| {
+            let following = self.task_prefixes.range((wanted, JobId::default())..);
+            following.take_while(move |(prefix, _)| *prefix == wanted).map(|(_, name)| name)
+        })
+    }
+
+    /// Returns the jobs by their numbers.
+    pub(crate) fn numbers(&self) -> &BTreeMap<u64, JobId> {
+        &self.numbers
+    }
+
+    /// Returns the last unfinished job before this one that has the same user and title.
+    pub(in crate::core) fn earlier_namesake(&self, name: &JobId) -> Option<&JobId> {
+        let entry = self.entries.get(name)?;
+        let namesakes = entry.namesakes?;
+        let (_, number) = self.namesakes.range((namesakes, 0)..(namesakes, entry.number)).next_back()?;
+        self.numbers.get(number)
+    }
+
+    pub(crate) fn waiting_in(&self, team: &TeamName) -> u64 {
+        self.waiting_by_team.get(team).copied().unwrap_or(0)
+    }
+
+    pub(super) fn waiting_of(&self, user: &str) -> u64 {
+        self.waiting_by_user.get(user).copied().unwrap_or(0)
+    }
+
+    pub(in crate::core) fn remove(&mut self, name: &JobId) {
+        if let Some(old) = self.entries.remove(name) {
+            self.apply(name, &old, false);
+        }
+    }
+
+    /// Adds a job to all indexes, or removes it from them.
+    fn apply(&mut self, name: &JobId, entry: &CatalogEntry, is_added: bool) {
+        let team = name.team();
+        match entry.kind {
+            JobKind::Service => set_member(&mut self.services, (team.clone(), name.clone()), is_added),
+            JobKind::Scheduled => set_member(&mut self.schedules, (team.clone(), name.clone()), is_added),
+            JobKind::Batch => set_member(&mut self.parked, name.clone(), is_added && entry.is_parked),
+        }
+        set_member(
+            &mut self.task_prefixes,
+            (hash(&comparable_id(&name.without_slashes())), name.clone()),
+            is_added,
+        );
+        if is_added && entry.number > 0 {
+            self.numbers.insert(entry.number, name.clone());
+        } else {
+            self.numbers.remove(&entry.number);
+        }
+        if let Some(namesakes) = entry.namesakes {
+            set_member(&mut self.namesakes, (namesakes, entry.number), is_added);
+        }
+        if entry.is_waiting {
+            count(&mut self.waiting_by_team, team.clone(), is_added);
+            if let Some(user) = &entry.principal {
+                count(&mut self.waiting_by_user, user.clone(), is_added);
+            }
+        }
+        if name.is_run() {
+            return;
+        }
+        let key = ShelfKey {
+            team,
+            audience: responsible_team(name, entry.principal.as_deref()),
+            state: entry.state,
+        };
+        let shelf = self.shelves.entry(key.clone()).or_default();
+        if is_added {
+            shelf.insert(entry.cursor, name.clone());
+        } else {
+            shelf.remove(&entry.cursor);
+        }
+        if shelf.is_empty() {
+            self.shelves.remove(&key);
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns the indexes of the jobs.
+    pub fn catalog(&self) -> &JobCatalog {
+        &self.catalog
+    }
+
+    /// Returns the state of an existing job, as lists show it.
+    pub(crate) fn state(&self, name: &JobId) -> JobState {
+        let job = &self.tables.jobs[name];
+        let spec = &self.current(name).spec;
+        match job.result() {
+            Some(_) if job.is_stopping() => return JobState::Stopping,
+            Some(JobResult::Succeeded) => return JobState::Succeeded,
+            Some(JobResult::Failed) => return JobState::Failed,
+            Some(JobResult::Stopped) => return JobState::Stopped,
+            None => {}
+        }
+        if self.tables.is_frozen(name) {
+            return JobState::Paused;
+        }
+        if let Some(schedule) = &spec.schedule {
+            return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
+        }
+        let lacks_tasks = self.unfinished_size(name) > 0 && self.tasks(name).next().is_none();
+        if self.is_paused(name) {
+            JobState::Paused
+        } else if self.is_failing(name) {
+            JobState::Failing
+        } else if job.rollout.is_some() && job.stable.is_some() {
+            JobState::Updating
+        } else if job.rollout.is_some() || lacks_tasks {
+            JobState::Pending
+        } else {
+            JobState::Running
+        }
+    }
+
+    /// Brings the entries of an existing job up to date.
+    pub(in crate::core) fn update_catalog(&mut self, name: &JobId) {
+        let job = &self.tables.jobs[name];
+        let version = self.current(name);
+        let spec = &version.spec;
+        let is_active_batch = job.is_active() && spec.kind() == JobKind::Batch;
+        let title = spec.title.as_deref().filter(|_| job.ended_at.is_none() && spec.kind() == JobKind::Batch);
+        let person = version.principal.as_ref().unwrap_or(&spec.user);
+        let awaits_indices = same_indices(spec).next().is_some()
+            && !self.waits_for_resources(name)
+            && !self.tables.tasks.has_any(name);
+        let entry = CatalogEntry {
+            cursor: ListCursor {
+                submitted_nanos: Reverse(job.submitted_at.as_nanos()),
+                name_hash: hash(name),
+            },
+            state: self.state(name),
+            kind: spec.kind(),
+            principal: version.principal.as_deref().map(Box::from),
+            is_waiting: is_active_batch && job.tally.done.is_empty() && !self.tables.tasks.has_any(name),
+            is_parked: is_active_batch
+                && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
+            number: version.job_number,
+            namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
+        };
+        if self.catalog.entries.get(name) != Some(&entry) {
+            self.catalog.remove(name);
+            self.catalog.apply(name, &entry, true);
+            self.catalog.entries.insert(name.clone(), entry);
+        }
+    }
+
+    pub(in crate::core) fn check_catalog(&self) {
+        let listed = self.catalog.entries.keys().filter(|name| !self.tables.is_marked(name));
+        let stored = self.tables.jobs.keys().filter(|name| !self.tables.is_marked(name));
+        assert!(listed.eq(stored), "the catalog must have exactly the jobs");
+    }
+}

@@ -1,0 +1,133 @@
+//! The checks of new versions against the network `cluster`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::{JobId, JobSpec, PortSpec, VipHost};
+use protocol::{Ranges, TeamName};
+
+use crate::core::Jobs;
+use crate::core::answers::Refusal;
+use crate::core::routing::{full_name, is_listed};
+use crate::core::store::JobVersion;
+use crate::limits::MAX_TEAM_NETWORK_ENTRIES;
+
+/// The ports of hosts that no service may take over, with their uses.
+const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (4799, "VXLAN")];
+/// Distance between the port of an agent and that of its WireGuard device.
+const WIREGUARD_OFFSET: u16 = 10_000;
+
+fn wireguard_port(agent: u16) -> u16 {
+    agent.checked_add(WIREGUARD_OFFSET).unwrap_or_else(|| agent - WIREGUARD_OFFSET)
+}
+
+fn address_count(spec: &JobSpec) -> usize {
+    1 + spec.ports.iter().flat_map(PortSpec::vips).count()
+}
+
+fn entry_count(spec: &JobSpec) -> usize {
+    address_count(spec) + spec.discovery.aliases.len() + spec.discovery.open_to.len()
+}
+
+impl Jobs {
+    pub(super) fn check_listings(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let growing =
+            versions.iter().filter(|version| is_listed(&version.spec) && !self.is_shrinking(version));
+        let mut specs: Vec<&JobSpec> = growing.map(|version| &version.spec).collect();
+        // A shared secret restarts many services at once, and each check visits all services of the team.
+        specs.retain(|spec| !self.is_active(&spec.name) || self.current(&spec.name).spec != **spec);
+        if specs.is_empty() {
+            return Ok(());
+        }
+        let active = self
+            .catalog()
+            .services_in(team, "")
+            .filter(|name| self.is_active(name) && !self.leaving.contains(*name));
+        let mut all: BTreeMap<&JobId, &JobSpec> =
+            active.map(|name| (name, &self.current(name).spec)).collect();
+        all.retain(|_, spec| is_listed(spec));
+        let mut addresses = self.tables.addresses.len();
+        for spec in specs {
+            let old = all.insert(&spec.name, spec);
+            addresses += address_count(spec).saturating_sub(old.map_or(0, address_count));
+            self.check_listed_ports(spec, old)?;
+        }
+        if addresses > self.network.cluster_range(&self.tables).address_count() as usize {
+            return Err(Refusal::Conflict(
+                "all virtual addresses are used; the masters need a larger --cluster_network".to_owned(),
+            ));
+        }
+        if !team.is_default()
+            && all.values().copied().map(entry_count).sum::<usize>() > MAX_TEAM_NETWORK_ENTRIES
+        {
+            return Err(Refusal::Conflict(format!(
+                "the team '{team}' can have at most {MAX_TEAM_NETWORK_ENTRIES} services, aliases, VIPs and entries of \
+                 open_to in the network 'cluster'; stop some of its services"
+            )));
+        }
+        let mut names = BTreeMap::new();
+        for spec in all.values().filter(|spec| spec.joins_cluster_network()) {
+            if let Some(other) = names.insert(full_name(&spec.name), &spec.name) {
+                return Err(Refusal::Conflict(format!(
+                    "'{other}' and '{}' would have the same name in DNS; rename one of them",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_listed_ports(&self, spec: &JobSpec, old: Option<&JobSpec>) -> Result<(), Refusal> {
+        let range = self.network.cluster_range(&self.tables);
+        for label in spec.ports.iter().flat_map(PortSpec::vips) {
+            if let VipHost::Address(address) = label.host
+                && (range.0.contains(&address) || self.is_host_address(address))
+            {
+                return Err(Refusal::Invalid(format!(
+                    "the VIP {address} belongs to a host or to the network {range}; choose another address, or a name"
+                )));
+            }
+        }
+        let published = |spec: &JobSpec| -> BTreeSet<u16> {
+            spec.ports
+                .iter()
+                .filter(|_| spec.joins_cluster_network())
+                .filter_map(|port| port.service_port)
+                .collect()
+        };
+        for port in &published(spec) - &old.map(published).unwrap_or_default() {
+            if let Some(holder) = self.use_of_host_port(port) {
+                return Err(Refusal::Conflict(format!(
+                    "every agent would serve the service port {port} of '{}', but that port is needed for {holder}; \
+                     choose another one",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_host_address(&self, address: std::net::Ipv4Addr) -> bool {
+        let prefix = format!("{address}:");
+        let agents =
+            self.fleet.agent_ids().filter_map(|id| self.agent(id)).map(|agent| agent.address.as_str());
+        agents.chain(self.issuer.contact.masters.split(',')).any(|own| own.starts_with(&prefix))
+    }
+
+    /// Returns the purpose for which some host needs a port.
+    pub(super) fn use_of_host_port(&self, port: u16) -> Option<String> {
+        if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
+            return Some((*purpose).to_owned());
+        }
+        let suffix = format!(":{port}");
+        if self.issuer.contact.masters.split(',').any(|master| master.ends_with(&suffix)) {
+            return Some("the masters".to_owned());
+        }
+        let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
+        let mut agents = self.fleet.agent_ids().filter_map(|id| self.agent(id));
+        let agent = agents.find(|agent| {
+            [agent.info.port, wireguard_port(agent.info.port)].contains(&port)
+                || agent.info.resources.ranges("ports").contains(&wanted)
+        })?;
+        Some(format!("the agent {} or its tasks", agent.info.hostname))
+    }
+}

@@ -1,0 +1,103 @@
+//! The numbers of jobs. A job gets the next one whenever it starts anew, and an array also those for all its tasks.
+//!
+//! The counter is a record of its own, so it survives the removal of all jobs.
+
+use api::job_file::{JobId, JobKind, JobSpec};
+use api::jobs::JobSelector;
+use protocol::Ranges;
+
+use crate::core::Jobs;
+use crate::core::store::{JobVersion, NumberCounter, only};
+use crate::limits::SKIPPED_NUMBERS;
+
+/// The key of the only counter.
+const COUNTER: u64 = 0;
+
+/// A job, or some elements of its array.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JobPart {
+    /// The name of the job.
+    pub name: JobId,
+    /// The elements, counting from 0; absent for the whole job.
+    pub elements: Option<Ranges>,
+}
+
+impl From<JobId> for JobPart {
+    fn from(name: JobId) -> Self {
+        Self { name, elements: None }
+    }
+}
+
+impl JobPart {
+    /// Reports whether the task at a position of the job belongs to this part.
+    pub(crate) fn contains(&self, spec: &JobSpec, position: u32) -> bool {
+        self.elements.as_ref().is_none_or(|elements| elements.contains(&only(spec.element(position))))
+    }
+}
+
+impl JobVersion {
+    /// Returns the number of the array task at a position, or else that of the job.
+    pub fn number_at(&self, position: u32) -> u64 {
+        let has_tasks = self.spec.array.is_some() && self.spec.kind() == JobKind::Batch;
+        let offset = if has_tasks { u64::from(self.spec.element(position)) + 1 } else { 0 };
+        self.job_number.saturating_add(offset)
+    }
+
+    /// Returns the highest number that belongs to the job.
+    pub fn last_number(&self) -> u64 {
+        self.number_at(self.spec.size().saturating_sub(1))
+    }
+}
+
+impl Jobs {
+    /// Returns the highest number so far. The jobs count too, because the counter's record may be damaged.
+    pub(crate) fn last_number(&self) -> u64 {
+        let newest = self.catalog.numbers().values().next_back();
+        let of_jobs = newest.map_or(0, |name| self.current(name).last_number());
+        self.tables.numbers.get(&COUNTER).map_or(of_jobs, |counter| counter.last.max(of_jobs))
+    }
+
+    /// Gives a version the next numbers, unless it has one.
+    pub(super) fn assign_number(&mut self, version: &mut JobVersion) {
+        if version.job_number != 0 {
+            return;
+        }
+        let previous = self.tables.numbers.get(&COUNTER).copied().unwrap_or_default();
+        let skipped = if self.recovery.epoch > previous.epoch { SKIPPED_NUMBERS } else { 0 };
+        version.job_number = self.last_number().saturating_add(skipped + 1);
+        let epoch = previous.epoch.max(self.recovery.epoch);
+        self.tables.numbers.insert(COUNTER, NumberCounter { last: version.last_number(), epoch });
+    }
+
+    /// Returns the job or the array tasks with a number, if the scheduler still has that job.
+    pub fn find_number(&self, selector: &JobSelector) -> Option<JobPart> {
+        let (first, name) = self.catalog.numbers().range(..=selector.number).next_back()?;
+        let version = self.current(name);
+        let offset = selector.number - first;
+        let elements = match &selector.indices {
+            None if offset == 0 => return Some(name.clone().into()),
+            None if selector.number <= version.last_number() => only((offset - 1) as u32),
+            Some(indices) if offset == 0 && version.last_number() > *first => {
+                version.spec.array.as_ref()?.elements_with(indices)
+            }
+            None | Some(_) => return None,
+        };
+        (!elements.is_empty()).then(|| JobPart { name: name.clone(), elements: Some(elements) })
+    }
+
+    pub(in crate::core) fn check_numbers(&self) {
+        let mut listed = 0;
+        let mut last = 0;
+        for (number, name) in self.catalog.numbers() {
+            assert!(*number > last, "{name} has the number of another job's task");
+            last = self.current(name).last_number();
+            listed += usize::from(!self.tables.is_marked(name));
+        }
+        let numbered = self.tables.jobs.keys().filter(|name| self.current(name).job_number != 0);
+        assert_eq!(
+            numbered.filter(|name| !self.tables.is_marked(name)).count(),
+            listed,
+            "two jobs have the same number"
+        );
+    }
+}

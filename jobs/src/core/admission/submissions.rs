@@ -1,0 +1,454 @@
+//! New jobs and new versions: their checks, their numbers, and their installation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::events::EventKind;
+use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
+use api::job_file::{JobId, JobKind, JobSpec, Sparse};
+use libactor::Time;
+
+use crate::core::answers::Refusal;
+use crate::core::reconcile::{problem_with_tasks, same_indices};
+use crate::core::store::{
+    EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout, VersionKey,
+};
+use crate::core::{JobEvent, Jobs, Output};
+use crate::launch;
+
+/// A new job, or a new description of an existing one.
+#[derive(Clone, Debug, Default)]
+pub struct Submission {
+    /// The job file.
+    pub spec: JobSpec,
+    /// The API through which the job arrives.
+    pub origin: JobOrigin,
+    /// The principal whose rights the tasks get; absent for administrators.
+    pub principal: Option<String>,
+    /// Becomes the field [`JobVersion::sets_image_user`] of the new version.
+    pub sets_image_user: bool,
+    /// The environment of the submitter, which [`Self::inherit`] sets.
+    pub environment: Option<Box<EnvironmentReference>>,
+    /// Whether the scheduler chooses the CPUs and the memory that the job file leaves out.
+    pub is_size_open: bool,
+    /// Attaches a new job to its client. An update of an attached job needs no lease, and retains the present
+    /// one.
+    pub lease: Option<Duration>,
+}
+
+impl From<&JobVersion> for Submission {
+    fn from(version: &JobVersion) -> Self {
+        Self {
+            spec: version.spec.clone(),
+            origin: version.origin.clone(),
+            principal: version.principal.clone(),
+            sets_image_user: version.sets_image_user,
+            environment: version.environment.clone(),
+            is_size_open: version.is_size_open,
+            lease: None,
+        }
+    }
+}
+
+pub(super) fn prerequisites(spec: &JobSpec) -> impl Iterator<Item = &JobId> {
+    let parents = spec.schedule.iter().flat_map(|schedule| &schedule.parents);
+    spec.after.iter().chain(parents).map(|dependency| &dependency.job)
+}
+
+/// Reports whether two descriptions differ at most in their number of instances.
+pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
+    *old == JobSpec { instances: old.instances, ..new.clone() }
+}
+
+impl Jobs {
+    /// Creates or changes several jobs of one team, all or none. A job that does not differ from before gets no
+    /// new version.
+    ///
+    /// # Errors
+    /// As [`Self::check_submissions`].
+    pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
+        let versions = self.next_versions(submissions)?.into_iter();
+        let (unchanged, changed): (Vec<_>, Vec<_>) = versions.partition(|version| self.is_current(version));
+        self.install(changed)?;
+        for version in unchanged {
+            self.adopt_at_submission(&version.spec.name, false);
+        }
+        Ok(())
+    }
+
+    /// Returns the versions that a submission would create.
+    ///
+    /// # Errors
+    /// A job is invalid, conflicts with its previous version or with another job, or exceeds a limit.
+    pub fn check_submissions(&self, submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
+        let mut versions = self.next_versions(submissions)?;
+        self.admit(&mut versions)?;
+        Ok(versions)
+    }
+
+    /// Validates submissions, and numbers their versions.
+    pub(super) fn next_versions(&self, mut submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
+        for submission in &mut submissions {
+            self.continue_batch(submission);
+        }
+        let specs: BTreeMap<&JobId, &JobSpec> =
+            submissions.iter().map(|one| (&one.spec.name, &one.spec)).collect();
+        if specs.len() < submissions.len() {
+            return Err(Refusal::Invalid("the request names a job twice".to_owned()));
+        }
+        for submission in &submissions {
+            if submission.origin.document().len() > MAX_SPEC_BYTES {
+                return Err(Refusal::Invalid(format!("a description has more than {MAX_SPEC_BYTES} bytes")));
+            }
+            self.check_lease(submission)?;
+            self.check_masters(submission)?;
+        }
+        for spec in specs.values() {
+            launch::validate(spec)?;
+            self.check_membership(spec)?;
+            self.check_update(spec)?;
+            self.volume_view().check_named_volumes(spec)?;
+            self.volume_view().check_disks(&self.policy, spec)?;
+            self.queue_view().check_partitions(spec)?;
+            self.volume_view().lent_numbers_among(spec, &specs)?;
+            self.check_dependencies(spec, &specs)?;
+        }
+        self.check_cycles(&specs)?;
+        self.check_template_services(&specs)?;
+        let mut versions = Vec::new();
+        for submission in submissions {
+            let version = self.sites().with_fair_size(self.next_version(submission));
+            self.check_recent_panics(&version)?;
+            versions.push(version);
+        }
+        Ok(versions)
+    }
+
+    /// Lets an unfinished batch job retain its environment and the size that the scheduler has chosen.
+    /// [`Self::check_update`] ensures that no other command gets that environment.
+    fn continue_batch(&self, submission: &mut Submission) {
+        let name = &submission.spec.name;
+        let Some(old) =
+            self.find_current(name).filter(|old| self.is_active(name) && old.spec.kind() == JobKind::Batch)
+        else {
+            return;
+        };
+        submission.environment.clone_from(&old.environment);
+        let size = &mut submission.spec.resources;
+        if submission.is_size_open && size.cpus.is_default() {
+            size.cpus = old.spec.resources.cpus.clone();
+        }
+        if submission.is_size_open && size.mem.is_default() {
+            size.mem = old.spec.resources.mem.clone();
+        }
+        submission.is_size_open &= old.is_size_open;
+    }
+
+    /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
+    pub(super) fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
+        let Some(team) = versions.first().map(|version| version.spec.name.team()) else { return Ok(()) };
+        for version in versions.iter() {
+            let name = &version.spec.name;
+            if name.team() != team {
+                return Err(Refusal::Invalid("a request can change the jobs of only one team".to_owned()));
+            }
+            if let Some(problem) = self.why_disowned(version).filter(|_| !self.is_shrinking(version)) {
+                return Err(Refusal::Forbidden(format!("this version of the job '{name}' {problem}")));
+            }
+        }
+        self.check_allowances(&team, versions)?;
+        self.check_room(&team, versions, [])?;
+        self.check_listings(&team, versions)?;
+        self.settle_claims(&team, versions)
+    }
+
+    /// Rejects a job that a master of an older release could not read when it becomes the leader.
+    fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
+        let spec = &submission.spec;
+        if protocol::version::understands(self.masters_protocol, spec) {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the job '{}' uses a feature that a master with an older release lacks; upgrade all masters first \
+             ('meseta masters' shows their versions)",
+            spec.name
+        )))
+    }
+
+    fn check_update(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let name = &spec.name;
+        let Some(job) = self.tables.jobs.get(name) else { return Ok(()) };
+        let old = &self.current(name).spec;
+        // In an application, a job that still waits for its siblings is corrected together with them.
+        let is_untouched = spec.application.is_some()
+            && self.current(name).environment.is_none()
+            && job.is_active()
+            && !job.released
+            && old.array == spec.array;
+        let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none() && !is_untouched;
+        let old_paths = old.persistent_volumes().map(|(volume, _)| &volume.path);
+        let has_same_data = old.role() == spec.role()
+            && old_paths.eq(spec.persistent_volumes().map(|(volume, _)| &volume.path));
+        let is_data_unknown = self.is_unreadable(name) && !old.has_data() && spec.has_data();
+        let problem = if old.kind() != spec.kind() {
+            "has another type; remove it first, or choose another name"
+        } else if old.every_agent != spec.every_agent && job.ended_at.is_none() {
+            "cannot change 'every_agent' while it runs; stop it and wait, or choose another name"
+        } else if is_running_batch && (job.is_stopping() || old.task_fields() != spec.task_fields()) {
+            "has not ended; stop it and wait, or choose another name. Only its priority, class, preferences, \
+             time limit, retries and the limit of its array can change"
+        } else if !has_same_data && !is_data_unknown && self.tables.volumes.has_any(name) {
+            "has persistent volumes, so that they and its role cannot change; remove the job with its data first"
+        } else if self.volume_view().exceeds_volumes(old, spec) {
+            "has smaller volumes than this version; use 'meseta volume grow' first"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::Conflict(format!("the job '{name}' {problem}")))
+    }
+
+    fn check_dependencies(
+        &self,
+        spec: &JobSpec,
+        submitted: &BTreeMap<&JobId, &JobSpec>,
+    ) -> Result<(), Refusal> {
+        let stored = |name: &JobId| self.find_current(name).map(|version| &version.spec);
+        let find = |name: &JobId| submitted.get(name).copied().or_else(|| stored(name));
+        let invalid = |other: &JobId, problem: &str| {
+            Err(Refusal::Invalid(format!("'{}' depends on '{other}', {problem}", spec.name)))
+        };
+        // A job that the previous version depended on may have left the history. That must not prevent an
+        // update.
+        let old: BTreeSet<&JobId> = stored(&spec.name).into_iter().flat_map(prerequisites).collect();
+        for name in prerequisites(spec) {
+            match find(name) {
+                None if !old.contains(name) => {
+                    return invalid(name, "which does not exist; submit that job first");
+                }
+                Some(other) if other.schedule.is_some() != spec.schedule.is_some() => {
+                    return invalid(name, "but only one of them is scheduled");
+                }
+                _ => {}
+            }
+        }
+        let of_tasks = spec.after.iter().filter(|dependency| dependency.follows_tasks());
+        if same_indices(spec).count() > MAX_LIST_ITEMS {
+            return Err(Refusal::Invalid(format!(
+                "an array can follow the indices of at most {MAX_LIST_ITEMS} jobs"
+            )));
+        }
+        for dependency in of_tasks {
+            if let Some(problem) =
+                find(&dependency.job).and_then(|other| problem_with_tasks(dependency, spec, other))
+            {
+                return invalid(&dependency.job, &problem);
+            }
+        }
+        Ok(())
+    }
+
+    /// Searches the dependencies depth first. It visits each job once, however many jobs a request has.
+    fn check_cycles(&self, submitted: &BTreeMap<&JobId, &JobSpec>) -> Result<(), Refusal> {
+        let find =
+            |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
+        let mut entered = BTreeSet::new();
+        let mut cleared = BTreeSet::new();
+        for start in submitted.values() {
+            entered.insert(&start.name);
+            let mut path = vec![(&start.name, prerequisites(start))];
+            while let Some((name, remaining)) = path.last_mut() {
+                let Some(next) = remaining.filter(|next| !cleared.contains(next)).find_map(find) else {
+                    cleared.insert(*name);
+                    path.pop();
+                    continue;
+                };
+                if !entered.insert(&next.name) {
+                    return Err(Refusal::Invalid(format!(
+                        "'{name}' depends on '{}', which is a cycle",
+                        next.name
+                    )));
+                }
+                path.push((&next.name, prerequisites(next)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time in whole milliseconds, by which Marathon's clients name versions.
+    pub fn version_time(&self) -> Time {
+        Time::from_nanos(self.now.as_nanos() / 1_000_000 * 1_000_000)
+    }
+
+    pub(in crate::core) fn next_version(&self, mut submission: Submission) -> JobVersion {
+        self.apply_defaults(&mut submission);
+        let name = &submission.spec.name;
+        let previous = self.find_current(name);
+        let number = previous.map_or(1, |previous| previous.number + 1);
+        let now = self.version_time();
+        let at = previous.map_or(now, |previous| now.max(previous.at + Duration::from_millis(1)));
+        let running = previous.filter(|_| self.is_active(name));
+        let scaled = running.filter(|running| is_scaling(&running.spec, &submission.spec));
+        let is_resized = scaled.is_some_and(|scaled| scaled.spec.size() != submission.spec.size());
+        let continued = running.and_then(|_| self.version_with_same_tasks(&submission, is_resized));
+        let digests = if let Some(continued) = continued {
+            continued.digests.clone()
+        } else if let Some(running) = running {
+            running.digests.inherited_by(&submission.spec)
+        } else {
+            ImageDigests::default()
+        };
+        let note = match scaled {
+            Some(_) => format!("scaled to {}", submission.spec.size()),
+            None => "submitted".to_owned(),
+        };
+        JobVersion {
+            number,
+            template: continued.map_or(number, |continued| continued.template),
+            at,
+            configured_at: scaled.map_or(at, |scaled| scaled.configured_at),
+            note,
+            service_ports: Vec::new(),
+            lease: running.map_or(submission.lease, |running| running.lease),
+            job_number: running.map(|running| running.job_number).unwrap_or_default(),
+            spec: submission.spec,
+            origin: submission.origin,
+            principal: submission.principal,
+            sets_image_user: submission.sets_image_user,
+            environment: submission.environment,
+            is_size_open: submission.is_size_open,
+            digests,
+        }
+    }
+
+    /// Returns the newest version of an active job whose tasks can continue under a submission.
+    fn version_with_same_tasks(&self, submission: &Submission, is_resized: bool) -> Option<&Arc<JobVersion>> {
+        let spec = &submission.spec;
+        let fields = spec.task_fields();
+        self.tables.versions.of(&spec.name).rev().map(|(_, version)| version).find(|version| {
+            version.spec.task_fields() == fields
+                && version.origin.framework() == submission.origin.framework()
+                && version.sets_image_user == submission.sets_image_user
+                // New files get the secrets and the rights of whoever has launched the task.
+                && (!spec.on_change.rewrites() || version.principal == submission.principal)
+                && (!spec.force_pull || is_resized || self.is_in_service(version))
+        })
+    }
+
+    /// Reports whether the tasks of a version are the stable ones, or those of an update that has not failed.
+    /// With `force_pull`, a submission continues no other tasks: their tag may name a repaired build by now.
+    fn is_in_service(&self, version: &JobVersion) -> bool {
+        let name = &version.spec.name;
+        let job = &self.tables.jobs[name];
+        let has_same_tasks = |number| self.version(name, number).template == version.template;
+        (!job.is_overdue() && has_same_tasks(job.version)) || job.stable.is_some_and(has_same_tasks)
+    }
+
+    /// Reports whether a new version would change nothing.
+    pub fn is_current(&self, version: &JobVersion) -> bool {
+        let name = &version.spec.name;
+        if !self.is_active(name) || self.tables.jobs[name].is_overdue() || self.is_unreadable(name) {
+            return false;
+        }
+        let current = self.current(name);
+        self.describe_exhaustion(name).is_none()
+            && current.spec == version.spec
+            && current.origin == version.origin
+            && current.environment == version.environment
+            && current.sets_image_user == version.sets_image_user
+    }
+
+    /// Makes versions the current ones, all or none. Every new version passes through this function, so no path avoids
+    /// the limits and claims of teams.
+    pub(in crate::core) fn install(&mut self, mut versions: Vec<JobVersion>) -> Result<(), Refusal> {
+        self.admit(&mut versions)?;
+        for version in versions {
+            let name = version.spec.name.clone();
+            let is_fresh = !self.is_active(&name);
+            self.activate(version);
+            self.adopt_at_submission(&name, is_fresh);
+        }
+        Ok(())
+    }
+
+    /// Records an admitted version, and starts its job again if that has ended.
+    fn activate(&mut self, mut version: JobVersion) {
+        let _focus = self.focus.on(&version.spec.name);
+        self.assign_number(&mut version);
+        let version = Arc::new(version);
+        let name = &version.spec.name;
+        let team = name.team();
+        let running = self.is_active(name).then(|| self.current(name).clone());
+        let scaled_to = self.inherited_size(&version);
+        self.work_on(name, |jobs| jobs.unindex_job(name));
+        self.replace_unreadable(name);
+        if !self.tables.jobs.contains_key(name) {
+            // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
+            let digits: usize = if team.is_default() { 5 } else { 12 };
+            let tag = format!("{:0digits$x}", self.random.below(1 << (4 * digits)));
+            let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
+            self.tables.jobs.insert(name.clone(), job);
+        }
+        self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
+        self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
+        self.tables.jobs.edit(name).scaled_to = scaled_to;
+        self.start_autoscaler(name);
+        self.update_claims(name);
+        self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, name);
+        self.release_equal_versions(&version);
+        self.rebook_job(name);
+        self.grown.insert(team);
+        match &running {
+            Some(old) => self.start_limit_delivery(&version, old),
+            None => self.grant_lease(name),
+        }
+        self.reset_timetable(&version, running.as_deref());
+        self.record_event_as(
+            name,
+            EventKind::Submitted,
+            &format!("version {}: {}", version.number, version.note),
+        );
+        self.trim_versions(name);
+        self.update_catalog(name);
+        self.index_job(name);
+        self.stale.insert(name.clone());
+        self.held.push(Output::Notify(JobEvent::Submitted(version)));
+    }
+}
+
+impl JobRecord {
+    /// Resets the progress for a new version. `running` is the previous version, unless the job had a result.
+    fn switch_to(&mut self, version: &JobVersion, running: Option<&JobVersion>, now: Time) {
+        self.version = version.number;
+        if running.is_none() {
+            self.outcome = None;
+            self.ended_at = None;
+            self.purge = false;
+            self.stable = None;
+            self.submitted_at = now;
+            self.tally = Sparse::default();
+        }
+        let has_new_tasks = running.is_none_or(|running| running.template != version.template);
+        if has_new_tasks {
+            self.released = false;
+            self.clear_delays();
+        }
+        if version.spec.kind() != JobKind::Service {
+            return;
+        }
+        let had_failed = self.is_overdue();
+        let unfinished = self.rollout.take().filter(|_| !has_new_tasks);
+        let promoted = unfinished.as_ref().map_or(!has_new_tasks, |rollout| rollout.promoted);
+        // A user who only scales a service has not repaired it, so a failed update stays failed.
+        let is_scaled = running.is_some_and(|running| running.spec.size() != version.spec.size());
+        let failure = unfinished.and_then(|rollout| rollout.failure).filter(|_| is_scaled);
+        if has_new_tasks || (had_failed && failure.is_none()) {
+            self.preparing_run = None;
+        }
+        if failure.is_none() {
+            self.renew_restarts(&version.spec.restart);
+        }
+        self.update_failure.clone_from(&failure);
+        self.rollout = Some(Rollout { ready: 0, progress_at: now, promoted, failure });
+    }
+}

@@ -1,0 +1,46 @@
+//! The life of an attempt, which is one run of a task on one agent. `docs/faults.md` has the rules for users.
+//!
+//! ```text
+//!   launched ──► status updates ──► all containers have ended ──► AttemptEnd ──► retry, or result
+//!       └──► StopRequest ──► kill ──────────┘
+//! ```
+//!
+//! `Attempt::close` is the only function that writes an end. It depends on nothing but its arguments.
+//!
+//! | module | content |
+//! |---|---|
+//! | `status`, `pods` | the updates of the main container, and of sidecars |
+//! | `ends` | the cause of an end |
+//! | `retries` | the counts and delays that follow from an end |
+//! | `failed_launches`, `quarantine` | the evidence whether a job or an agent is at fault |
+
+mod ends;
+mod failed_launches;
+mod pods;
+mod quarantine;
+mod retries;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+use protocol::AgentId;
+
+pub(super) use ends::EndCircumstances;
+pub(super) use pods::DecidingEnd;
+pub(super) use retries::instance_key;
+pub(super) use status::{has_ended, has_exited, is_repeated_later, message_of};
+
+use failed_launches::LaunchTrouble;
+use quarantine::Suspicion;
+
+/// The observations that a failover discards.
+#[derive(Debug, Default)]
+pub(super) struct LaunchFaults {
+    /// The recent failed launches of each job that has any.
+    troubles: BTreeMap<JobId, LaunchTrouble>,
+    /// The evidence against agents since their last successful launch.
+    suspects: BTreeMap<AgentId, Suspicion>,
+}

@@ -1,0 +1,65 @@
+//! The effect of a status update on the record of an attempt.
+
+use api::job_file::JobSpec;
+use api::jobs::exit_status::TIMED_OUT;
+use libactor::Time;
+use protocol::{Reason, TaskState, TaskStatus};
+
+use crate::core::store::Attempt;
+use crate::limits::MAX_MESSAGE_CHARS;
+
+/// Reports whether no further update follows a state.
+pub(in crate::core) fn has_ended(state: TaskState) -> bool {
+    state.is_terminal() || matches!(state, TaskState::GoneByOperator | TaskState::Unknown)
+}
+
+/// Reports whether a task has ended on its agent, rather than being lost or rejected.
+pub(in crate::core) fn has_exited(state: TaskState) -> bool {
+    matches!(state, TaskState::Finished | TaskState::Failed | TaskState::Killed)
+}
+
+/// Reports whether the master reconciles an exit. The agent repeats the original update, which also has the
+/// reason.
+pub(in crate::core) fn is_repeated_later(status: &TaskStatus) -> bool {
+    has_exited(status.state) && status.reason == Some(Reason::Reconciliation)
+}
+
+pub(in crate::core) fn message_of(status: &TaskStatus) -> String {
+    status.message.as_deref().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
+}
+
+impl Attempt {
+    pub(in crate::core) fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
+        let is_reconciled = status.reason == Some(Reason::Reconciliation);
+        let is_running = status.state == TaskState::Running;
+        self.state = status.state;
+        self.exit_status = status.exit_status;
+        self.healthy = status.healthy.or(self.healthy);
+        self.passes_check = spec
+            .readiness
+            .as_ref()
+            .is_none_or(|check| status.passes_check(&check.statuses).unwrap_or(self.passes_check));
+        if is_running && self.started_at.is_none() {
+            self.started_at = Some(if is_reconciled { self.launched_at } else { now });
+        }
+        let is_healthy = spec.health.is_none() || self.healthy == Some(true);
+        let is_ready = is_running && self.passes_check && is_healthy;
+        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
+        let is_unreachable = status.state == TaskState::Unreachable;
+        self.unreachable_since = is_unreachable.then(|| self.unreachable_since.unwrap_or(now));
+        self.agent_returned_at.take_if(|_| !is_unreachable);
+        if !is_reconciled || has_ended(status.state) {
+            self.reason = status.reason;
+            self.message = message_of(status);
+        }
+        if status.reason == Some(Reason::MaxCompletionTimeReached)
+            && let Some(limit) = &spec.time_limit
+        {
+            // A job file may give the limit as a number of seconds.
+            let is_number = limit.to_string().ends_with(|last: char| last.is_ascii_digit());
+            let unit = if is_number { "s" } else { "" };
+            self.message = format!("timed out after {limit}{unit}");
+            self.exit_status = Some(TIMED_OUT);
+        }
+    }
+}

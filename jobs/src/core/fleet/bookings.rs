@@ -1,0 +1,65 @@
+//! Bookings: the resources of each active task, with the time at which they become free at the latest.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::{AgentId, Resources};
+
+use super::load::Load;
+use super::standing::Standing;
+use crate::core::store::TaskKey;
+
+/// The end of a task that does not end by itself.
+pub(in crate::core) const NEVER: Time = Time::from_nanos(u64::MAX);
+
+/// The end of a batch task without a time limit, or of a task of another framework. It follows all known times.
+pub(in crate::core) const UNKNOWN: Time = Time::from_nanos(u64::MAX - 1);
+
+/// The holder of a booking.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::core) enum BookingKey {
+    Task(TaskKey),
+    /// An instance of a service that waits for its restart.
+    Kept {
+        job: JobId,
+        position: u32,
+    },
+}
+
+impl BookingKey {
+    pub(crate) fn job(&self) -> &JobId {
+        match self {
+            Self::Task(key) => &key.job,
+            Self::Kept { job, .. } => job,
+        }
+    }
+}
+
+/// Resources of an agent that no other task can get.
+#[derive(Debug)]
+pub(in crate::core) struct Booking {
+    pub(crate) key: BookingKey,
+    pub(crate) agent_id: AgentId,
+    /// The exact resources, with their reservations, ports and volumes.
+    pub(crate) resources: Resources,
+    /// The scalar resources that count for shares and limits.
+    pub(crate) size: Resources,
+    pub(crate) load: Load,
+    pub(crate) standing: Arc<Standing>,
+    pub(crate) is_batch: bool,
+    pub(crate) start: Time,
+    /// The latest end: [`UNKNOWN`] without a time limit, and [`NEVER`] for a service.
+    pub(crate) end: Time,
+    /// Time from a preemption until the end. Absent if no task runs that could be preempted.
+    pub(crate) notice: Option<Duration>,
+}
+
+impl Booking {
+    /// Returns the earliest time at which a job can count on the resources, if need be by preemption.
+    pub(crate) fn end_for(&self, waiting: &Standing, now: Time) -> Time {
+        let notice = self.notice.filter(|_| waiting.preempts(&self.standing));
+        notice.map_or(self.end, |notice| self.end.min(now + notice)).max(now)
+    }
+}

@@ -1,0 +1,449 @@
+//! The agents, with the resources that are booked on them. Indexes find agents without a scan of the cluster.
+//!
+//! [`Fleet`] gets the capacities that the master reports, and the bookings that the queue makes. It derives the free
+//! resources of each [`Host`]. A booking outlasts the absence of its agent. Nothing here is stored.
+//!
+//! | module | content |
+//! |---|---|
+//! | `bookings`, `standing` | the resources of a task, its latest end, and the jobs that may preempt it |
+//! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
+//! | `obstacles` | the reasons with which the higher parts reject an agent |
+
+mod bookings;
+mod gpus;
+mod load;
+mod obstacles;
+mod standing;
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use api::job_file::{Constraint, Rule};
+use libactor::Time;
+use protocol::planning::Capacity;
+use protocol::{AgentId, AgentInfo, Resources};
+
+pub(super) use bookings::{Booking, BookingKey, NEVER, UNKNOWN};
+pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices};
+pub(super) use load::Load;
+pub(super) use obstacles::GpuShortage;
+pub use obstacles::Obstacle;
+pub(super) use standing::{Branch, LimitScope, ShareAccount, Standing, Tier};
+
+use super::store::TaskKey;
+
+/// A registered agent with its bookings.
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) id: AgentId,
+    pub(super) capacity: Capacity,
+    /// The bookings in the order of their ends.
+    pub(super) bookings: Vec<Arc<Booking>>,
+    booked: Resources,
+    /// The resources of the idle agent. Like the free ones, they include the entries of [`gpus`].
+    pub(super) total: Resources,
+    /// Whether all GPUs are of one model, and none is shared.
+    pub(super) has_plain_gpus: bool,
+    pub(super) free: Resources,
+    pub(super) free_load: Load,
+    pub(super) total_load: Load,
+    /// Whether a port is free, and no resource is reserved or special. A [`Load`] then decides about simple tasks.
+    pub(super) is_plain: bool,
+    /// Whether new tasks may start here. Only such agents are in the indexes.
+    pub(super) is_usable: bool,
+}
+
+impl Host {
+    pub(super) fn info(&self) -> &AgentInfo {
+        &self.capacity.info
+    }
+
+    fn count_free(&mut self) {
+        let total = &self.capacity.info.resources;
+        self.free = self.total.clone();
+        if !self.capacity.gpus.is_empty() {
+            let shared = gpus::shared_devices(&self.booked);
+            self.has_plain_gpus = shared.is_empty() && self.capacity.gpus.len() == 1;
+            self.free += shared;
+        }
+        self.free -= &self.capacity.used_by_others;
+        self.free -= &self.booked;
+        self.free_load = Load::of(&self.free);
+        self.is_plain = !self.free.named("ports").is_empty()
+            && total.iter().all(|one| one.reservations.is_empty() && one.disk.is_none() && !one.revocable);
+    }
+
+    /// Returns the time at which the next resources become free.
+    fn next_end(&self) -> Time {
+        let of_others = if self.capacity.used_by_others.is_empty() { NEVER } else { UNKNOWN };
+        self.bookings.first().map_or(of_others, |first| first.end.min(of_others))
+    }
+
+    pub(super) fn lowest_tier(&self) -> Option<Tier> {
+        self.bookings.iter().map(|booking| booking.standing.tier).min()
+    }
+}
+
+/// Sets of agents by a key.
+#[derive(Debug)]
+struct AgentIndex<K>(BTreeMap<K, BTreeSet<AgentId>>);
+
+impl<K> Default for AgentIndex<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+/// The direction of a change of the indexes.
+#[derive(Clone, Copy, PartialEq)]
+enum IndexChange {
+    Add,
+    Remove,
+}
+
+impl<K: Ord> AgentIndex<K> {
+    fn apply(&mut self, change: IndexChange, key: K, id: &AgentId) {
+        if change == IndexChange::Add {
+            self.0.entry(key).or_default().insert(id.clone());
+        } else if let Some(agents) = self.0.get_mut(&key) {
+            agents.remove(id);
+            if agents.is_empty() {
+                self.0.remove(&key);
+            }
+        }
+    }
+}
+
+impl AgentIndex<Load> {
+    /// Returns the agents whose keys contain a load, the smallest first. It skips ranges of keys that are too small.
+    fn containing(&self, need: Load) -> impl Iterator<Item = &AgentId> {
+        let mut start = Included(need);
+        let sets = std::iter::from_fn(move || {
+            loop {
+                let (load, agents) = self.0.range((start, Unbounded)).next()?;
+                if load.contains(need) {
+                    start = Excluded(*load);
+                    return Some(agents);
+                }
+                start = Included(load.next_containing(need));
+            }
+        });
+        sets.flatten()
+    }
+}
+
+/// The indexes of the agents with GPUs, or of those without.
+#[derive(Debug, Default)]
+struct Partition {
+    by_free: AgentIndex<Load>,
+    by_total: AgentIndex<Load>,
+    by_next_end: AgentIndex<Time>,
+    by_lowest_tier: AgentIndex<Tier>,
+}
+
+/// A selection of agents for a task, with an order. Agents with GPUs always follow those without.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum HostOrder {
+    /// Agents with enough free resources, the fullest first.
+    Pack,
+    /// Agents with enough free resources, the emptiest first.
+    Spread,
+    /// Agents that are large enough, the smallest first.
+    Size,
+    /// All agents, the emptiest first.
+    Emptiest,
+    /// All agents, by the next end of a task.
+    NextEnd,
+    /// Agents that have tasks below a tier, the lowest first.
+    Below(Tier),
+}
+
+impl Partition {
+    fn agents(&self, order: HostOrder, need: Load) -> Box<dyn Iterator<Item = &AgentId> + '_> {
+        match order {
+            HostOrder::Pack => Box::new(self.by_free.containing(need)),
+            HostOrder::Spread => {
+                let sets = self.by_free.0.range(need..).rev().filter(move |(load, _)| load.contains(need));
+                Box::new(sets.flat_map(|(_, agents)| agents))
+            }
+            HostOrder::Size => Box::new(self.by_total.containing(need)),
+            HostOrder::Emptiest => Box::new(self.by_free.0.values().rev().flatten()),
+            HostOrder::NextEnd => Box::new(self.by_next_end.0.values().flatten()),
+            HostOrder::Below(tier) => {
+                Box::new(self.by_lowest_tier.0.range(..tier).flat_map(|(_, agents)| agents))
+            }
+        }
+    }
+}
+
+/// The scheduler's picture of the agents.
+#[derive(Debug, Default)]
+pub(super) struct Fleet {
+    hosts: BTreeMap<AgentId, Host>,
+    /// The bookings on agents that are not registered.
+    away: BTreeMap<AgentId, Vec<Arc<Booking>>>,
+    excluded: BTreeSet<AgentId>,
+    /// The agents without GPUs, and those with GPUs.
+    partitions: [Partition; 2],
+    /// The agents by the value of each field that a constraint can name.
+    by_field: BTreeMap<String, AgentIndex<String>>,
+    /// Number of usable agents.
+    usable: usize,
+    /// The free resources of the usable agents.
+    free_load: Load,
+    /// Counts the changes that affect whether a job can ever start.
+    epoch: u64,
+    /// Counts the visits of agents and jobs, which measure the work of decisions.
+    steps: Cell<u64>,
+}
+
+fn canonical_field(field: &str) -> &str {
+    if field == "@hostname" { "hostname" } else { field }
+}
+
+impl Fleet {
+    pub(super) fn get(&self, id: &AgentId) -> Option<&Host> {
+        self.hosts.get(id)
+    }
+
+    pub(super) fn all(&self) -> impl ExactSizeIterator<Item = &Host> {
+        self.hosts.values()
+    }
+
+    pub(super) fn all_usable(&self) -> impl Iterator<Item = &Host> {
+        self.all().inspect(|_| self.count_steps(1)).filter(|host| host.is_usable)
+    }
+
+    pub(super) fn bookings_on(&self, id: &AgentId) -> &[Arc<Booking>] {
+        let bookings = self.hosts.get(id).map(|host| &host.bookings).or_else(|| self.away.get(id));
+        bookings.map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the bookings on agents that are not registered.
+    pub(super) fn bookings_away(&self) -> impl Iterator<Item = &Arc<Booking>> {
+        self.away.values().flatten().inspect(|_| self.count_steps(1))
+    }
+
+    pub(super) fn steps(&self) -> u64 {
+        self.steps.get()
+    }
+
+    pub(super) fn count_steps(&self, steps: usize) {
+        self.steps.set(self.steps.get() + steps as u64);
+    }
+
+    /// Returns an agent from one of the indexes.
+    pub(super) fn visit(&self, id: &AgentId) -> &Host {
+        self.count_steps(1);
+        &self.hosts[id]
+    }
+
+    /// Returns usable agents for a task of a size.
+    pub(super) fn hosts(&self, order: HostOrder, need: Load) -> impl Iterator<Item = &Host> {
+        let partitions = &self.partitions[usize::from(need.gpus > 0)..];
+        partitions.iter().flat_map(move |partition| partition.agents(order, need)).map(|id| self.visit(id))
+    }
+
+    /// Returns the usable agents by their values of a field.
+    pub(super) fn by_value(&self, field: &str) -> &BTreeMap<String, BTreeSet<AgentId>> {
+        static NONE: BTreeMap<String, BTreeSet<AgentId>> = BTreeMap::new();
+        self.by_field.get(canonical_field(field)).map_or(&NONE, |index| &index.0)
+    }
+
+    /// Adds, replaces or removes an agent. Its bookings stay.
+    pub(super) fn set(&mut self, id: &AgentId, capacity: Option<Capacity>) {
+        if let Some(new) = &capacity
+            && let Some(old) = self.hosts.get(id).map(|host| &host.capacity)
+            && *old == (Capacity { used_by_others: old.used_by_others.clone(), ..new.clone() })
+        {
+            self.edit(id, |host| host.capacity.used_by_others = new.used_by_others.clone());
+            return;
+        }
+        self.remove(id);
+        if let Some(capacity) = capacity {
+            self.insert(id, capacity);
+        }
+    }
+
+    pub(super) fn exclude(&mut self, id: &AgentId, is_excluded: bool) {
+        let has_changed =
+            if is_excluded { self.excluded.insert(id.clone()) } else { self.excluded.remove(id) };
+        if has_changed && let Some(capacity) = self.remove(id) {
+            self.insert(id, capacity);
+        }
+    }
+
+    fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
+        self.index_description(id, IndexChange::Remove);
+        self.index_bookings(id, IndexChange::Remove);
+        let host = self.hosts.remove(id)?;
+        if !host.bookings.is_empty() {
+            self.away.insert(id.clone(), host.bookings);
+        }
+        Some(host.capacity)
+    }
+
+    fn insert(&mut self, id: &AgentId, capacity: Capacity) {
+        let mut bookings = self.away.remove(id).unwrap_or_default();
+        bookings.sort_by_key(|booking| booking.end);
+        let is_active = capacity.connected && !capacity.deactivated && !capacity.draining;
+        let mut host = Host {
+            id: id.clone(),
+            booked: bookings.iter().map(|booking| &booking.resources).sum(),
+            bookings,
+            total: capacity.info.resources.clone() + gpus::stock_entries(&capacity.gpus),
+            has_plain_gpus: true,
+            free: Resources::new(),
+            free_load: Load::default(),
+            total_load: Load::of(&capacity.info.resources),
+            is_plain: false,
+            is_usable: is_active && !self.excluded.contains(id),
+            capacity,
+        };
+        host.count_free();
+        self.hosts.insert(id.clone(), host);
+        self.index_description(id, IndexChange::Add);
+        self.index_bookings(id, IndexChange::Add);
+    }
+
+    pub(super) fn book(&mut self, booking: &Arc<Booking>) {
+        self.epoch += u64::from(booking.end == NEVER);
+        if !self.hosts.contains_key(&booking.agent_id) {
+            self.away.entry(booking.agent_id.clone()).or_default().push(booking.clone());
+        }
+        self.edit(&booking.agent_id, |host| {
+            let position = host.bookings.partition_point(|other| other.end <= booking.end);
+            host.bookings.insert(position, booking.clone());
+            host.booked += &booking.resources;
+        });
+    }
+
+    pub(super) fn unbook(&mut self, booking: &Arc<Booking>) {
+        self.epoch += u64::from(booking.end == NEVER);
+        if let Some(bookings) = self.away.get_mut(&booking.agent_id) {
+            bookings.retain(|other| !Arc::ptr_eq(other, booking));
+            if bookings.is_empty() {
+                self.away.remove(&booking.agent_id);
+            }
+        }
+        self.edit(&booking.agent_id, |host| {
+            host.bookings.retain(|other| !Arc::ptr_eq(other, booking));
+            host.booked -= &booking.resources;
+        });
+    }
+
+    /// Changes the use of an agent, if that is registered.
+    fn edit(&mut self, id: &AgentId, change: impl FnOnce(&mut Host)) {
+        self.index_bookings(id, IndexChange::Remove);
+        if let Some(host) = self.hosts.get_mut(id) {
+            change(host);
+            host.count_free();
+        }
+        self.index_bookings(id, IndexChange::Add);
+    }
+
+    fn index_bookings(&mut self, id: &AgentId, change: IndexChange) {
+        let Some(host) = self.hosts.get(id).filter(|host| host.is_usable) else { return };
+        let partition = &mut self.partitions[usize::from(host.total_load.gpus > 0)];
+        partition.by_free.apply(change, host.free_load, id);
+        partition.by_next_end.apply(change, host.next_end(), id);
+        if let Some(tier) = host.lowest_tier() {
+            partition.by_lowest_tier.apply(change, tier, id);
+        }
+        let apply = if change == IndexChange::Add { Load::plus } else { Load::minus };
+        self.free_load = apply(self.free_load, host.free_load);
+    }
+
+    fn index_description(&mut self, id: &AgentId, change: IndexChange) {
+        let Some(host) = self.hosts.get(id).filter(|host| host.is_usable) else { return };
+        self.epoch += 1;
+        self.usable = if change == IndexChange::Add { self.usable + 1 } else { self.usable - 1 };
+        self.partitions[usize::from(host.total_load.gpus > 0)].by_total.apply(change, host.total_load, id);
+        let attributes = host.info().attributes.0.iter().map(|attribute| attribute.name.as_str());
+        for field in attributes.chain(["hostname", "@region", "@zone"]) {
+            let probe = Constraint { field: field.to_owned(), rule: Rule::Cluster };
+            let Some(value) = probe.value(host.info()) else { continue };
+            let index = self.by_field.entry(probe.field).or_default();
+            index.apply(change, value, id);
+            if index.0.is_empty() {
+                self.by_field.remove(field);
+            }
+        }
+    }
+
+    pub(super) fn check(&self) {
+        let indexed = self.partitions.iter().flat_map(|partition| &partition.by_free.0);
+        let mut count = 0;
+        for (load, agents) in indexed {
+            count += agents.len();
+            assert!(agents.iter().all(|id| self.hosts[id].free_load == *load), "the index must be current");
+        }
+        for host in self.hosts.values() {
+            let is_within_device = |share: &protocol::Resource| {
+                host.booked.scalar(&share.name).millis() <= protocol::gpus::WHOLE_GPU
+            };
+            assert!(
+                gpus::shared_devices(&host.booked).iter().all(is_within_device),
+                "parts must fit into their GPU"
+            );
+        }
+        assert_eq!(count, self.usable, "each usable agent must be indexed once");
+    }
+
+    pub(super) fn free_load(&self) -> Load {
+        self.free_load
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub(super) fn advance_epoch(&mut self) {
+        self.epoch += 1;
+    }
+
+    pub(super) fn agent(&self, id: &AgentId) -> Option<&Capacity> {
+        self.get(id).map(|host| &host.capacity)
+    }
+
+    /// Returns the IDs of the registered agents.
+    pub(super) fn agent_ids(&self) -> impl Iterator<Item = &AgentId> {
+        self.all().map(|host| &host.id)
+    }
+
+    /// Returns the resources of a registered agent that no task uses.
+    pub(super) fn free_on(&self, id: &AgentId) -> Option<&Resources> {
+        self.get(id).map(|host| &host.free)
+    }
+
+    /// Returns the registered agents that may have volumes.
+    pub(super) fn agents_with_reservations(&self) -> impl Iterator<Item = &AgentId> {
+        self.all().filter(|host| !host.is_plain).map(|host| &host.id)
+    }
+
+    pub(super) fn tasks_on(&self, id: &AgentId) -> impl Iterator<Item = &TaskKey> + use<'_> {
+        self.bookings_on(id).iter().filter_map(|booking| match &booking.key {
+            BookingKey::Task(key) => Some(key),
+            BookingKey::Kept { .. } => None,
+        })
+    }
+
+    /// Reports whether an agent is registered, and can get new tasks.
+    pub(super) fn accepts_tasks(&self, id: &AgentId) -> bool {
+        self.get(id).is_some_and(|host| host.is_usable)
+    }
+
+    /// Returns the number of agents that can get tasks.
+    pub(super) fn usable_agents(&self) -> usize {
+        self.usable
+    }
+}
+
+pub(super) fn ip_of(address: &str) -> String {
+    let (ip, _) = address.rsplit_once(':').unwrap_or_default();
+    ip.trim_matches(['[', ']']).to_owned()
+}

@@ -1,0 +1,117 @@
+//! Applies the evidence of failed launches to the agents and to the queue.
+
+use api::events::EventKind;
+use api::job_file::{JobId, JobKind};
+use protocol::AgentId;
+
+use crate::core::Jobs;
+use crate::core::alarms::Alarm;
+use crate::core::store::{Attempt, Quarantine};
+
+impl Jobs {
+    /// Records the error of a launch, if an ended task has one. Returns whether another launch may succeed.
+    pub(super) fn weigh_launch_error(&mut self, name: &JobId, task: &Attempt) -> bool {
+        let verdict = task.verdict(&self.find_version(name, task.version).unwrap_or(self.current(name)).spec);
+        if task.is_stopping() || !task.has_launch_error(&verdict) {
+            return false;
+        }
+        self.faults.note_failed_launch(self.now, name, task, &verdict);
+        self.faults.may_launch_again(self.current(name), self.now, |tried| {
+            self.queue_view().fits_without(name, tried)
+        })
+    }
+
+    /// Returns the agents that get no tasks at present.
+    pub fn quarantines(&self) -> impl Iterator<Item = (&AgentId, &Quarantine)> {
+        self.tables.quarantines.iter().filter(|(_, quarantine)| !quarantine.is_probation)
+    }
+
+    /// Returns the number of registered agents in quarantine.
+    pub(super) fn quarantined_agents(&self) -> usize {
+        self.quarantines().filter(|(id, _)| self.agent(id).is_some()).count()
+    }
+
+    /// Lets an agent get tasks again, and discards the evidence against it.
+    pub fn lift_quarantine(&mut self, id: &AgentId) {
+        self.faults.clear_suspicion(id);
+        self.stale.extend(self.faults.unbar_agent(id));
+        if self.tables.quarantines.remove(id).is_some() {
+            tracing::info!(agent_id = %id, "quarantine lifted");
+            self.exclude_agent(id, false);
+        }
+    }
+
+    /// Excludes an agent until the end of its quarantine, or starts its probation.
+    pub(in crate::core) fn apply_quarantine(&mut self, id: &AgentId) {
+        if !self.tables.quarantines.contains_key(id) {
+            return;
+        }
+        let quarantine = self.tables.quarantines.edit_in_memory(id);
+        // The clock that has set the time may have been ahead.
+        quarantine.until = quarantine.until.min(self.now + quarantine.length);
+        let until = quarantine.until;
+        quarantine.is_probation = until <= self.now;
+        self.exclude_agent(id, until > self.now);
+        if until > self.now {
+            self.timers.set(Alarm::Quarantine(id.clone()), until);
+        } else {
+            self.stale.extend(self.faults.unbar_agent(id));
+        }
+    }
+
+    /// Removes old observations, and repeats the decisions that depend on the set of agents.
+    pub(in crate::core) fn sweep_faults(&mut self) {
+        self.stale.extend(self.faults.troubled_jobs().chain(self.replacements.lost.keys()).cloned());
+        self.faults.expire_troubles(self.now);
+        self.faults.expire_suspicions(&mut self.tables.quarantines, self.now);
+        self.sweep_absent_agents();
+    }
+
+    /// Records that a task runs, and puts the agents in quarantine against which that is enough evidence.
+    pub(super) fn note_start(&mut self, name: &JobId, task: &Attempt) {
+        self.faults.clear_suspicion(&task.agent_id);
+        if self.tables.quarantines.get(&task.agent_id).is_some_and(|quarantine| quarantine.is_probation) {
+            self.tables.quarantines.remove(&task.agent_id);
+        }
+        if self.faults.end_passed_trouble(name, task) {
+            self.stale.insert(name.clone());
+        }
+        for (id, failed) in self.faults.take_evidence(name, task) {
+            let version = self.tables.version(name, task.version);
+            let quarantine = self.faults.suspect(&self.tables.quarantines, self.now, &id, version, failed);
+            // If most agents seem broken, the cause is more likely in the jobs.
+            if let Some(quarantine) = quarantine
+                && self.quarantined_agents() + 1 < self.fleet.usable_agents()
+            {
+                self.start_quarantine(&id, quarantine);
+            }
+        }
+    }
+
+    fn start_quarantine(&mut self, id: &AgentId, quarantine: Quarantine) {
+        let length = quarantine.length;
+        tracing::warn!(agent_id = %id, ?length, reason = quarantine.message, "agent put in quarantine");
+        let message =
+            format!("is in quarantine for {} minutes: launches keep failing", length.as_secs() / 60);
+        self.publish_about_agent(id, EventKind::Quarantined, &message);
+        self.tables.quarantines.insert(id.clone(), quarantine);
+        self.faults.clear_suspicion(id);
+        self.apply_quarantine(id);
+    }
+
+    /// Keeps a batch job off the agents on which its launches keep failing, as long as it can run on others. A broken
+    /// agent is often the only one with room.
+    pub(in crate::core) fn bar_agents(&mut self, name: &JobId) {
+        if !self.is_active(name) {
+            return self.faults.remove_job(name);
+        }
+        let mut barred = self.faults.failing_agents(name);
+        if !barred.is_empty()
+            && (self.current(name).spec.kind() == JobKind::Service
+                || !self.queue_view().fits_without(name, barred.clone()))
+        {
+            barred.clear();
+        }
+        self.faults.bar(name, barred);
+    }
+}

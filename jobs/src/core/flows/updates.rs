@@ -1,0 +1,254 @@
+//! Status updates of tasks.
+
+use api::job_file::{JobId, JobKind};
+use protocol::messages::Call;
+use protocol::planning::LaunchConflict;
+use protocol::{TaskId, TaskState, TaskStatus};
+
+use crate::core::attempts::{EndCircumstances, has_ended, has_exited, is_repeated_later, message_of};
+use crate::core::focus::PanicSite;
+use crate::core::store::{Attempt, AttemptEnd, EndCause, EndEffect, MemberEnd, TaskKey, VolumeKey};
+use crate::core::volumes::named_keys;
+use crate::core::{JobEvent, Jobs, Output};
+use crate::launch::SIDECAR_SEPARATOR;
+
+impl Jobs {
+    pub(in crate::core) fn status_update(&mut self, status: TaskStatus, out: &mut Vec<Output>) {
+        let (main, sidecar) = match status.task_id.as_str().split_once(SIDECAR_SEPARATOR) {
+            Some((main, sidecar)) => (TaskId::from(main), Some(sidecar)),
+            None => (status.task_id.clone(), None),
+        };
+        let mut has_new_digests = false;
+        let key = self.tables.task_keys().get(&main).cloned();
+        let _focus = key.as_ref().map(|key| self.focus.on(&key.job));
+        let is_frozen = key.as_ref().is_some_and(|key| self.tables.is_frozen(&key.job));
+        if key.is_none() && self.tables.is_task_of_frozen_job(&main) {
+            return;
+        }
+        // A new master forwards the updates of tasks whose agents it does not know yet.
+        if let Some(key) = &key
+            && let Some(agent_id) = &status.agent_id
+            && *agent_id != self.tables.tasks[key].agent_id
+        {
+            tracing::warn!(task_id = %main, %agent_id, "ignoring an update: the task is on another agent");
+        } else if let Some(key) = key.as_ref().filter(|key| self.tables.is_marked(&key.job)) {
+            has_new_digests = self.work_on(&key.job, |jobs| jobs.record_digests(key, &status)) == Some(true);
+            self.update_marked_task(key, sidecar, &status);
+        } else if let Some(key) = key {
+            self.tables.tasks.edit_in_memory(&key).note_end(&status);
+            has_new_digests = self.record_digests(&key, &status);
+            match sidecar {
+                Some(name) => self.update_sidecar(&key, name, &status),
+                None => self.update_task(&key, &status),
+            }
+        } else {
+            self.read_probe(&status);
+            self.update_unknown_task(&status);
+        }
+        // The end is not stored, so the agent must repeat it until the job is no longer frozen.
+        if is_frozen && has_ended(status.state) {
+            return;
+        }
+        let Some(uuid) = status.uuid else { return };
+        let Some(agent_id) = status.agent_id else { return };
+        let acknowledgement = Output::Call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+        // After a failover, reconciliation recovers the state of an active task, but neither an end nor the
+        // digests. Only these must be durable before the agent stops repeating them.
+        if has_ended(status.state) || has_new_digests {
+            self.held.push(acknowledgement);
+        } else {
+            out.push(acknowledgement);
+        }
+    }
+
+    /// Kills a task that has no record, such as one that was replaced while it was unreachable.
+    fn update_unknown_task(&mut self, status: &TaskStatus) {
+        if has_ended(status.state) {
+            self.note_end_of_stray(status);
+            if let Some(task) = self.tables.abandoned.remove(&status.task_id) {
+                // The task may have kept its network disk from this agent.
+                if !self.tables.disks.is_empty() {
+                    self.reconsider_agents();
+                }
+                self.count_late_result(task, status);
+            }
+        } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing)
+            && self.may_kill_unknown(&status.task_id)
+        {
+            // The task may belong to a newer scheduler. A write fails in that case, and the kill is never
+            // sent.
+            self.held.require_write();
+            let task_id = status.task_id.clone();
+            let call = Call::Kill { task_id, agent_id: status.agent_id.clone(), kill_policy: None };
+            self.held.push(Output::Call(call));
+        }
+    }
+
+    fn update_task(&mut self, key: &TaskKey, status: &TaskStatus) {
+        let old = self.tables.tasks[key].clone();
+        if is_repeated_later(status) || old.awaits_sidecars() || self.defer_loss(key, status) {
+            return;
+        }
+        if let Some(conflict) = LaunchConflict::of(status) {
+            self.undo_launch(key, conflict, message_of(status));
+            return;
+        }
+        // A report of the master may be about a launch of long ago.
+        if status.state == TaskState::Running
+            && old.started_at.is_none()
+            && status.source != protocol::Source::Master
+        {
+            self.note_start(&key.job, &old);
+        }
+        let version = self.version(&key.job, old.version).clone();
+        // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
+        let is_batch = version.spec.kind() == JobKind::Batch;
+        let applied = if is_batch { self.current(&key.job).clone() } else { version.clone() };
+        let task = self.tables.tasks.edit_in_memory(key);
+        task.update(&applied.spec, status, self.now);
+        let has_changed = *task != old;
+        task.confirmed = true;
+        if has_ended(status.state) && !task.awaits_sidecars() {
+            self.end_task(key);
+            return;
+        }
+        if task.state != old.state || task.is_serving() != old.is_serving() {
+            self.held.push(Output::Notify(JobEvent::Task(version.clone(), task.clone())));
+        }
+        if task.healthy != old.healthy {
+            self.held.push(Output::Notify(JobEvent::Health(version.clone(), task.clone())));
+        }
+        // The start of a batch task changes no decision, so it is worth neither a review nor a write.
+        let affects_decisions = version.spec.kind() == JobKind::Service
+            || task.unreachable_since != old.unreachable_since
+            || task.awaits_sidecars();
+        if affects_decisions {
+            self.stale.insert(key.job.clone());
+        }
+        if affects_decisions && has_changed {
+            self.tables.tasks.persist(key);
+        }
+        if has_changed {
+            self.touch_task(key);
+        }
+        if status.state == TaskState::Running {
+            self.note_used_volumes(key);
+        }
+    }
+
+    /// Records that the volumes of a running task may have data.
+    pub(in crate::core) fn note_used_volumes(&mut self, key: &TaskKey) {
+        let task = &self.tables.tasks[key];
+        let named = named_keys(&self.version(&key.job, task.version).spec);
+        for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
+            if self.tables.volumes.get(&volume).is_some_and(|claim| !claim.created) {
+                self.tables.volumes.edit(&volume).created = true;
+            }
+        }
+    }
+
+    /// Removes an active task together with its key and its booking, through which other code finds its record.
+    pub(in crate::core) fn remove_task(&mut self, key: &TaskKey) -> Option<Attempt> {
+        let task = self.tables.remove_task(key)?;
+
+        self.queue_editor().unbook_task(key);
+        Some(task)
+    }
+
+    /// Records the end of a task that has left the table of active tasks.
+    pub(in crate::core) fn close_attempt(&mut self, name: &JobId, task: &mut Attempt) -> AttemptEnd {
+        let may_launch_again = !self.tables.is_marked(name) && self.weigh_launch_error(name, task);
+        let excused =
+            self.work_on(name, |jobs| jobs.tables.retry_of(name, task.position).map(|retry| retry.excused));
+        task.revision = self.revisions.advance();
+        let current = self.current(name);
+        task.close(EndCircumstances {
+            spec: &self.find_version(name, task.version).unwrap_or(current).spec,
+            current,
+            excused: excused.flatten().unwrap_or(0),
+            may_launch_again,
+            now: self.now,
+        })
+    }
+
+    /// Moves a task into the history, and counts its end unless its job is marked.
+    pub(in crate::core) fn end_task(&mut self, key: &TaskKey) {
+        let name = &key.job;
+        let _focus = self.focus.on(name);
+        let Some(mut task) = self.remove_task(key) else { return };
+        let version = self.version(name, task.version).clone();
+        let end = self.close_attempt(name, &mut task);
+        if self.tables.is_marked(name) || version.spec.has_named_volumes() {
+            // Other jobs may have waited for the volumes of this task.
+            self.reconsider_agents();
+        }
+        self.work_on(name, |jobs| jobs.archive(key, task.clone()));
+        if !self.tables.is_marked(name) {
+            self.count_end(key, &mut task, end);
+        }
+        self.work_on(name, |jobs| jobs.retire_member(key, &task));
+        self.stale.insert(name.clone());
+        self.held.push(Output::Notify(JobEvent::Task(version, task)));
+    }
+
+    /// Applies the end of a task to the volumes, the retries and the results of its job.
+    fn count_end(&mut self, key: &TaskKey, task: &mut Attempt, end: AttemptEnd) {
+        let name = &key.job;
+        self.panic_if_planted(name, PanicSite::End);
+        if task.state == TaskState::GoneByOperator {
+            let volume = VolumeKey::of_instance(name, task.position);
+            self.report_lost_volume(&volume);
+            self.tables.volumes.remove(&volume);
+        }
+        let verdict = task.verdict(&self.version(name, task.version).spec);
+        self.count_late_member(name, task, &verdict);
+        if !self.is_active(name) {
+            return;
+        }
+        let restarts = self.tables.ended_runs(name, task.position);
+        let current = self.current(name).clone();
+        // The request to stop has counted the restart, unless a fault now replaces the failure of another rank.
+        let replaces_failure =
+            task.element.pending_failure.is_some() && matches!(end.cause, EndCause::Cluster(_));
+        if (!task.is_stopping() || replaces_failure) && end.effect() != EndEffect::Success {
+            self.tables.jobs.edit(name).note_attempt(&current.spec, task, end);
+        }
+        if end.is_trouble() {
+            self.publish_failure(name, task, &verdict.message);
+        }
+        if self.current(name).spec.kind() == JobKind::Service {
+            if end.is_failure() || end.is_failed_launch {
+                self.tables.jobs.edit(name).back_off(&current.spec, task, end);
+            }
+            self.apply_restart_limit(name, task, end);
+        } else {
+            let member = MemberEnd::new(task, end, &verdict, restarts);
+            self.count_batch_task(key, task, member);
+        }
+    }
+
+    pub(in crate::core) fn update_sidecar(&mut self, key: &TaskKey, name: &str, status: &TaskStatus) {
+        if is_repeated_later(status) {
+            return;
+        }
+        let task = self.tables.tasks.edit_in_memory(key);
+        if !task.update_sidecar(name, status) {
+            return;
+        }
+        if has_exited(task.state) {
+            // The job's own container reports nothing more, so the sidecars now speak for the task.
+            task.confirmed = true;
+            let is_unreachable = task.sidecars.iter().any(|sidecar| sidecar.state == TaskState::Unreachable);
+            task.unreachable_since = is_unreachable.then(|| task.unreachable_since.unwrap_or(self.now));
+            self.stale.insert(key.job.clone());
+            if !task.awaits_sidecars() {
+                self.end_task(key);
+                return;
+            }
+        }
+        if has_ended(status.state) {
+            self.tables.tasks.persist(key);
+        }
+        self.touch_task(key);
+    }
+}

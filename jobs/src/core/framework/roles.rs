@@ -1,0 +1,164 @@
+//! The roles of the framework, and their requests for offers.
+//!
+//! The framework has the roles of the jobs that wait or run. The master rejects a description as a whole, so a role
+//! that it would not accept is left out, and only the jobs in that role wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::jobs::WaitReason;
+use libactor::Time;
+use protocol::messages::Call;
+use protocol::{OfferConstraints, Owner, Role, TeamName};
+
+use super::Subscription;
+use crate::core::answers::Wait;
+use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
+
+/// The state of one of the framework's roles.
+#[derive(Debug, Default)]
+pub(in crate::core) struct SubscribedRole {
+    /// The time of the last offer.
+    offered_at: Option<Time>,
+    is_revived: bool,
+}
+
+/// The use of a role by an owner. The lowest ones are subscribed first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::core) struct RoleUse {
+    /// Whether no offer is needed at present.
+    is_idle: bool,
+    /// Number of earlier uses by the same team, so that each team gets one role before any gets two.
+    turn: usize,
+    is_new: bool,
+    pub(crate) role: Role,
+    owner: Owner,
+}
+
+impl Subscription {
+    /// Chooses the roles of the framework. Returns whether they have changed.
+    pub(crate) fn choose_roles(&mut self, mut uses: Vec<RoleUse>) -> bool {
+        let mut turns: BTreeMap<TeamName, usize> = BTreeMap::new();
+        for one in &mut uses {
+            let turn = turns.entry(one.owner.team.clone()).or_default();
+            one.turn = *turn;
+            *turn += 1;
+        }
+        uses.sort();
+        let mut chosen = BTreeSet::from([Role::default()]);
+        let mut counts: BTreeMap<&Owner, usize> = BTreeMap::new();
+        for RoleUse { role, owner, .. } in &uses {
+            let count = counts.entry(owner).or_default();
+            if chosen.len() < MAX_ROLES && (owner.submitter.is_none() || *count < MAX_OWN_ROLES) {
+                *count += usize::from(chosen.insert(role.clone()));
+            }
+        }
+
+        self.has_stale_roles = false;
+        self.lacks_roles = uses.iter().any(|one| !chosen.contains(&one.role));
+        let has_changed = !self.roles.keys().eq(&chosen);
+        self.roles.retain(|role, _| chosen.contains(role));
+        for role in chosen {
+            self.roles.entry(role).or_default();
+        }
+
+        has_changed
+    }
+
+    /// Notes that the framework needs a role.
+    pub(crate) fn want_role(&mut self, role: &Role) {
+        self.has_stale_roles |= !self.roles.contains_key(role);
+    }
+
+    /// Revives the roles that compete with other frameworks, and suppresses the others.
+    pub(crate) fn request_offers(&mut self, contested: &BTreeSet<Role>) -> Vec<Call> {
+        let mut calls = Vec::new();
+        if !self.connected {
+            return calls;
+        }
+        let mut revived = BTreeSet::new();
+        let mut suppressed = BTreeSet::new();
+        for (role, state) in &mut self.roles {
+            let has_demand = contested.contains(role);
+            let was_revived = std::mem::replace(&mut state.is_revived, has_demand);
+            if has_demand && !was_revived {
+                revived.insert(role.clone());
+            } else if was_revived && !has_demand {
+                suppressed.insert(role.clone());
+            }
+        }
+        if !suppressed.is_empty() {
+            calls.push(Call::Suppress { roles: suppressed });
+        }
+        if !revived.is_empty() {
+            calls.push(Call::Revive { roles: revived });
+        }
+        calls
+    }
+
+    /// Explains why the framework does not ask for offers in a role.
+    pub(crate) fn explain_role(&self, role: &Role) -> Option<Wait> {
+        if let Some(error) = &self.error {
+            let message = format!("the master rejects the job's framework: {error}");
+            return Some(Wait::new(WaitReason::FrameworkRejected, message));
+        }
+        (self.lacks_roles && !self.roles.contains_key(role)).then(|| {
+            let message = format!(
+                "waits for jobs in other roles: at most {MAX_OWN_ROLES} roles of one submitter, and {MAX_ROLES} in \
+                 all, get offers at once"
+            );
+            Wait::new(WaitReason::Offer, message)
+        })
+    }
+
+    pub(crate) fn role_use(&self, role: &Role, owner: Owner, is_idle: bool) -> RoleUse {
+        RoleUse { is_idle, turn: 0, is_new: !self.has_role(role), role: role.clone(), owner }
+    }
+
+    pub(crate) fn has_role(&self, role: &Role) -> bool {
+        self.roles.contains_key(role)
+    }
+
+    pub(crate) fn clear_roles(&mut self) {
+        self.roles.clear();
+    }
+
+    pub(crate) fn has_stale_roles(&self) -> bool {
+        self.has_stale_roles
+    }
+
+    pub(crate) fn reconsider_roles(&mut self) {
+        self.has_stale_roles = true;
+    }
+
+    /// Gives the roles that a limit has left out another chance.
+    pub(crate) fn retry_omitted_roles(&mut self) {
+        self.has_stale_roles |= self.lacks_roles;
+    }
+
+    pub(crate) fn note_offer(&mut self, role: &Role, now: Time) {
+        if let Some(role) = self.roles.get_mut(role) {
+            role.offered_at = Some(now);
+        }
+    }
+
+    pub(crate) fn last_offer(&self, role: &Role) -> Option<Time> {
+        self.roles.get(role)?.offered_at
+    }
+
+    pub(crate) fn repeat_description(&mut self) {
+        self.must_describe = true;
+    }
+
+    /// Returns the update of the framework, if the master may lack the present description.
+    pub(crate) fn next_description(&mut self) -> Option<Call> {
+        if !std::mem::take(&mut self.must_describe) {
+            return None;
+        }
+        let suppressed = self.roles.iter().filter(|(_, state)| !state.is_revived);
+        Some(Call::UpdateFramework {
+            framework: self.description(self.id()?),
+            suppressed_roles: suppressed.map(|(role, _)| role.clone()).collect(),
+            offer_constraints: OfferConstraints::default(),
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! The scheduler's view of the secrets. It contains nothing that depends on their values.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::job_file::{ChangeReaction, JobId, JobKind, JobSpec};
+use api::secrets::{SecretEffect, SecretList, SecretUse};
+use protocol::{Owner, TeamName};
+
+use crate::core::Jobs;
+use crate::core::store::JobVersion;
+
+/// The secrets of all teams.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecretIndex(BTreeMap<TeamName, BTreeMap<String, IndexedSecret>>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct IndexedSecret {
+    team: TeamName,
+    stamp: u64,
+    principals: BTreeSet<String>,
+}
+
+impl SecretIndex {
+    /// Adds or replaces a secret. `stamp` rises with each new value, and `principals` may use a secret of the team `default`.
+    pub fn insert(&mut self, team: TeamName, name: &str, stamp: u64, principals: BTreeSet<String>) {
+        self.0
+            .entry(team.clone())
+            .or_default()
+            .insert(name.to_owned(), IndexedSecret { team, stamp, principals });
+    }
+
+    /// Returns the secret that the master gives to a task: that of its team, or else a shared one.
+    fn find(&self, owner: &Owner, name: &str) -> Option<&IndexedSecret> {
+        let of_team = |team: &TeamName| self.0.get(team)?.get(name);
+        let is_shared = |secret: &&IndexedSecret| {
+            owner.submitter.as_ref().is_none_or(|own| secret.principals.contains(own))
+        };
+        let own = of_team(&owner.team).filter(|_| !owner.team.is_default());
+        own.or_else(|| of_team(&TeamName::default()).filter(is_shared))
+    }
+
+    pub(super) fn stamp(&self, owner: &Owner, name: &str) -> Option<u64> {
+        self.find(owner, name).map(|secret| secret.stamp)
+    }
+}
+
+impl From<SecretList> for SecretIndex {
+    fn from(list: SecretList) -> Self {
+        let mut index = Self::default();
+        for secret in list.secrets {
+            if let Ok(team) = secret.team.parse() {
+                index.insert(team, &secret.name, secret.changed_millis(), secret.principals.clone());
+            }
+        }
+        index
+    }
+}
+
+/// Returns the effect of a new value on a job, if the job names the secret.
+fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
+    let is_at_startup = spec.startup_secrets().any(|name| name == secret);
+    let mut texts = spec.files.iter().flat_map(|file| file.content.iter().chain(&file.secret));
+    let is_in_file = texts.any(|text| text.contains(secret)) && spec.file_needs().secrets.contains(secret);
+    if !is_at_startup && !is_in_file {
+        let is_needed = spec.pull_secret.as_deref() == Some(secret)
+            || spec.certificate_secrets().any(|name| name == secret);
+        return is_needed.then_some(SecretEffect::NextUse);
+    }
+    Some(if spec.kind() != JobKind::Service || spec.on_change == ChangeReaction::Ignore {
+        SecretEffect::NextUse
+    } else if spec.on_change.rewrites() && !is_at_startup {
+        SecretEffect::Rewrite
+    } else {
+        SecretEffect::Update
+    })
+}
+
+impl Jobs {
+    /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
+    pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
+        let old = std::mem::replace(&mut self.configuration.secrets, secrets.clone());
+        let has_changed = |team: &TeamName| old.0.get(team) != secrets.0.get(team);
+        let teams: BTreeSet<&TeamName> =
+            old.0.keys().chain(secrets.0.keys()).filter(|team| has_changed(team)).collect();
+        let is_concerned =
+            |name: &&JobId| teams.contains(&name.team()) || teams.contains(&TeamName::default());
+        self.stale.extend(self.configuration.watches.keys().filter(is_concerned).cloned());
+        self.is_due = true;
+    }
+
+    /// Returns the active jobs that need a secret, also for the rollback of an unfinished update.
+    pub fn secret_users(&self, team: &TeamName, secret: &str) -> impl Iterator<Item = SecretUse> {
+        let teams = self.tables.jobs.teams().filter(move |own| team.is_default() || *own == team);
+        let effect = move |version: &JobVersion| {
+            let effect = effect_on(&version.spec, secret)?;
+            let owner = version.owner();
+            let source =
+                self.configuration.secrets.find(&owner, secret).map_or(&owner.team, |found| &found.team);
+            (owner.team == *team || source == team).then_some(effect)
+        };
+        let names = teams.flat_map(|own| self.tables.jobs.keys_in(own));
+        names.filter(|name| self.is_active(name)).filter_map(move |name| {
+            let of_fallback = || effect(self.tables.fallback(name)?).map(|_| SecretEffect::NextUse);
+            Some(SecretUse { job: name.clone(), effect: effect(self.current(name)).or_else(of_fallback)? })
+        })
+    }
+}

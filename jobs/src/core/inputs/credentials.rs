@@ -1,0 +1,95 @@
+//! The keys and tokens of jobs with steps, and of the ingress. `docs/internals/research.md` has the design.
+
+use api::job_file::{JobKind, JobSpec};
+use libactor::login::{Fingerprint, Token};
+use protocol::Operation;
+use protocol::job_access::{KEY_VARIABLE, MASTERS_VARIABLE, TOKEN_VARIABLE};
+use protocol::secret::{SecretText, SecretVariable};
+
+use crate::core::Jobs;
+use crate::core::store::JobVersion;
+
+/// The facts with which commands inside a job reach the masters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MasterContact {
+    /// Addresses as `host:port`, separated by commas.
+    pub masters: String,
+    /// The certificate authority of the cluster, if it has one.
+    pub authority: Option<Fingerprint>,
+    /// Whether the masters can verify the tokens of this scheduler.
+    pub accepts_tokens: bool,
+}
+
+/// Derives keys and tokens from a secret that exists only in the memory of one term.
+#[derive(Debug, Default)]
+pub(crate) struct CredentialIssuer {
+    /// Absent in simulations, whose credentials need not be secret.
+    pub(crate) secret: Option<Token>,
+    pub(crate) contact: MasterContact,
+    issued: u64,
+}
+
+impl CredentialIssuer {
+    fn derive(&mut self) -> Token {
+        self.issued += 1;
+        let secret = self.secret.as_ref().map_or("", Token::secret);
+        Token::derive(secret.as_bytes(), &self.issued.to_string())
+    }
+}
+
+fn secret_variable(name: &str, value: &str) -> SecretVariable {
+    SecretVariable { name: name.to_owned(), reference: None, value: Some(SecretText::new(value)) }
+}
+
+/// Reports whether a job is a script that uses only its account and the shared file system. Teammates cannot
+/// influence such a job, and the job reaches no secrets, volumes or ports of its team.
+pub(crate) fn is_plain_script(spec: &JobSpec) -> bool {
+    spec.steps.is_some()
+        && spec.kind() == JobKind::Batch
+        && spec.is_shared()
+        && spec.image.is_none()
+        && spec.pull_secret.is_none()
+        && spec.sidecars.is_empty()
+        && spec.secrets.is_empty()
+        && spec.files.is_empty()
+        && spec.volumes.is_empty()
+        && spec.fetch.is_empty()
+        && spec.ports.is_empty()
+}
+
+impl Jobs {
+    /// Adds a common key and separate tokens to the launches of one run. The hashes of the tokens become part of
+    /// the new task records, so they need no write of their own.
+    pub(in crate::core) fn issue_credentials(&mut self, version: &JobVersion, operations: &mut [Operation]) {
+        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
+            return;
+        }
+        let key = self.issuer.derive();
+        for operation in operations {
+            let (Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. }) = operation else {
+                continue;
+            };
+            let task = &mut tasks[0];
+            let command = task.command.as_mut().expect("the task of a job must have a command");
+            command.secrets.push(secret_variable(KEY_VARIABLE, key.secret()));
+            command.environment.0.push((MASTERS_VARIABLE.to_owned(), self.issuer.contact.masters.clone()));
+            if !self.issuer.contact.accepts_tokens {
+                continue;
+            }
+            let mut token = self.issuer.derive();
+            if let Some(authority) = &self.issuer.contact.authority {
+                token = token.with_fingerprint(authority.clone());
+            }
+            command.secrets.push(secret_variable(TOKEN_VARIABLE, &token.to_string()));
+            let record = self.tables.tasks.edit(&self.tables.task_keys()[&task.task_id].clone());
+            record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
+        }
+    }
+
+    /// Reports whether the tokens of a job may submit further jobs. Such a job can already change the files in its
+    /// submitter's home directory, which all later jobs of that person execute.
+    pub(crate) fn may_submit_jobs(&self, version: &JobVersion) -> bool {
+        let account = version.principal.as_deref().and_then(|name| self.policy.directory.account(name));
+        account == Some(version.spec.user.as_str()) && is_plain_script(&version.spec)
+    }
+}

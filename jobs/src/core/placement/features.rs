@@ -1,0 +1,81 @@
+//! Warnings about jobs that need a feature which all agents lack. Placement does not depend on them.
+
+use api::job_file::JobSpec;
+use protocol::container::{BRIDGE_NETWORK, HOST_NETWORK};
+use protocol::features::{FIRST_UNPRIVILEGED_PORT, HostFeature, MissingFeatures, needs_docker_daemon};
+
+use super::Sites;
+
+fn requires_daemon(spec: &JobSpec) -> bool {
+    let Some(docker) = &spec.docker else { return false };
+    let mut parameters = docker.parameters.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
+    docker.privileged || parameters.any(|(key, value)| needs_docker_daemon(key, value))
+}
+
+/// Returns the features that a job needs on an agent.
+fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
+    let limits = || spec.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.limits]);
+    let mut volumes = spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes).chain(&spec.volumes);
+    let network = spec.network.as_deref().unwrap_or(HOST_NETWORK);
+    let mut fixed_ports = spec.ports.iter().filter_map(|port| port.host_port);
+    let has_low_port = fixed_ports.any(|port| port < FIRST_UNPRIVILEGED_PORT);
+    let needs = [
+        (HostFeature::DockerDaemon, requires_daemon(spec)),
+        (HostFeature::Images, spec.images().next().is_some()),
+        (HostFeature::Bridge, network == BRIDGE_NETWORK),
+        (HostFeature::CpuLimit, limits().any(|limits| limits.cpus.is_some())),
+        (HostFeature::MemoryLimit, limits().any(|limits| limits.mem.is_some())),
+        (HostFeature::HostPaths, volumes.any(|volume| volume.host_path.is_some())),
+        (HostFeature::LowPorts, spec.image.is_some() && network == HOST_NETWORK && has_low_port),
+    ];
+    needs.into_iter().filter_map(|(feature, is_needed)| is_needed.then_some(feature)).collect()
+}
+
+/// Reports whether an agent cannot provide a feature to a job. A Docker daemon provides some features itself.
+fn is_lacking(feature: HostFeature, spec: &JobSpec, missing: MissingFeatures) -> bool {
+    let runs_in_docker = spec.docker.is_some() && !missing.contains(HostFeature::DockerDaemon);
+    let is_limit = matches!(feature, HostFeature::CpuLimit | HostFeature::MemoryLimit);
+    missing.contains(feature) && (is_limit || !runs_in_docker)
+}
+
+fn remedy(feature: HostFeature) -> &'static str {
+    match feature {
+        HostFeature::Images => {
+            "images need an agent that runs as root with 'docker' in --image_providers, \
+             or 'meseta local' on a host that allows user namespaces"
+        }
+        HostFeature::DockerDaemon => {
+            "'privileged' or one of its Docker parameters needs an agent with 'docker' in --containerizers"
+        }
+        HostFeature::Bridge => {
+            "the network 'bridge' and container ports need an agent that runs as root, \
+             or slirp4netns when 'meseta local' starts; otherwise, let the task listen on $PORT"
+        }
+        HostFeature::CpuLimit => {
+            "a limit of CPUs needs the isolator 'cgroups/cpu', which needs root; otherwise, remove the limit"
+        }
+        HostFeature::MemoryLimit => {
+            "a limit of memory needs the isolator 'cgroups/mem', which needs root; otherwise, remove the limit"
+        }
+        HostFeature::HostPaths => "a host path needs the isolator 'filesystem/linux', which needs root",
+        HostFeature::LowPorts => {
+            "an image cannot listen on a port below 1024 in the host's network; use the network 'bridge'"
+        }
+    }
+}
+
+impl Sites<'_> {
+    /// Returns the rest of a sentence about a job, if each usable agent lacks a feature that the job needs.
+    pub(crate) fn explain_missing_feature(&self, spec: &JobSpec) -> Option<String> {
+        let needed = needed_features(spec);
+        let mut remedies = Vec::new();
+        for host in self.fleet.all_usable() {
+            let missing = host.capacity.missing_features;
+            let lacking = needed.iter().find(|feature| is_lacking(**feature, spec, missing))?;
+            if !remedies.contains(&remedy(*lacking)) {
+                remedies.push(remedy(*lacking));
+            }
+        }
+        (!remedies.is_empty()).then(|| format!("would fail on every agent: {}", remedies.join("; also, ")))
+    }
+}

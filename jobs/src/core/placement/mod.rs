@@ -1,0 +1,112 @@
+//! Decides whether a task can run on an agent, and with which resources. This part has no state, and changes nothing.
+//!
+//! A [`Placer`] gets a version and the [`Sites`]. For each agent, it returns a [`Fit`] or the first obstacle. The queue
+//! chooses among the fitting agents, because that choice must respect its reservations.
+//!
+//! | module | content |
+//! |---|---|
+//! | `placer` | constraints, volumes, ports, and the members of a gang |
+//! | `gpus` | the choice of models and shared devices |
+//! | `fair_size` | the CPUs and the memory of jobs that name none |
+//! | `features` | warnings about features that all agents lack |
+
+mod fair_size;
+mod features;
+mod gpus;
+mod placer;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::{ALL_AGENTS, JobId, JobKind, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
+use protocol::{AgentId, AgentInfo};
+
+pub(super) use fair_size::has_same_hardware;
+pub(super) use gpus::GpuNeed;
+pub(super) use placer::{Fit, Placement, Placer, counts_tasks};
+
+use super::attempts::LaunchFaults;
+use super::fleet::Fleet;
+use super::routing::ClusterNetwork;
+use super::store::{Tables, TaskKey};
+use super::volumes::VolumeView;
+
+/// The facts that decide on which agents a task can run.
+#[derive(Clone, Copy)]
+pub(super) struct Sites<'v> {
+    pub(super) tables: &'v Tables,
+    pub(super) fleet: &'v Fleet,
+    pub(super) volumes: VolumeView<'v>,
+    pub(super) network: &'v ClusterNetwork,
+    pub(super) faults: &'v LaunchFaults,
+    pub(super) rosters: &'v BTreeMap<JobId, Roster>,
+    /// The partition of the batch jobs that name none; empty for all agents.
+    pub(super) default_partition: &'v [String],
+    /// Varies the ports of tasks and the IDs of volumes.
+    pub(super) salt: u64,
+}
+
+/// The posts of a service, by position.
+pub(super) type Roster = BTreeMap<u32, AgentPost>;
+
+/// The place of a service on one agent.
+#[derive(Clone, Debug)]
+pub(super) struct AgentPost {
+    pub(super) agent_id: AgentId,
+    /// The task at the time of the last review.
+    pub(super) task: Option<TaskKey>,
+    /// Whether this scheduler has seen a task on the agent.
+    pub(super) was_filled: bool,
+}
+
+impl<'v> Sites<'v> {
+    /// Returns the partitions that a job may use. An empty list admits all agents.
+    pub(super) fn partitions_of(&self, spec: &'v JobSpec) -> &'v [String] {
+        // A job with volumes must follow them to their agent.
+        if spec.queue.partitions.is_empty() && spec.kind() != JobKind::Service && !spec.is_bound() {
+            return self.default_partition;
+        }
+        &spec.queue.partitions
+    }
+
+    /// Returns the first partition of a job that contains an agent.
+    pub(super) fn partition_on(&self, spec: &'v JobSpec, agent: &AgentInfo) -> Option<&'v str> {
+        let wanted = self.partitions_of(spec);
+        if wanted.is_empty() {
+            return Some(ALL_AGENTS);
+        }
+        let present = attribute_words(agent, PARTITION_ATTRIBUTE);
+        wanted.iter().find(|name| *name == ALL_AGENTS || present.contains(name)).map(String::as_str)
+    }
+
+    /// Reports whether an agent is registered, and has the attributes and the partition that a job asks for.
+    pub(super) fn meets_constraints(&self, spec: &JobSpec, id: &AgentId) -> bool {
+        self.fleet.get(id).is_some_and(|host| {
+            spec.constraints.iter().all(|constraint| constraint.admits(host.info()))
+                && self.partition_on(spec, host.info()).is_some()
+        })
+    }
+
+    /// Returns the agents that can get new tasks, and meet the constraints of a job.
+    pub(super) fn matching_agents(&self, spec: &JobSpec) -> BTreeSet<AgentId> {
+        let usable = self.fleet.all_usable().map(|host| &host.id);
+        usable.filter(|id| self.meets_constraints(spec, id)).cloned().collect()
+    }
+
+    /// Returns the agents that the next task at a position uses only if no other has room.
+    pub(super) fn avoided_agents(&self, name: &JobId, position: u32) -> Vec<AgentId> {
+        let own = self.tables.retry_of(name, position).into_iter().flat_map(|retry| &retry.agents);
+        // A task that has failed on all agents returns to that of its oldest failure.
+        own.take(self.fleet.usable_agents().saturating_sub(1))
+            .chain(self.faults.troubled_agents(name))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the agent on which the next task at a position must start. The job need not exist.
+    pub(super) fn vacant_post(&self, name: &JobId, position: u32) -> Option<&'v AgentId> {
+        let post = self.rosters.get(name)?.get(&position)?;
+        post.task.is_none().then_some(&post.agent_id)
+    }
+}

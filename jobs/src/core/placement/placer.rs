@@ -1,0 +1,332 @@
+//! The test whether an instance fits on an agent. Starts, reservations, plans and explanations all use [`Placer`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
+use protocol::gpus::GpuPlan;
+use protocol::{AgentId, Ranges, Resources, Role};
+
+use super::Sites;
+use super::gpus::GpuNeed;
+use crate::core::fleet::{Host, Obstacle};
+use crate::core::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
+use crate::core::volumes::{VolumeGroup, VolumePlan, is_ordinary, plan_volumes};
+use crate::launch::{port_resources, sizes};
+
+/// The resources for one instance.
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Fit {
+    /// The resources of each container, in the order of [`crate::launch::sizes`]. The first one has the
+    /// ports.
+    pub(crate) parts: Vec<Resources>,
+    pub(crate) ports: Vec<u16>,
+    pub(crate) volumes: Option<VolumePlan>,
+    /// Absent if any unused GPUs of the agent will do.
+    pub(crate) gpus: Option<Box<GpuPlan>>,
+    /// The resources of the agent that stay free.
+    pub(crate) rest: Resources,
+}
+
+/// An instance with the place that was found for it.
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Placement {
+    pub(crate) position: u32,
+    pub(crate) agent_id: AgentId,
+    pub(crate) fit: Fit,
+}
+
+/// Reports whether a job has constraints that depend on its other tasks.
+pub(in crate::core) fn counts_tasks(spec: &JobSpec) -> bool {
+    spec.constraints.iter().any(|one| matches!(one.rule, Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_)))
+}
+
+/// Tests agents for the instances of one job, and counts these instances for its constraints.
+#[derive(Clone)]
+pub(in crate::core) struct Placer {
+    pub(crate) version: Arc<JobVersion>,
+    /// Number of tasks by value, for each constraint.
+    counts: Vec<BTreeMap<String, usize>>,
+    by_agent: BTreeMap<AgentId, usize>,
+    /// Agents on which the job's launches keep failing.
+    pub(crate) barred: Vec<AgentId>,
+    volume_group: VolumeGroup,
+}
+
+impl Placer {
+    pub(crate) fn new<'a>(
+        sites: &Sites<'_>,
+        version: &Arc<JobVersion>,
+        tasks: impl IntoIterator<Item = &'a Attempt>,
+    ) -> Self {
+        let spec = &version.spec;
+        let fleet = sites.fleet;
+        let counts = vec![BTreeMap::new(); spec.constraints.len()];
+        let mut placer = Self {
+            version: version.clone(),
+            counts,
+            by_agent: BTreeMap::new(),
+            barred: sites.faults.barred_agents(&spec.name).to_vec(),
+            volume_group: sites.volumes.volume_group(spec),
+        };
+        let is_admitted =
+            |id| spec.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()));
+        for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
+            if matches!(constraint.rule, Rule::GroupBy(_)) {
+                let groups = fleet.by_value(&constraint.field).iter();
+                let usable = groups.filter(|(_, agents)| agents.iter().any(is_admitted));
+                counts.extend(usable.map(|(value, _)| (value.clone(), 0)));
+            }
+        }
+        // The constraints of a gang count only its own members, also in an array.
+        if spec.kind() == JobKind::Service || (counts_tasks(spec) && spec.nodes.is_none()) {
+            for task in tasks {
+                fleet.count_steps(1);
+                if let Some(host) = fleet.get(&task.agent_id) {
+                    let is_leaving = task.is_stopping() || host.capacity.draining;
+                    placer.count(host, task.template == version.template && !is_leaving);
+                }
+            }
+        }
+        placer
+    }
+
+    /// Counts a task. An even spread concerns only the tasks that stay.
+    pub(crate) fn count(&mut self, host: &Host, stays: bool) {
+        *self.by_agent.entry(host.id.clone()).or_default() += usize::from(stays);
+        for (constraint, counts) in self.version.spec.constraints.iter().zip(&mut self.counts) {
+            let Some(value) = constraint.value(host.info()) else { continue };
+            match constraint.rule {
+                Rule::GroupBy(_) => {
+                    if let Some(count) = counts.get_mut(&value) {
+                        *count += usize::from(stays);
+                    }
+                }
+                Rule::Cluster if !stays => {}
+                _ => *counts.entry(value).or_default() += 1,
+            }
+        }
+    }
+
+    pub(crate) fn check_constraints(&self, host: &Host) -> Result<(), Obstacle> {
+        let spec = &self.version.spec;
+        if spec.nodes.is_some() && self.by_agent.contains_key(&host.id) {
+            return Err(Obstacle::Member);
+        }
+        if spec.every_agent && self.by_agent.contains_key(&host.id) {
+            return Err(Obstacle::Constraint("one task on each agent".to_owned()));
+        }
+        for (constraint, counts) in spec.constraints.iter().zip(&self.counts) {
+            let here =
+                constraint.value(host.info()).and_then(|value| counts.get(&value).copied()).unwrap_or(0);
+            let has_room = match constraint.rule {
+                Rule::MaxPer(max) => here < max,
+                Rule::Cluster => here > 0 || counts.is_empty(),
+                Rule::GroupBy(groups) => {
+                    counts.values().all(|other| here <= *other)
+                        && here < (spec.nodes.unwrap_or(spec.size()) as usize).div_ceil(groups)
+                }
+                Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_) => true,
+            };
+            if !has_room || !constraint.admits(host.info()) {
+                return Err(Obstacle::Constraint(constraint.to_string()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of counted tasks on an agent.
+    pub(crate) fn tasks_on(&self, host: &Host) -> usize {
+        self.by_agent.get(&host.id).copied().unwrap_or(0)
+    }
+
+    /// Returns the volumes that bind an instance to an agent.
+    pub(crate) fn claim<'a>(&self, sites: &Sites<'a>, position: u32) -> Option<&'a VolumeClaim> {
+        sites
+            .volumes
+            .lent_claim(&self.version.spec)
+            .or_else(|| self.own_claim(sites, position))
+            .or_else(|| self.volume_group.anchor(sites.tables))
+    }
+
+    fn own_claim<'a>(&self, sites: &Sites<'a>, position: u32) -> Option<&'a VolumeClaim> {
+        let spec = &self.version.spec;
+        if !spec.has_data() {
+            return None;
+        }
+        sites.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
+    }
+
+    /// Checks all conditions for an agent other than its resources.
+    pub(crate) fn admits(&self, sites: &Sites<'_>, host: &Host, position: u32) -> Result<(), Obstacle> {
+        if !protocol::version::understands(host.capacity.protocol, &self.version.spec) {
+            return Err(Obstacle::OlderRelease);
+        }
+        if host.capacity.program == protocol::version::AgentProgram::Mesos
+            && self.version.spec.needs_meseta_agent()
+        {
+            return Err(Obstacle::MesosAgent);
+        }
+        self.volume_group.admits(sites.tables, &host.id, host.info())?;
+        sites.volumes.borrow_on(&self.version.spec, &host.id)?;
+        if self.version.spec.joins_cluster_network() {
+            sites.network.check_network_on(sites.tables, &host.id, &host.capacity)?;
+        }
+        sites.volumes.check_disk_on(&self.version.spec, position, &host.id)?;
+        if let Some(claim) = self.volume_group.anchor(sites.tables) {
+            if sites.volumes.explain_named_volumes(&self.version.spec).is_some() {
+                return Err(Obstacle::Volume(claim.host.clone()));
+            }
+            return self.check_constraints(host);
+        }
+        match self.own_claim(sites, position) {
+            Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
+            Some(_) => Ok(()),
+            None if self.barred.contains(&host.id) => Err(Obstacle::FailedLaunches),
+            None if sites.partition_on(&self.version.spec, host.info()).is_none() => {
+                let names = sites.partitions_of(&self.version.spec).join("|");
+                Err(Obstacle::Constraint(format!("{PARTITION_ATTRIBUTE} HAS {names}")))
+            }
+            None => self.check_constraints(host),
+        }
+    }
+
+    /// Reports whether the amounts of the standard resources alone decide if an instance fits on an agent.
+    pub(crate) fn is_simple_on(&self, host: &Host) -> bool {
+        let spec = &self.version.spec;
+        let has_extras = spec.has_data()
+            || spec.has_named_volumes()
+            || !spec.ports.is_empty()
+            || !spec.sidecars.is_empty();
+        let size = &spec.resources;
+        let has_simple_gpus = size.gpus.is_zero() || (host.has_plain_gpus && !size.has_gpu_details());
+        host.is_plain && !has_extras && has_simple_gpus && spec.resources.custom.is_empty()
+    }
+
+    /// Returns the resources for an instance on an agent that has `free` resources.
+    pub(crate) fn fit(
+        &self,
+        sites: &Sites<'_>,
+        host: &Host,
+        free: &Resources,
+        position: u32,
+    ) -> Result<Fit, Obstacle> {
+        self.admits(sites, host, position)?;
+        self.carve(sites, host, free, position)
+    }
+
+    /// Takes the resources for an instance from free resources.
+    pub(crate) fn carve(
+        &self,
+        sites: &Sites<'_>,
+        host: &Host,
+        free: &Resources,
+        position: u32,
+    ) -> Result<Fit, Obstacle> {
+        let spec = &self.version.spec;
+        let role: Role = spec.role();
+        // The ports vary, so that a new task does not get the requests for a previous one. Agents on one host may
+        // have the same ports, so each position starts its search at another one.
+        let offset = u64::from(position) * (spec.ports.len() as u64 + 1);
+        let salt = sites.salt.wrapping_add(offset);
+        let mut rest = free.clone();
+        let plan = || plan_volumes(&self.version, self.own_claim(sites, position), position, salt, &mut rest);
+        let volumes = spec.has_data().then(plan).transpose()?;
+        let new_space = sites.volumes.space_for_named_volumes(spec);
+        if !rest.contains(&new_space) {
+            return Err(Obstacle::Resource("disk".to_owned()));
+        }
+        rest -= &new_space;
+        let mut ordinary = rest.filtered(|resource| resource.allocatable_to(&role) && is_ordinary(resource));
+        let ports = choose_ports(spec, ordinary.ranges("ports"), salt)?;
+        let mut parts = sizes(spec);
+        parts[0] += port_resources(&ports);
+        for part in &mut parts {
+            let Some(found) = ordinary.find(part, &role) else {
+                let short = part.iter().find(|one| ordinary.scalar(&one.name) < part.scalar(&one.name));
+                return Err(Obstacle::Resource(short.map_or("resources", |one| &one.name).to_owned()));
+            };
+            ordinary -= &found;
+            rest -= &found;
+            *part = found;
+        }
+        let amount: protocol::Scalar = parts.iter().map(Resources::gpus).sum();
+        let mut gpus = None;
+        if amount.millis() > 0 {
+            let filter = spec.resources.gpu_filter();
+            let team = spec.name.team();
+            let need = GpuNeed { amount, filter: &filter, team: &team, role: &role };
+            gpus = need.take(host, free, &mut rest, salt).map_err(Obstacle::Gpus)?;
+        }
+        Ok(Fit { parts, ports, volumes, gpus, rest })
+    }
+
+    /// Returns the first agents on which the tasks of one start meet the constraints together. Each of the agents must
+    /// be suitable for a single task.
+    pub(crate) fn choose_members<'a>(
+        &self,
+        mut hosts: impl Iterator<Item = &'a Host>,
+    ) -> Option<Vec<&'a Host>> {
+        let spec = &self.version.spec;
+        let count = spec.nodes.unwrap_or(1) as usize;
+        if count == 1 || !counts_tasks(spec) {
+            return Some(hosts.take(count).collect::<Vec<_>>()).filter(|chosen| chosen.len() == count);
+        }
+        // With a constraint such as `rack CLUSTER`, the first member decides for all: try each value.
+        let clusters = spec.constraints.iter().filter(|constraint| constraint.rule == Rule::Cluster);
+        let mut drafts: BTreeMap<Vec<Option<String>>, GangDraft<'a>> = BTreeMap::new();
+        hosts.find_map(|host| {
+            let values = clusters.clone().map(|constraint| constraint.value(host.info())).collect();
+            let new = || GangDraft { placer: self.clone(), chosen: Vec::new(), deferred: Vec::new() };
+            let draft = drafts.entry(values).or_insert_with(new);
+            draft.add(host, count);
+            (draft.chosen.len() == count).then(|| std::mem::take(&mut draft.chosen))
+        })
+    }
+}
+
+/// The members of a gang so far.
+struct GangDraft<'a> {
+    placer: Placer,
+    chosen: Vec<&'a Host>,
+    /// Agents that an even spread may admit once other groups have got members.
+    deferred: Vec<&'a Host>,
+}
+
+impl<'a> GangDraft<'a> {
+    fn add(&mut self, host: &'a Host, count: usize) {
+        self.deferred.push(host);
+        let mut next = self.placer.check_constraints(host).is_ok().then(|| self.deferred.len() - 1);
+        while let Some(index) = next.filter(|_| self.chosen.len() < count) {
+            let host = self.deferred.remove(index);
+            self.placer.count(host, true);
+            self.chosen.push(host);
+            next = self.deferred.iter().position(|host| self.placer.check_constraints(host).is_ok());
+        }
+    }
+}
+
+/// Chooses the host ports of an instance. A member of a gang gets a further one for its rendezvous.
+fn choose_ports(spec: &JobSpec, offered: Ranges, salt: u64) -> Result<Vec<u16>, Obstacle> {
+    let range = |first: u16, last: u16| [(u64::from(first), u64::from(last))].into_iter().collect::<Ranges>();
+    let mut free = offered.intersection(&range(1, u16::MAX));
+    for port in spec.ports.iter().filter_map(|port| port.host_port) {
+        if !free.contains(&range(port, port)) {
+            return Err(Obstacle::Port(Some(port)));
+        }
+        free.subtract(&range(port, port));
+    }
+    let mut any = || {
+        let skipped = salt.checked_rem(free.count())? as usize;
+        let port = free.iter().flat_map(|(first, last)| first..=last).nth(skipped)? as u16;
+        free.subtract(&range(port, port));
+        Some(port)
+    };
+    let own = spec
+        .ports
+        .iter()
+        .enumerate()
+        .map(|(index, port)| if spec.needs_host_port(index) { port.host_port } else { Some(0) });
+    let wanted = own.chain(std::iter::repeat_n(None, spec.gang_ports()));
+    wanted.map(|fixed| fixed.or_else(&mut any).ok_or(Obstacle::Port(None))).collect()
+}

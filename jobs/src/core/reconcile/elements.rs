@@ -1,0 +1,254 @@
+//! The results of elements, which are the tasks of an array or else whole batch jobs, and the requests that end them.
+//!
+//! An element is *open* until it has a result. Its remaining members then carry that result, and the end of the last one
+//! writes the element's row for accounting. So the record of a job does not grow with its elements.
+
+use api::job_file::{JobId, JobKind};
+use api::jobs::exit_status::SIGNALED;
+use api::jobs::{RowState, WaitReason};
+use api::usage::MeasuredUse;
+use protocol::Ranges;
+
+use crate::core::Jobs;
+use crate::core::admission::JobPart;
+use crate::core::answers::Refusal;
+use crate::core::store::{
+    Attempt, ElementNotes, ElementResult, JobResult, StopCause, TaskKey, each_position, elements_of, only,
+    positions_of,
+};
+use crate::limits::{MAX_CANCELLED_RANGES, RANK_PATIENCE};
+
+/// The exit status of a cancelled task: that after SIGTERM.
+const CANCELLED_STATUS: i32 = SIGNALED + 15;
+
+impl ElementResult {
+    pub(crate) fn new(state: RowState, message: &str) -> Self {
+        Self { state, message: message.to_owned(), ..Self::default() }
+    }
+}
+
+impl ElementNotes {
+    fn add_use(&mut self, other: MeasuredUse) {
+        let own = &mut self.used;
+        own.cpu_ms = own.cpu_ms.into_iter().chain(other.cpu_ms).reduce(u64::saturating_add);
+        own.peak_mem_bytes = own.peak_mem_bytes.max(other.peak_mem_bytes);
+        own.gpu_percent = own.gpu_percent.max(other.gpu_percent);
+        own.peak_gpu_mem_bytes = own.peak_gpu_mem_bytes.max(other.peak_gpu_mem_bytes);
+    }
+}
+
+impl Attempt {
+    /// Returns the partition in which the task has started.
+    pub fn partition(&self) -> &str {
+        self.element.partition.as_deref().unwrap_or(api::job_file::ALL_AGENTS)
+    }
+}
+
+impl Jobs {
+    /// Gives the element of an ended task its result, and stops its other members.
+    pub(super) fn conclude_element(&mut self, key: &TaskKey, task: &mut Attempt, result: ElementResult) {
+        let version = self.current(&key.job).clone();
+        let spec = &version.spec;
+        self.tables.jobs.edit(&key.job).close_elements(spec, &only(spec.element(task.position)));
+        let lingers = result.state == RowState::Completed && spec.steps.is_none();
+        for member in self.tables.members_beside(key, task.position) {
+            self.tables.tasks.edit(&member).element.result = Some(result.clone());
+            if lingers {
+                self.stop_task_after(&member, StopCause::OtherRank, RANK_PATIENCE);
+            } else {
+                self.stop_task(&member, StopCause::OtherRank);
+            }
+        }
+        task.element.result = Some(result);
+    }
+
+    /// Passes the facts of a task that has left the table to another member. Without one, it writes the element's row.
+    pub(in crate::core) fn retire_member(&mut self, key: &TaskKey, task: &Attempt) {
+        let spec = &self.current(&key.job).spec;
+        if spec.kind() != JobKind::Batch {
+            return;
+        }
+        let mut notes = ElementNotes::clone(&task.element);
+        notes.hosts.insert(spec.rank(task.position), task.host.clone());
+        notes.add_use(task.final_report.as_deref().copied().unwrap_or_default().used);
+        if let Some(heir) = self.tables.members_beside(key, task.position).pop() {
+            let inherited = &mut self.tables.tasks.edit(&heir).element;
+            inherited.hosts.append(&mut notes.hosts);
+            inherited.add_use(notes.used);
+        } else {
+            self.archive_element(&key.job, task, notes);
+            self.wake_task_followers(&key.job);
+        }
+    }
+
+    /// Gives open elements a result that none of their tasks has caused, and stops these tasks.
+    pub(super) fn end_elements(
+        &mut self,
+        name: &JobId,
+        elements: &Ranges,
+        result: &ElementResult,
+        cause: StopCause,
+    ) {
+        let version = self.current(name).clone();
+        let spec = &version.spec;
+        let mut waiting = elements.clone();
+        waiting.subtract(&elements_of(spec, self.tasks(name)));
+        self.archive_waiting(name, &waiting, result);
+        let is_ended = |task: &Attempt| elements.contains(&only(spec.element(task.position)));
+        for key in self.tables.tasks.keys_of_where(name, is_ended) {
+            let mut own = result.clone();
+            own.restarts = self.restart_count(name, self.tables.tasks[&key].position);
+            if own.state == RowState::Cancelled {
+                own.exit_status = CANCELLED_STATUS;
+            }
+            self.tables.tasks.edit(&key).element.result = Some(own);
+            self.stop_task(&key, cause);
+        }
+        self.wake_task_followers(name);
+    }
+
+    /// Ends the open elements of a job that is getting its result.
+    pub(super) fn end_open_elements(&mut self, name: &JobId, outcome: JobResult, reason: &str) {
+        if self.current(name).spec.kind() != JobKind::Batch {
+            return;
+        }
+        let mut result = ElementResult::new(RowState::Cancelled, reason);
+        match outcome {
+            JobResult::Stopped => {}
+            JobResult::Succeeded => result.state = RowState::Completed,
+            JobResult::Failed if !self.tables.jobs[name].released => {
+                result.waiting = Some(WaitReason::Dependency)
+            }
+            JobResult::Failed => {
+                result.state = RowState::Failed;
+                result.exit_status = self.tables.jobs[name].tally.exit_status.max(1);
+            }
+        }
+        self.end_elements(name, &self.tables.open_elements(name), &result, outcome.stop_cause());
+    }
+
+    /// Counts open elements of an array as cancelled.
+    pub(super) fn cancel_elements(
+        &mut self,
+        name: &JobId,
+        elements: &Ranges,
+        result: &ElementResult,
+        cause: StopCause,
+    ) {
+        let version = self.current(name).clone();
+        let Some(array) = version.spec.array.as_ref().filter(|_| !elements.is_empty()) else { return };
+        self.end_elements(name, elements, result, cause);
+        let job = self.tables.jobs.edit(name);
+        job.close_elements(&version.spec, elements);
+        job.tally.failed += elements.count();
+        job.tally.cut_short.cancelled += elements.count();
+        job.tally.add_failed_indices(&version.spec, &array.progressions(elements));
+        self.stale.insert(name.clone());
+        self.conclude_if_complete(name);
+    }
+
+    /// Stops a job, or only some tasks of its array. Tasks that have a result retain it.
+    ///
+    /// # Errors
+    /// The job's records may be outdated, or the array would consist of too many pieces.
+    pub fn stop_part(&mut self, part: &JobPart) -> Result<(), Refusal> {
+        let name = &part.name;
+        let Some(elements) = part.elements.as_ref().filter(|_| self.is_active(name)) else {
+            self.stop(name);
+            return Ok(());
+        };
+        self.check_readable(name)?;
+        self.require_recovered(name)?;
+        let elements = elements.intersection(&self.tables.open_elements(name));
+        let spec = &self.current(name).spec;
+        let mut waiting = elements.clone();
+        waiting.subtract(&elements_of(spec, self.tasks(name)));
+        let before = &self.tables.jobs[name].tally.done;
+        let mut after = positions_of(spec, &waiting);
+        after.add(before);
+        if after.len() > before.len().max(MAX_CANCELLED_RANGES) {
+            return Err(Refusal::Conflict(format!(
+                "the array '{name}' would have more than {MAX_CANCELLED_RANGES} gaps; stop adjacent tasks, or the whole job"
+            )));
+        }
+        if !elements.is_empty() {
+            self.record_event(name, format!("stopped {} of its array tasks", elements.count()));
+        }
+        self.cancel_elements(
+            name,
+            &elements,
+            &ElementResult::new(RowState::Cancelled, ""),
+            StopCause::JobStopped,
+        );
+        Ok(())
+    }
+
+    fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
+        let name = &part.name;
+        let version = self.current(name);
+        let has_ended =
+            |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
+        let problem = if version.spec.kind() != JobKind::Batch {
+            "it is no batch job; use 'meseta restart'"
+        } else if !self.is_active(name) {
+            "it has ended; 'meseta restart' runs it again with a new number"
+        } else if part.elements.as_ref().is_some_and(has_ended) {
+            "these array tasks have ended; submit their indices again"
+        } else if version.lease.is_some() {
+            "it is attached to a command; stop it, and run that command again"
+        } else if version.spec.queue.no_requeue {
+            "it has 'no_requeue'; stop it, and submit it again"
+        } else {
+            return self.require_recovered(name);
+        };
+        Err(Refusal::Conflict(format!("cannot requeue the job '{name}': {problem}")))
+    }
+
+    /// Stops the running tasks of a batch job or of some of its elements, and lets them wait for another start. Their
+    /// exit statuses do not count.
+    ///
+    /// # Errors
+    /// The tasks have ended, or must not run twice.
+    pub fn requeue(&mut self, part: &JobPart) -> Result<(), Refusal> {
+        self.check_requeue(part)?;
+        let name = &part.name;
+        let version = self.current(name).clone();
+        let spec = &version.spec;
+        let is_affected = |task: &Attempt| {
+            part.contains(spec, task.position)
+                && task.element.result.is_none()
+                && (!task.is_stopping() || task.is_preempted())
+        };
+        // A preemption, or an earlier request, has counted the restart of the tasks that are stopping.
+        let restarted =
+            elements_of(spec, self.tasks(name).filter(|task| is_affected(task) && !task.is_stopping()));
+        for key in self.tables.tasks.keys_of_where(name, is_affected) {
+            if let Some(stop) = &mut self.tables.tasks.edit(&key).stop {
+                stop.cause = StopCause::Requeue { is_preempted: true };
+            } else {
+                self.stop_task(&key, StopCause::Requeue { is_preempted: false });
+            }
+        }
+        for element in each_position(&restarted) {
+            self.tables.jobs.edit(name).count_restart(spec, version.template, element * spec.members());
+        }
+        if !restarted.is_empty() {
+            // Otherwise a job could avoid its time limit, and stay ahead of all others by its age.
+            self.tables.jobs.edit(name).queued_at = Some(self.now);
+            let event = if spec.array.is_some() {
+                format!("requeued {} of its array tasks", restarted.count())
+            } else {
+                "requeued".to_owned()
+            };
+            self.record_event(name, event);
+        }
+        Ok(())
+    }
+
+    pub(in crate::core) fn check_elements(&self) {
+        for (key, task) in self.tables.tasks.iter().filter(|(key, _)| !self.tables.is_frozen(&key.job)) {
+            let must_stop = task.element.result.is_some() || task.element.pending_failure.is_some();
+            assert!(!must_stop || task.is_stopping(), "{key} continues after the end of its element");
+        }
+    }
+}

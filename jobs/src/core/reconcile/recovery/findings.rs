@@ -1,0 +1,337 @@
+//! The comparison of a job's records with the reports of the agents. The report and the confirmation share it, so that
+//! the confirmation does what the report has announced.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::{JobId, JobKind, JobSpec};
+use libactor::Time;
+use protocol::AgentId;
+use protocol::recovery::{HoldCause, Work, WorkResult};
+
+use super::evidence::{ReportedEnd, Stray, suffix_of};
+use crate::core::Jobs;
+use crate::core::store::{Attempt, TaskKey, VolumeKey, retry_key};
+use crate::launch::fingerprint;
+
+/// Maximum size of the description of an adopted task, in bytes. Its record must fit into a value of the store.
+const MAX_ADOPTED_BYTES: usize = 64 << 10;
+
+/// Reports whether an ID from an agent can be a part of a key of the store.
+pub(super) fn is_storable(id: &str) -> bool {
+    id.len() <= protocol::store::MAX_KEY_BYTES - "jobs/frameworks/".len() && !id.contains(char::is_control)
+}
+
+/// What has become of a job as a whole.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum JobFate {
+    #[default]
+    Continues,
+    /// Its last tasks were killed, and none has followed.
+    Stopped,
+    /// A newer batch job has taken its name.
+    Superseded,
+    /// It has got a description that the records lack.
+    Changed,
+    /// Batch tasks may have run of which no agent has a record.
+    Uncertain,
+}
+
+/// A run of a scheduled job that has no record.
+pub(super) struct LostRun {
+    pub(super) number: u64,
+    pub(super) work: Work,
+    pub(super) is_running: bool,
+}
+
+/// The events in the life of a job that its records lack.
+#[derive(Default)]
+pub(super) struct JobFindings {
+    pub(super) fate: JobFate,
+    pub(super) adoptable: Vec<Stray>,
+    /// Recorded tasks that no longer run.
+    pub(super) vanished: Vec<TaskKey>,
+    /// Batch jobs: the positions that have succeeded.
+    pub(super) succeeded: BTreeSet<u32>,
+    /// Batch jobs: the exit status of each position that has failed for good.
+    pub(super) failed: BTreeMap<u32, i32>,
+    /// Scheduled jobs: the runs in the order of their numbers.
+    pub(super) runs: Vec<LostRun>,
+}
+
+pub(super) fn submitted_at(work: &Work) -> Time {
+    Time::from_nanos(work.submitted_at.0)
+}
+
+impl JobFindings {
+    /// Returns the elements that have succeeded, whatever has become of their other members.
+    fn ended_with_rank_0(&self, spec: &JobSpec) -> BTreeSet<u32> {
+        let decides = |position: &u32| spec.ends_with_rank_0() && spec.rank(*position) == 0;
+        self.succeeded.iter().copied().filter(decides).map(|position| spec.element(position)).collect()
+    }
+
+    /// Returns the positions that need no further task. The end of one member can decide a whole gang.
+    fn settled_positions(&self, spec: &JobSpec) -> BTreeSet<u32> {
+        let mut elements = self.ended_with_rank_0(spec);
+        elements.extend(self.failed.keys().map(|position| spec.element(*position)));
+        let members = spec.members();
+        let of_elements = elements.into_iter().flat_map(|element| element * members..(element + 1) * members);
+        of_elements.chain(self.succeeded.iter().copied()).collect()
+    }
+}
+
+impl Jobs {
+    /// Compares a job with the reports. `is_restored`: the job has launched nothing since the recovery.
+    pub(super) fn findings(&self, name: &JobId, is_restored: bool) -> JobFindings {
+        let mut findings = JobFindings::default();
+        if is_restored {
+            findings.vanished =
+                self.tables.tasks.keys_of_where(name, |task| self.recovery.has_vanished(task));
+        }
+        if !self.is_active(name) {
+            return findings;
+        }
+        let spec = &self.current(name).spec;
+        findings.adoptable = self.strays(name);
+        findings.adoptable.retain(|stray| {
+            Some(&stray.task.framework_id) == self.own_framework()
+                && stray.task.origin.work.is_service == (spec.kind() == JobKind::Service)
+                && libactor::message_size(&stray.task) <= MAX_ADOPTED_BYTES
+                && is_storable(stray.task.id.as_str())
+                && spec.kind() != JobKind::Scheduled
+                && (is_restored || self.could_run_on(spec, &stray.agent_id))
+                && (is_restored || !self.has_volume_elsewhere(name, stray))
+        });
+        self.drop_second_copies(name, &mut findings);
+        match spec.kind() {
+            JobKind::Service if is_restored => findings.fate = self.fate_of_service(name, &findings),
+            JobKind::Service => {}
+            JobKind::Batch => self.compare_batch(name, is_restored, &mut findings),
+            JobKind::Scheduled => self.compare_schedule(name, &mut findings),
+        }
+        findings
+    }
+
+    /// Reports whether a stray's instance has a volume on another agent. Without a review, no agent's word may replace it.
+    pub(super) fn has_volume_elsewhere(&self, name: &JobId, stray: &Stray) -> bool {
+        let claim = self.tables.volumes.get(&VolumeKey::of_instance(name, stray.task.origin.position));
+        claim.is_some_and(|claim| {
+            claim.agent_id != stray.agent_id && self.volume_view().has_reservation(claim) != Some(false)
+        })
+    }
+
+    /// Reports whether the constraints of a job admit an agent. When no operator reviews the reports, only such an agent
+    /// is believed: it could have got the job's tasks anyway.
+    pub(super) fn could_run_on(&self, spec: &JobSpec, id: &AgentId) -> bool {
+        self.agent(id)
+            .is_some_and(|agent| spec.constraints.iter().all(|constraint| constraint.admits(&agent.info)))
+    }
+
+    /// Leaves at most one task for each ID, and for each position of an exclusive job.
+    fn drop_second_copies(&self, name: &JobId, findings: &mut JobFindings) {
+        let is_exclusive = self.tables.versions.of(name).any(|(_, version)| version.spec.is_exclusive());
+        let mut taken = self.live_positions(name, &findings.vanished);
+        let mut ids = BTreeSet::new();
+        findings.adoptable.retain(|stray| {
+            ids.insert(stray.task.id.clone()) && (taken.insert(stray.task.origin.position) || !is_exclusive)
+        });
+    }
+
+    fn live_positions(&self, name: &JobId, vanished: &[TaskKey]) -> BTreeSet<u32> {
+        let live = self.tables.tasks.of(name).filter(|(key, _)| vanished.binary_search(key).is_err());
+        live.map(|(_, task)| task.position).collect()
+    }
+
+    fn running_positions(&self, name: &JobId, findings: &JobFindings) -> BTreeSet<u32> {
+        let mut positions = self.live_positions(name, &findings.vanished);
+        positions.extend(findings.adoptable.iter().map(|stray| stray.task.origin.position));
+        positions
+    }
+
+    /// Reports whether a version is newer than the records of its job.
+    fn is_newer_version(&self, name: &JobId, work: &Work) -> bool {
+        let job = &self.tables.jobs[name];
+        if work.tag == job.tag { work.version > job.version } else { submitted_at(work) > job.submitted_at }
+    }
+
+    /// Returns the ends that the records lack, except for the kills that the records have planned.
+    pub(super) fn new_ends(&self, name: &JobId) -> Vec<ReportedEnd<'_>> {
+        let job = &self.tables.jobs[name];
+        let recorded: BTreeMap<_, _> = self.tasks(name).map(|task| (suffix_of(task), task)).collect();
+        let mut ends = self.recovery.ends(name);
+        ends.retain(|end| match recorded.get(end.suffix().as_str()) {
+            Some(task) => !task.is_stopping() || end.entry.result != WorkResult::Killed,
+            None if end.work.tag == job.tag => end.entry.serial > job.launched,
+            None => submitted_at(end.work) > job.submitted_at,
+        });
+        ends
+    }
+
+    fn fate_of_service(&self, name: &JobId, findings: &JobFindings) -> JobFate {
+        if self.has_flag(name, |own| own.is_submitted) {
+            return JobFate::Continues;
+        }
+        let spec = &self.current(name).spec;
+        let running = self.running_positions(name, findings);
+        let mut last_ends: BTreeMap<_, _> =
+            self.new_ends(name).into_iter().map(|end| (end.entry.position, end)).collect();
+        last_ends.retain(|position, _| *position < spec.size() && !running.contains(position));
+        let killed = last_ends.values().filter(|end| end.entry.result == WorkResult::Killed).count();
+        // The kills of the autoscaler are no sign that a user has changed the service.
+        let lowest = spec.autoscale.as_deref().map_or(spec.size(), |rules| rules.min) as usize;
+        if lowest > 0 && running.is_empty() && killed > 0 && killed == last_ends.len() {
+            return JobFate::Stopped;
+        }
+        let stored = fingerprint(spec);
+        let differs = |work: &Work, position: u32| {
+            self.is_newer_version(name, work) && (work.fingerprint != stored || position >= spec.size())
+        };
+        let is_changed = (killed > 0 && running.len() < lowest)
+            || self
+                .recovery
+                .survivors(name)
+                .any(|(_, task)| differs(&task.origin.work, task.origin.position))
+            || last_ends.values().any(|end| differs(end.work, end.entry.position));
+        if is_changed { JobFate::Changed } else { JobFate::Continues }
+    }
+
+    /// Returns the execution that a batch job continues, if the job was created after its original was lost.
+    fn predecessor(&self, name: &JobId) -> Option<&Work> {
+        let version = self.current(name);
+        let is_fresh = |name: &JobId| self.has_flag(name, |own| own.is_fresh);
+        let newest = self.recovery.works(name).max_by_key(|work| work.submitted_at)?;
+        let continues = match name.parent().filter(|parent| self.tables.jobs.contains_key(parent)) {
+            // The scheduler can create a run before it learns of the hold.
+            Some(parent) => {
+                self.tables.jobs[name].launched == 0
+                    && (is_fresh(&parent) || submitted_at(newest) >= self.tables.jobs[&parent].submitted_at)
+            }
+            None => {
+                is_fresh(name) && version.lease.is_none() && newest.fingerprint == fingerprint(&version.spec)
+            }
+        };
+        (continues && !newest.is_service).then_some(newest)
+    }
+
+    fn compare_batch(&self, name: &JobId, is_restored: bool, findings: &mut JobFindings) {
+        let job = &self.tables.jobs[name];
+        let version = self.current(name);
+        let predecessor = self.predecessor(name);
+        let tag = predecessor.map_or(&job.tag, |work| &work.tag);
+        let template = predecessor.map_or(version.template, |work| work.template);
+        let is_own = |work: &Work| work.tag == *tag && work.template == template;
+        let is_open = |position: u32| position < version.spec.size() && !job.tally.has_result(position);
+        findings
+            .adoptable
+            .retain(|stray| is_own(&stray.task.origin.work) && is_open(stray.task.origin.position));
+        // After the confirmation, the submission of a job that has ended is a request to run it again.
+        if !is_restored && findings.adoptable.is_empty() {
+            return;
+        }
+        let recorded: BTreeSet<&str> = self.tasks(name).map(suffix_of).collect();
+        let ends = if predecessor.is_some() { self.recovery.ends(name) } else { self.new_ends(name) };
+        let mut attempts: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
+        for end in ends.iter().filter(|end| is_own(end.work) || recorded.contains(end.suffix().as_str())) {
+            attempts.entry(end.entry.position).or_default().push(end.entry.result);
+        }
+        let running = self.running_positions(name, findings);
+        attempts.retain(|position, _| is_open(*position) && !running.contains(position));
+        self.count_attempts(name, &attempts, findings);
+        let settled = findings.settled_positions(&version.spec);
+        attempts.retain(|position, _| !settled.contains(position));
+        let explained = settled.union(&running).filter(|position| is_open(**position)).count() as u64;
+        let is_fresh = self.has_flag(name, |own| own.is_fresh);
+        let is_unexplained = |key: &TaskKey| {
+            let task = &self.tables.tasks[key];
+            !task.is_stopping()
+                && !attempts.contains_key(&task.position)
+                && !settled.contains(&task.position)
+                && !running.contains(&task.position)
+        };
+        let was_killed = attempts.values().any(|results| results.last() == Some(&WorkResult::Killed));
+        let is_successor = |work: &Work| !is_own(work) && self.is_newer_version(name, work);
+        let is_unreported = |task: &Attempt| {
+            let agent = self.recovery.agents.get(&task.agent_id);
+            !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
+        };
+        findings.fate = if is_restored && self.tasks(name).any(is_unreported) {
+            JobFate::Uncertain
+        } else if !is_restored || job.tally.done.count() + explained >= u64::from(version.spec.size()) {
+            JobFate::Continues
+        } else if !is_fresh && self.recovery.works(name).any(is_successor) {
+            JobFate::Superseded
+        } else if !is_fresh && was_killed && running.is_empty() {
+            JobFate::Stopped
+        } else if findings.vanished.iter().any(is_unexplained) || self.lacks_results_since(job.submitted_at) {
+            JobFate::Uncertain
+        } else {
+            JobFate::Continues
+        };
+    }
+
+    fn count_attempts(
+        &self,
+        name: &JobId,
+        attempts: &BTreeMap<u32, Vec<WorkResult>>,
+        findings: &mut JobFindings,
+    ) {
+        let spec = &self.current(name).spec;
+        for (position, results) in attempts {
+            // All members of a gang start again together, so only their last attempt counts.
+            let counted = if spec.nodes.is_some() { &results[results.len() - 1..] } else { results };
+            if counted.contains(&WorkResult::Succeeded) {
+                findings.succeeded.insert(*position);
+            } else if let Some(WorkResult::Failed(status)) = results.last() {
+                let earlier = self.tables.jobs[name].retries.get(&retry_key(spec, *position));
+                let failures =
+                    results.iter().filter(|result| matches!(result, WorkResult::Failed(_))).count()
+                        + earlier.map_or(0, |retry| retry.failures as usize);
+                let may_retry =
+                    spec.retry_on.is_empty() || status.is_some_and(|status| spec.retry_on.contains(&status));
+                if !may_retry || failures > spec.retries as usize {
+                    findings.failed.insert(*position, status.unwrap_or(1).max(1));
+                }
+            }
+        }
+        let completed = findings.ended_with_rank_0(spec);
+        findings.failed.retain(|position, _| !completed.contains(&spec.element(*position)));
+    }
+
+    /// Reports whether tasks may have ended after a time, and after the restored state, that no ledger has.
+    pub(super) fn lacks_results_since(&self, since: Time) -> bool {
+        let memory = &self.recovery;
+        let since = match memory.last {
+            Some(hold) if hold.cause != HoldCause::NoState => {
+                since.as_nanos().max(hold.state_at.unwrap_or_default().0)
+            }
+            _ => 0,
+        };
+        memory.missing_agents + memory.lost_ledgers > 0
+            || memory.dropped_until.is_some_and(|until| until.0 >= since)
+    }
+
+    fn compare_schedule(&self, name: &JobId, findings: &mut JobFindings) {
+        let job = &self.tables.jobs[name];
+        let is_fresh = self.has_flag(name, |own| own.is_fresh);
+        for run in self.recovery.runs_of(name) {
+            let number = run.rsplit(':').next().and_then(|number| number.parse::<u32>().ok()).map(u64::from);
+            let Some(number) = number.filter(|number| *number > job.launched) else { continue };
+            let newest = self.recovery.works(&run).max_by_key(|work| work.submitted_at);
+            if let Some(work) = newest.filter(|work| is_fresh || submitted_at(work) >= job.submitted_at) {
+                let is_running = self.recovery.survivors(&run).next().is_some();
+                findings.runs.push(LostRun { number, work: work.clone(), is_running });
+            }
+        }
+        findings.runs.sort_by_key(|run| run.number);
+        let differs = findings
+            .runs
+            .last()
+            .is_some_and(|run| run.work.fingerprint != fingerprint(&self.current(name).spec));
+        if differs && !self.has_flag(name, |own| own.is_submitted) {
+            findings.fate = JobFate::Changed;
+        }
+    }
+
+    pub(super) fn has_run_since(&self, name: &JobId) -> bool {
+        !self.findings(name, true).runs.is_empty()
+    }
+}

@@ -1,0 +1,150 @@
+//! Volumes without a record. Their reservations name their job and instance.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::JobId;
+use protocol::{AgentId, Resource};
+
+use super::evidence::Stray;
+use super::findings::is_storable;
+use crate::core::Jobs;
+use crate::core::store::{RecordKey, Reserver, VolumeClaim, VolumeKey};
+use crate::core::volumes::{INSTANCE_LABEL, claim_of, named_keys};
+
+/// The volumes of an instance, or only their reservation.
+pub(super) struct FoundVolume {
+    /// Absent if the reservation has no valid label for its instance.
+    pub(super) key: Option<VolumeKey>,
+    pub(super) claim: VolumeClaim,
+}
+
+impl FoundVolume {
+    pub(super) fn job(&self) -> Option<&JobId> {
+        if let Some(VolumeKey::Instance { job, .. }) = &self.key { Some(job) } else { None }
+    }
+}
+
+/// The volumes of one job that have no record.
+#[derive(Default)]
+pub(super) struct VolumeFindings {
+    pub(super) adoptable: BTreeMap<VolumeKey, VolumeClaim>,
+    /// The reason why an instance would start without its data.
+    pub(super) problem: Option<String>,
+}
+
+impl Jobs {
+    fn read_volume(&self, agent_id: &AgentId, resource: &Resource) -> Option<FoundVolume> {
+        let id = claim_of(resource).filter(|id| is_storable(id))?;
+        let reservation =
+            resource.reservations.last().filter(|last| last.principal.as_deref().is_none_or(is_storable))?;
+        let label = reservation.labels.iter().find(|label| label.key == INSTANCE_LABEL);
+        let claim = VolumeClaim {
+            id: id.to_owned(),
+            agent_id: agent_id.clone(),
+            host: self.agent(agent_id)?.info.hostname.clone(),
+            reserver: Reserver { principal: reservation.principal.clone(), role: reservation.role.clone() },
+            created: resource.volume().is_some(),
+            released_at: None,
+        };
+        Some(FoundVolume { key: label.and_then(|label| VolumeKey::parse(label.value.as_ref()?)), claim })
+    }
+
+    pub(super) fn found_volumes(&self) -> Vec<FoundVolume> {
+        let recorded: BTreeSet<&str> = self.tables.volumes.values().map(|claim| claim.id.as_str()).collect();
+        let mut found: BTreeMap<_, FoundVolume> = BTreeMap::new();
+        for (agent_id, agent) in &self.recovery.agents {
+            let resources = agent.capacity.info.resources.iter();
+            let unknown =
+                resources.filter(|resource| claim_of(resource).is_some_and(|id| !recorded.contains(id)));
+            for volume in unknown.filter_map(|resource| self.read_volume(agent_id, resource)) {
+                let has_data = volume.claim.created;
+                let place = (agent_id, volume.claim.id.clone(), volume.claim.reserver.role.clone());
+                found.entry(place).or_insert(volume).claim.created |= has_data;
+            }
+        }
+        found.into_values().collect()
+    }
+
+    /// Finds the volumes of a job that no running task points to. `is_reviewed`: an operator sees the result.
+    pub(super) fn volume_findings(
+        &self,
+        name: &JobId,
+        adoptable: &[Stray],
+        is_reviewed: bool,
+    ) -> VolumeFindings {
+        let mut findings = VolumeFindings::default();
+        let spec = &self.current(name).spec;
+        let named = named_keys(spec);
+        if (!spec.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
+            return findings;
+        }
+        let is_own = |volume: &FoundVolume| {
+            (spec.has_data() && volume.job() == Some(name))
+                || volume.key.as_ref().is_some_and(|key| named.contains(key))
+        };
+        let mut ambiguous = Vec::new();
+        for FoundVolume { key, claim } in self.found_volumes().into_iter().filter(is_own) {
+            let Some(key) = key else { continue };
+            let role = &claim.reserver.role;
+            // Any framework can choose the labels of a reservation, but only in the roles of its team.
+            let is_genuine = *role == spec.role() || self.policy.directory.team_of_role(role) == name.team();
+            let has_other = self
+                .tables
+                .volumes
+                .get(&key)
+                .is_some_and(|own| self.volume_view().has_reservation(own) != Some(false))
+                || adoptable
+                    .iter()
+                    .any(|stray| VolumeKey::of_instance(name, stray.task.origin.position) == key);
+            if !is_genuine || has_other || !(is_reviewed || self.could_run_on(spec, &claim.agent_id)) {
+                continue;
+            }
+            let id = claim.id.clone();
+            if *role != spec.role() {
+                findings.problem =
+                    Some(format!("has its volume {id} in the role '{role}'; submit it with that role"));
+            } else if let Some(other) = findings.adoptable.insert(key.clone(), claim) {
+                findings.problem = Some(format!(
+                    "has the volumes {id} and {} for one instance; remove one with 'meseta volume rm', and submit it again",
+                    other.id
+                ));
+                ambiguous.push(key);
+            }
+        }
+        findings.adoptable.retain(|key, _| !ambiguous.contains(key));
+        findings
+    }
+
+    /// Records the idle volumes of a job. Returns the reason why the job must not start, if there is one.
+    pub(super) fn adopt_volumes(
+        &mut self,
+        name: &JobId,
+        strays: &[Stray],
+        is_reviewed: bool,
+    ) -> Option<String> {
+        let VolumeFindings { adoptable, problem } = self.volume_findings(name, strays, is_reviewed);
+        for (key, claim) in adoptable {
+            self.adopt_claim(name, key, claim);
+        }
+        problem
+    }
+
+    /// Records the volumes that an adopted task uses, unless a job has them.
+    pub(super) fn claim_volumes_of(&mut self, name: &JobId, stray: &Stray) {
+        let key = VolumeKey::of_instance(name, stray.task.origin.position);
+        let mut used =
+            stray.task.resources.iter().filter_map(|resource| self.read_volume(&stray.agent_id, resource));
+        let own = used.find(|volume| volume.key.as_ref().is_none_or(|named| *named == key));
+        drop(used);
+        if let Some(volume) =
+            own.filter(|own| self.tables.volumes.values().all(|claim| claim.id != own.claim.id))
+        {
+            self.adopt_claim(name, key, VolumeClaim { created: true, ..volume.claim });
+        }
+    }
+
+    fn adopt_claim(&mut self, name: &JobId, key: VolumeKey, claim: VolumeClaim) {
+        self.record_adoption(name, format!("adopted the volume {} on {}", claim.id, claim.host));
+        self.tables.volumes.insert(key, claim);
+    }
+}

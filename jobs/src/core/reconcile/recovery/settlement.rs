@@ -1,0 +1,340 @@
+//! The correction of a job's records by the findings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::{JobId, JobKind};
+use api::recovery::Confirmation;
+use libactor::Time;
+use protocol::TaskState;
+use protocol::recovery::{HoldCause, WorkResult};
+
+use super::evidence::{Stray, suffix_of};
+use super::findings::{JobFate, JobFindings, LostRun, submitted_at};
+use super::report::counted;
+use crate::core::alarms::Alarm;
+use crate::core::fleet::ip_of;
+use crate::core::store::{Attempt, ClusterFault, JobResult, Mandate, StopCause, TaskKey};
+use crate::core::{JobEvent, Jobs, Output};
+use crate::launch::fingerprint;
+use crate::time::next_run;
+
+/// The template of an adopted task whose description is lost. Real ones count from 1.
+const UNKNOWN_TEMPLATE: u64 = 0;
+/// Serial numbers that a restored job skips, because an agent that has not reported may have tasks with them.
+const SKIPPED_SERIALS: u64 = 1_000_000;
+
+impl Jobs {
+    /// Adopts the instances of a service during the hold, so that they get traffic.
+    pub(super) fn adopt_early(&mut self, name: &JobId) {
+        if !self.is_active(name)
+            || self.tables.is_frozen(name)
+            || self.current(name).spec.kind() != JobKind::Service
+            || !self.waits_for_recovery(name)
+        {
+            return;
+        }
+        let JobFindings { adoptable, mut vanished, .. } = self.findings(name, true);
+        let positions: BTreeSet<u32> = adoptable.iter().map(|stray| stray.task.origin.position).collect();
+        // The others remain as the evidence that the service was stopped or scaled down.
+        vanished.retain(|key| positions.contains(&self.tables.tasks[key].position));
+        self.close_tasks(name, vanished);
+        self.adopt_tasks(name, adoptable);
+        // No further agent can change anything about a newly submitted service that has exactly its instances.
+        let mut positions: Vec<u32> = self.tasks(name).map(|task| task.position).collect();
+        positions.sort_unstable();
+        if self.recovery.last.is_some_and(|hold| hold.cause == HoldCause::NoState)
+            && positions.into_iter().eq(0..self.size(name))
+            && self.tasks(name).all(|task| task.template != UNKNOWN_TEMPLATE)
+        {
+            self.edit_recovery(name).is_exempt = true;
+            self.skip_used_serials(name, 0);
+            self.restart_rollout(name);
+        }
+    }
+
+    /// Corrects the records of a job, at the confirmation or else at a later submission.
+    pub(super) fn settle(&mut self, name: &JobId, confirmation: Option<Confirmation>) {
+        // The new runs of another job can displace an ended one. The records of an unreadable job are not written.
+        if !self.tables.jobs.contains_key(name) || self.tables.is_frozen(name) {
+            return;
+        }
+        let is_restored = confirmation.is_some() && !self.has_flag(name, |own| own.is_exempt);
+        let choice = confirmation.unwrap_or_default();
+        let JobFindings { fate, adoptable, vanished, succeeded, failed, runs } =
+            self.findings(name, is_restored);
+        let kind = self.current(name).spec.kind();
+        let volume_problem = self.adopt_volumes(name, &adoptable, confirmation.is_some());
+        self.close_tasks(name, vanished);
+        if !choice.rerun {
+            self.add_results(name, &succeeded, &failed);
+        }
+        self.adopt_tasks(name, adoptable);
+        self.adopt_size(name);
+        if kind == JobKind::Scheduled {
+            self.continue_schedule(name, &runs, confirmation);
+        } else {
+            let is_old = is_restored && self.is_active(name) && !self.has_flag(name, |own| own.is_fresh);
+            self.skip_used_serials(name, if is_old { SKIPPED_SERIALS } else { 0 });
+        }
+        self.restart_rollout(name);
+        let is_overruled = if kind == JobKind::Batch { choice.rerun } else { choice.revert };
+        if !is_overruled {
+            self.apply_fate(name, fate);
+        }
+        let problem = volume_problem.or_else(|| self.stray_problem(name, is_restored));
+        if let Some(problem) = problem.filter(|_| self.is_active(name)) {
+            self.block(name, problem);
+        }
+    }
+
+    fn restart_rollout(&mut self, name: &JobId) {
+        if let Some(rollout) = &mut self.tables.jobs.edit_in_memory(name).rollout {
+            rollout.progress_at = self.now;
+        }
+        self.stale.insert(name.clone());
+    }
+
+    fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
+        let Some(finding) = fate.finding() else { return };
+        match fate {
+            JobFate::Continues => {}
+            JobFate::Stopped | JobFate::Superseded => {
+                self.decide(name, JobResult::Stopped, format!("it {finding}"))
+            }
+            JobFate::Changed => self.block(name, format!("{finding}; submit its current file")),
+            JobFate::Uncertain => {
+                self.tables.jobs.edit(name).hold.get_or_insert(Mandate::Member);
+                self.record_event(name, format!("held: it {finding}"));
+            }
+        }
+    }
+
+    fn block(&mut self, name: &JobId, problem: String) {
+        self.record_event(name, problem.clone());
+        self.edit_recovery(name).blocker =
+            Some(problem.chars().take(2 * crate::limits::MAX_MESSAGE_CHARS).collect());
+        // The job could not carry out a preemption.
+        self.rebook_job(name);
+    }
+
+    fn stray_problem(&self, name: &JobId, is_restored: bool) -> Option<String> {
+        let spec = &self.current(name).spec;
+        let stray = self
+            .strays(name)
+            .into_iter()
+            .find(|stray| is_restored || self.could_run_on(spec, &stray.agent_id))?;
+        if let Some(steps) = self.steps_before_adoption(name, std::slice::from_ref(&stray)) {
+            return Some(format!("cannot adopt its running task {} yet; {steps}", stray.task.id));
+        }
+        Some(format!(
+            "cannot adopt its running task {}; wait for its end or use 'meseta kill', and submit the job again",
+            stray.task.id
+        ))
+    }
+
+    /// Moves tasks that have ended unnoticed into the history. Their results are counted apart.
+    fn close_tasks(&mut self, name: &JobId, keys: Vec<TaskKey>) {
+        if keys.is_empty() {
+            return;
+        }
+        let ends: BTreeMap<_, _> =
+            self.recovery.ends(name).iter().map(|end| (end.suffix(), *end.entry)).collect();
+        for key in keys {
+            let Some(mut task) = self.remove_task(&key) else { continue };
+            let end = ends.get(suffix_of(&task));
+            (task.state, task.exit_status) = match end.map(|end| end.result) {
+                Some(WorkResult::Succeeded) => (TaskState::Finished, Some(0)),
+                Some(WorkResult::Failed(status)) => (TaskState::Failed, status),
+                Some(WorkResult::Killed) => (TaskState::Killed, None),
+                Some(WorkResult::Interrupted) | None => (TaskState::Gone, None),
+            };
+            let report = task.final_report.get_or_insert_default();
+            report.at = end.map(|end| Time::from_nanos(end.at.0));
+            report.fault = (task.state != TaskState::Failed).then_some(ClusterFault::Restore);
+            task.message = "ended before the recovery of the cluster".to_owned();
+            task.sidecars.clear();
+            self.close_attempt(name, &mut task);
+            self.held
+                .push(Output::Notify(JobEvent::Task(self.version(name, task.version).clone(), task.clone())));
+            self.retire_member(&key, &task);
+            self.archive(&key, task);
+        }
+    }
+
+    fn add_results(&mut self, name: &JobId, succeeded: &BTreeSet<u32>, failed: &BTreeMap<u32, i32>) {
+        if succeeded.is_empty() && failed.is_empty() {
+            return;
+        }
+        let version = self.current(name).clone();
+        for position in succeeded {
+            self.add_unrecorded_result(name, *position, 0);
+        }
+        for (position, status) in failed {
+            self.add_unrecorded_result(name, *position, *status);
+        }
+        let job = self.tables.jobs.edit(name);
+        job.released = true;
+        let is_over = job.tally.done.count() == u64::from(version.spec.size());
+        self.record_adoption(
+            name,
+            format!("learned from the agents: {} succeeded, {} failed", succeeded.len(), failed.len()),
+        );
+        if is_over && !failed.is_empty() {
+            let reason =
+                format!("{} failed before the recovery of the cluster", counted(failed.len(), "task"));
+            self.decide(name, JobResult::Failed, reason);
+        }
+    }
+
+    fn adopt_tasks(&mut self, name: &JobId, strays: Vec<Stray>) {
+        let agents: BTreeSet<_> = strays.iter().map(|stray| stray.agent_id.clone()).collect();
+        if !strays.is_empty() {
+            self.record_adoption(name, format!("adopted {}", counted(strays.len(), "running task")));
+            self.tables.jobs.edit(name).released = true;
+            self.subscription.reconsider_roles();
+            self.timers.set(Alarm::Reconcile, self.now);
+            self.stale.insert(name.clone());
+        }
+        let mut overtaking = Vec::new();
+        for stray in strays {
+            overtaking.extend(self.recovery.agents[&stray.agent_id].listed[&stray.task.id].clone());
+            self.adopt_task(name, stray);
+        }
+        let identified = self.identify_tasks(name);
+        if identified > 0 && agents.is_empty() {
+            self.record_adoption(name, format!("adopted {}", counted(identified, "running task")));
+        }
+        for id in agents {
+            self.update_agent(&id, Some(self.capacity_with_strays(&id)));
+        }
+        for mut status in overtaking {
+            // The update was acknowledged at its arrival.
+            status.uuid = None;
+            self.status_update(status, &mut Vec::new());
+        }
+    }
+
+    fn adopt_task(&mut self, name: &JobId, stray: Stray) {
+        self.claim_volumes_of(name, &stray);
+        let Stray { agent_id, task } = stray;
+        let work = &task.origin.work;
+        let stored = self.find_version(name, work.version).filter(|_| work.tag == self.tables.jobs[name].tag);
+        let stored = stored.filter(|version| fingerprint(&version.spec) == work.fingerprint);
+        let version = stored.unwrap_or(self.current(name));
+        let mut key = TaskKey { job: name.clone(), serial: task.origin.serial };
+        while self.tables.tasks.contains_key(&key) || self.tables.ended.contains_key(&key) {
+            key.serial += 1;
+        }
+        let agent = &self.recovery.agents[&agent_id].capacity;
+        let is_identified = stored.is_some() || !work.is_service;
+        let instance = Attempt {
+            template: if is_identified { version.template } else { UNKNOWN_TEMPLATE },
+            fingerprint: (!is_identified).then_some(work.fingerprint),
+            host: agent.info.hostname.clone(),
+            ip: ip_of(&agent.address),
+            agent_address: agent.address.clone(),
+            ports: task.origin.ports.clone(),
+            position: task.origin.position,
+            launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),
+            special_resources: Some(task.resources),
+            gpus: task.gpus,
+            confirmed: false,
+            // A sidecar that has ended already will not report that again.
+            sidecars: Vec::new(),
+            ..Attempt::new(task.id, task.framework_id, agent_id, version)
+        };
+
+        self.tables.add_task(key.clone(), instance);
+        self.adopt_disk(&key, work);
+        self.book_task(&key);
+        self.touch_task(&key);
+        // Another member may have decided the result of its gang.
+        if self.tables.jobs[name].tally.has_result(self.tables.tasks[&key].position) {
+            self.stop_task(&key, StopCause::OtherRank);
+        }
+    }
+
+    /// Assigns the adopted instances to the current version, if that describes them. Returns their number.
+    fn identify_tasks(&mut self, name: &JobId) -> usize {
+        let mut identified = 0;
+        let version = self.current(name).clone();
+        for key in self.tables.tasks.keys_of_where(name, |task| task.fingerprint.is_some()) {
+            let task = &self.tables.tasks[&key];
+            let has_duplicate =
+                || self.tasks(name).filter(|other| other.position == task.position).count() > 1;
+            if task.fingerprint != Some(fingerprint(&version.spec))
+                || (version.spec.is_exclusive() && has_duplicate())
+            {
+                continue;
+            }
+            let task = self.tables.tasks.edit(&key);
+            task.fingerprint = None;
+            task.version = version.number;
+            task.template = version.template;
+            // This version may have other checks.
+            task.confirmed = false;
+            self.timers.set(Alarm::Reconcile, self.now);
+            identified += 1;
+            self.book_task(&key);
+            self.touch_task(&key);
+        }
+        identified
+    }
+
+    /// Ensures that no further task gets the ID or the key of an earlier one.
+    fn skip_used_serials(&mut self, name: &JobId, margin: u64) {
+        let recorded =
+            self.tables.tasks.of(name).chain(self.tables.ended.of(name)).map(|(key, _)| key.serial);
+        let running = self.recovery.survivors(name).map(|(_, task)| task.origin.serial);
+        let ended = self.recovery.ends(name).into_iter().map(|end| end.entry.serial);
+        let launched = self.tables.jobs[name].launched;
+        let highest = recorded.chain(running).chain(ended).fold(launched, u64::max) + margin;
+        if highest > launched {
+            self.tables.jobs.edit(name).launched = highest;
+        }
+    }
+
+    /// Adds the runs that may be unfinished, and continues the schedule after the last run.
+    fn continue_schedule(&mut self, name: &JobId, runs: &[LostRun], confirmation: Option<Confirmation>) {
+        let version = self.current(name).clone();
+        let Some(schedule) = version.spec.schedule.as_ref().filter(|_| self.is_active(name)) else { return };
+        for (index, run) in runs.iter().enumerate() {
+            let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
+            if is_needed && run.work.fingerprint == fingerprint(&version.spec) {
+                self.tables.jobs.edit(name).launched = run.number - 1;
+                match self.start_run(name, submitted_at(&run.work).min(self.now), "") {
+                    Ok(added) => self.settle(&added, confirmation),
+                    Err(refusal) => {
+                        self.record_event(name, format!("cannot adopt run {}: {refusal}", run.number))
+                    }
+                }
+            }
+            self.tables.jobs.edit(name).launched = run.number;
+        }
+        let Some(choice) = confirmation else { return };
+        let mut covered_until = runs.iter().map(|run| submitted_at(&run.work).min(self.now)).max();
+        if !runs.is_empty() {
+            self.record_event(name, format!("learned from the agents: {}", counted(runs.len(), "run")));
+        }
+        if self.may_have_run(name) && !choice.rerun {
+            self.record_event(name, "skipped the runs before the recovery: they may have run".to_owned());
+            covered_until = Some(self.now);
+        }
+        let Some(covered_until) = covered_until else { return };
+        let timetable = &mut self.tables.jobs.edit(name).timetable;
+        timetable.repetitions += runs.len() as u64;
+        timetable.queued = None;
+        timetable.parents_done.clear();
+        if timetable.next.is_some_and(|next| next <= covered_until) {
+            timetable.next = next_run(schedule, covered_until, timetable.origin);
+        }
+    }
+
+    /// Reports whether a run is overdue that may have taken place without a trace in the ledgers.
+    pub(super) fn may_have_run(&self, name: &JobId) -> bool {
+        self.tables.jobs[name]
+            .timetable
+            .next
+            .is_some_and(|next| next <= self.now && self.lacks_results_since(next))
+    }
+}

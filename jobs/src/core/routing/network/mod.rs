@@ -1,0 +1,108 @@
+//! The leader's part of the network `cluster`. A cluster in which no job has used the network stores and sends nothing.
+//!
+//! | module | content |
+//! |---|---|
+//! | `range` | the division of the addresses |
+//! | `subnets` | the agents in the network |
+//! | `services` | names and virtual addresses |
+//! | `publication` | the delivery of the directory |
+
+mod publication;
+mod range;
+mod services;
+mod subnets;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use api::job_file::JobId;
+use libactor::{Time, Timers};
+use protocol::AgentId;
+use protocol::directory::NetworkDirectory;
+
+pub use range::{ClusterRange, InvalidClusterRange};
+pub(crate) use services::group_of;
+pub(in crate::core) use services::{full_name, is_listed};
+
+use crate::core::alarms::Alarm;
+use crate::core::fleet::Fleet;
+use crate::core::store::Tables;
+
+/// The state of the network that a new leader derives from the records.
+#[derive(Debug, Default)]
+pub(in crate::core) struct ClusterNetwork {
+    /// The range that the operator has chosen.
+    configured: ClusterRange,
+    /// The jobs that use the network, and have not ended.
+    users: BTreeSet<JobId>,
+    /// The values of the table of virtual addresses.
+    taken: BTreeSet<Ipv4Addr>,
+    /// Since when each agent with a subnet has not been registered.
+    absent: BTreeMap<AgentId, Time>,
+    directory: NetworkDirectory,
+    /// Whether the agents or the services have changed since the last publication.
+    is_outdated: bool,
+    publication: publication::Publication,
+}
+
+impl ClusterNetwork {
+    pub(crate) fn set_cluster_range(&mut self, tables: &Tables, range: ClusterRange) {
+        self.configured = range;
+        self.is_outdated = true;
+        if self.cluster_range(tables) != range {
+            tracing::warn!(used = %self.cluster_range(tables), "--cluster_network applies only after all jobs in that network have ended");
+        }
+    }
+
+    pub(crate) fn cluster_range(&self, tables: &Tables) -> ClusterRange {
+        let stored = tables.subnets.values().next().and_then(|lease| lease.range.try_into().ok());
+        stored.unwrap_or(self.configured)
+    }
+
+    pub(crate) fn index_network(&mut self, tables: &Tables) {
+        self.taken = tables.addresses.values().copied().collect();
+        self.is_outdated = true;
+    }
+
+    /// Brings the directory up to date. Returns whether an agent has joined the network.
+    pub(crate) fn update_directory(
+        &mut self,
+        tables: &mut Tables,
+        fleet: &Fleet,
+        timers: &mut Timers<Alarm>,
+        now: Time,
+    ) -> bool {
+        if !std::mem::take(&mut self.is_outdated) {
+            return false;
+        }
+        self.release_addresses(tables);
+        if self.users.is_empty() && self.cluster_range(tables) != self.configured {
+            tables.subnets.retain(|_| false);
+        }
+        if self.users.is_empty() && tables.subnets.is_empty() {
+            return false;
+        }
+        let has_joined = self.update_subnets(tables, fleet, timers, now);
+        self.publication.set(&self.directory);
+        has_joined
+    }
+
+    pub(crate) fn check_network(&self, tables: &Tables) {
+        assert_eq!(self.taken.len(), tables.addresses.len(), "virtual addresses must be unique");
+        let subnets: BTreeSet<_> = tables.subnets.values().map(|lease| lease.host.subnet).collect();
+        assert_eq!(subnets.len(), tables.subnets.len(), "subnets must be unique");
+    }
+
+    /// Lets the next update compare the agents with their subnets.
+    pub(crate) fn reconsider_agents(&mut self) {
+        self.is_outdated = true;
+    }
+
+    pub(crate) fn start_round(&mut self) {
+        self.publication.start_round();
+    }
+
+    pub(crate) fn record_receipt(&mut self, id: &AgentId, message: &[u8]) {
+        self.publication.record_receipt(id, message);
+    }
+}

@@ -1,0 +1,111 @@
+//! The subnets of agents. An agent retains its subnet as long as it may have containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use ipnet::Ipv4Net;
+use libactor::{Time, Timers};
+use protocol::AgentId;
+use protocol::directory::ListedHost;
+use protocol::planning::Capacity;
+
+use super::ClusterNetwork;
+use crate::core::alarms::Alarm;
+use crate::core::fleet::{Fleet, Obstacle};
+use crate::core::store::{SubnetLease, Tables};
+use crate::limits::{SUBNET_GRACE, SUBNET_REST};
+
+impl ClusterNetwork {
+    /// Returns an agent's entry without its subnet, if the agent can join the network.
+    fn applicant(&self, tables: &Tables, agent: &Capacity) -> Result<ListedHost, Obstacle> {
+        let identity = agent.network.ok_or(Obstacle::NoClusterNetwork)?.identity;
+        let address = agent.address.parse().map_err(|_| Obstacle::NoClusterNetwork)?;
+        if matches!(address, SocketAddr::V4(own) if self.cluster_range(tables).0.contains(own.ip())) {
+            return Err(Obstacle::InClusterRange);
+        }
+        Ok(ListedHost { address, subnet: Ipv4Net::default(), identity })
+    }
+
+    /// Checks that an agent is in the network, or would join it for a job.
+    pub(crate) fn check_network_on(
+        &self,
+        tables: &Tables,
+        id: &AgentId,
+        agent: &Capacity,
+    ) -> Result<(), Obstacle> {
+        self.applicant(tables, agent)?;
+        let subnets = &tables.subnets;
+        let has_room =
+            subnets.contains_key(id) || subnets.len() < self.cluster_range(tables).subnet_count() as usize;
+        if has_room { Ok(()) } else { Err(Obstacle::NoSubnet) }
+    }
+
+    pub(super) fn update_subnets(
+        &mut self,
+        tables: &mut Tables,
+        fleet: &Fleet,
+        timers: &mut Timers<Alarm>,
+        now: Time,
+    ) -> bool {
+        let mut has_joined = false;
+        let range = self.cluster_range(tables);
+        let entry = |id: &AgentId| Some((id.clone(), self.applicant(tables, fleet.agent(id)?).ok()?));
+        let applicants: BTreeMap<AgentId, ListedHost> = fleet.agent_ids().filter_map(entry).collect();
+        self.release_subnets(tables, fleet, timers, now, &applicants);
+        let mut taken: BTreeSet<Ipv4Net> = tables.subnets.values().map(|lease| lease.host.subnet).collect();
+        for (id, host) in applicants {
+            let old = tables.subnets.get(&id);
+            let unused = || range.subnets_for(id.as_str()).find(|subnet| taken.insert(*subnet));
+            let Some(subnet) = old.map(|lease| lease.host.subnet).or_else(unused) else { continue };
+            let lease =
+                SubnetLease { range: range.0, host: ListedHost { subnet, ..host }, released_at: None };
+            if old != Some(&lease) {
+                tracing::info!(agent_id = %id, %subnet, "agent added to the network 'cluster'");
+                tables.subnets.insert(id, lease);
+                has_joined = true;
+            }
+        }
+        let listed = tables.subnets.iter().filter(|(_, lease)| lease.released_at.is_none());
+        self.directory.hosts = listed.map(|(id, lease)| (id.clone(), lease.host.clone())).collect();
+        self.directory.range = range.0;
+        has_joined
+    }
+
+    fn release_subnets(
+        &mut self,
+        tables: &mut Tables,
+        fleet: &Fleet,
+        timers: &mut Timers<Alarm>,
+        now: Time,
+        applicants: &BTreeMap<AgentId, ListedHost>,
+    ) {
+        let addresses: BTreeSet<SocketAddr> = applicants.values().map(|host| host.address).collect();
+        // WireGuard has one address for each key, so the old entry of a host that has moved would divert its traffic.
+        let keys: BTreeSet<_> = applicants
+            .values()
+            .filter(|host| host.identity.wireguard)
+            .map(|host| host.identity.public_key)
+            .collect();
+        let with_abandoned: BTreeSet<AgentId> =
+            tables.abandoned.values().map(|task| task.agent_id.clone()).collect();
+        let earlier = std::mem::take(&mut self.absent);
+        for id in tables.subnets.keys_where(|_| true).into_iter().filter(|id| !applicants.contains_key(id)) {
+            let lease = &tables.subnets[&id];
+            let since = earlier.get(&id).map_or(now, |since| now.min(*since));
+            let is_empty = fleet.tasks_on(&id).next().is_none() && !with_abandoned.contains(&id);
+            let has_successor =
+                addresses.contains(&lease.host.address) || keys.contains(&lease.host.identity.public_key);
+            match lease.released_at {
+                Some(at) if at + SUBNET_REST <= now => {
+                    tables.subnets.remove(&id);
+                }
+                None if has_successor || (is_empty && since + SUBNET_GRACE <= now) => {
+                    tables.subnets.edit(&id).released_at = Some(now);
+                }
+                Some(_) | None => {}
+            }
+            self.absent.insert(id, since);
+            timers.set(Alarm::Subnets, now + SUBNET_GRACE);
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! The record of an attempt, which is one run of a task on one agent.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::job_file::{JobKind, Sparse};
+use api::jobs::{RowState, WaitReason};
+use api::usage::MeasuredUse;
+use libactor::Time;
+use protocol::idle::IdleReport;
+use protocol::{AgentId, FrameworkId, Reason, Resources, TaskId, TaskState};
+use serde::{Deserialize, Serialize};
+
+use super::causes::{AttemptEnd, ClusterFault, StopCause, StopRequest};
+use super::job::{JobVersion, is_default};
+
+/// One run of a task on one agent, together with its sidecars.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The ID at the master.
+    pub id: TaskId,
+    /// The framework that has launched the task.
+    pub framework_id: FrameworkId,
+    /// The agent that runs the task.
+    pub agent_id: AgentId,
+    /// The host name of the agent.
+    pub host: String,
+    /// The IP address of the agent.
+    pub ip: String,
+    /// The host port for each port of the job; 0 for a port that exists only in the network `cluster`.
+    pub ports: Vec<u16>,
+    /// The number of the instance, the position in the array, or the rank.
+    pub position: u32,
+    /// The number of the version that the task runs.
+    pub version: u64,
+    /// The template of that version.
+    pub template: u64,
+    /// The state in the last status update.
+    pub state: TaskState,
+    /// The last result of the health check.
+    pub healthy: Option<bool>,
+    /// The last result of the readiness check.
+    pub passes_check: bool,
+    /// The time at which the offer was accepted.
+    pub launched_at: Time,
+    /// The time at which the task was first reported as running.
+    pub started_at: Option<Time>,
+    /// Since when the task runs and passes all checks.
+    pub ready_since: Option<Time>,
+    /// Since when the agent does not respond.
+    pub unreachable_since: Option<Time>,
+    /// Present once the scheduler stops the task. It is stored before the kill is sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<StopRequest>,
+    /// Written once, when the attempt enters the history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<AttemptEnd>,
+    /// The exit status of the command, if it has one.
+    pub exit_status: Option<i32>,
+    /// The message of the last status update.
+    pub message: String,
+    /// Whether the state was reported since the last subscription.
+    #[serde(skip)]
+    pub confirmed: bool,
+    /// Whether the launch is held back until the agent has the network disk.
+    #[serde(skip)]
+    pub(in crate::core) awaits_disk: bool,
+    /// The number of the last version whose time limit the executor has confirmed to this scheduler.
+    #[serde(skip)]
+    pub(in crate::core) confirmed_limit: u64,
+    /// The reason of the last status update.
+    pub reason: Option<Reason>,
+    /// The address of the agent at the launch, as `ip:port`.
+    pub agent_address: String,
+    /// Batch jobs: the further containers, in the order of the job file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sidecars: Vec<SidecarTask>,
+    /// The exact resources, if any of them are reserved or the task has a whole agent. Otherwise
+    /// they follow from the version and the ports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub special_resources: Option<Resources>,
+    /// The choice among the agent's GPUs, unless any unused ones will do.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gpus: Option<Box<protocol::gpus::GpuPlan>>,
+    /// Adopted instances: the hash of their description, until a version has the same one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::core) fingerprint: Option<u64>,
+    /// Abandoned tasks: the key that the task had while it was active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::core) record_key: Option<String>,
+    /// Present once the agent has reported the task as idle.
+    #[serde(skip)]
+    pub(in crate::core) idleness: Option<Box<TaskIdleness>>,
+    /// The hash of the task's token, until the task ends.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) token_hash: Option<Box<[u8; 32]>>,
+    /// Since when the agent of an unreachable task is registered again.
+    #[serde(skip)]
+    pub(in crate::core) agent_returned_at: Option<Time>,
+    /// Present from the first end of a container until the task has its accounting record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_report: Option<Box<FinalReport>>,
+    /// The facts about the task's element, while the task is active.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(in crate::core) element: Sparse<ElementNotes>,
+    /// The number of the last change.
+    #[serde(skip)]
+    pub(in crate::core) revision: u64,
+}
+
+/// The facts in the terminal updates of a task's containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FinalReport {
+    /// The last end, by the clock of its reporter.
+    pub(crate) at: Option<Time>,
+    /// The last measurement of all containers together.
+    pub(crate) used: MeasuredUse,
+    /// The fault of the cluster to which the end of any container has pointed.
+    pub(crate) fault: Option<ClusterFault>,
+}
+
+/// A further container of a batch task.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SidecarTask {
+    /// The name in the job file.
+    pub name: String,
+    /// The state in the last status update.
+    pub state: TaskState,
+    /// The reason of the last status update.
+    pub reason: Option<Reason>,
+    /// Whether the container was reported as running.
+    pub started: bool,
+    /// The exit status of the command, if it has one.
+    pub exit_status: Option<i32>,
+    /// The message of the last status update.
+    pub message: String,
+}
+
+impl SidecarTask {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            state: TaskState::Staging,
+            reason: None,
+            started: false,
+            exit_status: None,
+            message: String::new(),
+        }
+    }
+}
+
+impl Attempt {
+    pub(crate) fn new(
+        id: TaskId,
+        framework_id: FrameworkId,
+        agent_id: AgentId,
+        version: &JobVersion,
+    ) -> Self {
+        let is_service = version.spec.kind() == JobKind::Service;
+        let tracked = if is_service { &[] } else { version.spec.sidecars.as_slice() };
+        Self {
+            id,
+            framework_id,
+            agent_id,
+            host: String::new(),
+            ip: String::new(),
+            ports: Vec::new(),
+            position: 0,
+            version: version.number,
+            template: version.template,
+            state: TaskState::Staging,
+            healthy: None,
+            passes_check: false,
+            launched_at: Time::default(),
+            started_at: None,
+            ready_since: None,
+            unreachable_since: None,
+            stop: None,
+            end: None,
+            exit_status: None,
+            message: String::new(),
+            confirmed: true,
+            awaits_disk: false,
+            confirmed_limit: 0,
+            reason: None,
+            agent_address: String::new(),
+            final_report: None,
+            element: Sparse::default(),
+            sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
+            special_resources: None,
+            gpus: None,
+            fingerprint: None,
+            record_key: None,
+            idleness: None,
+            token_hash: None,
+            agent_returned_at: None,
+            revision: 0,
+        }
+    }
+
+    /// Reports whether the task should get traffic.
+    pub fn is_serving(&self) -> bool {
+        self.ready_since.is_some() && !self.is_stopping()
+    }
+
+    /// Reports whether the scheduler has decided to stop the task.
+    pub fn is_stopping(&self) -> bool {
+        self.stop.is_some()
+    }
+
+    /// Reports whether the task is stopped for a more important job.
+    pub fn is_preempted(&self) -> bool {
+        self.stop.is_some_and(|stop| {
+            matches!(stop.cause, StopCause::Preemption | StopCause::Requeue { is_preempted: true })
+        })
+    }
+
+    /// Returns the time at which the attempt entered the history.
+    pub fn ended_at(&self) -> Option<Time> {
+        self.end.map(|end| end.at)
+    }
+
+    /// Reports whether the task has ended by a fault of its own.
+    pub fn has_failed(&self) -> bool {
+        self.end.is_some_and(AttemptEnd::is_failure)
+    }
+}
+
+/// The facts about an element that one of its active tasks carries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::core) struct ElementNotes {
+    /// The partition in which the element has started.
+    pub(crate) partition: Option<String>,
+    pub(crate) result: Option<ElementResult>,
+    /// The failure of another member. It counts when all members have ended, unless the cluster has ended one.
+    pub(crate) pending_failure: Option<MemberEnd>,
+    /// The hosts of members that have ended, by rank.
+    pub(crate) hosts: BTreeMap<u32, String>,
+    /// The measurements of these members.
+    pub(crate) used: MeasuredUse,
+}
+
+/// The way in which an element ends.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::core) struct ElementResult {
+    pub(crate) state: RowState,
+    pub(crate) exit_status: i32,
+    pub(crate) message: String,
+    pub(crate) restarts: u32,
+    /// The wait that can never end.
+    pub(crate) waiting: Option<WaitReason>,
+}
+
+api::share_defaults!(ElementNotes);
+
+/// The facts about an ended batch task that decide whether its element runs again.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::core) struct MemberEnd {
+    pub(crate) position: u32,
+    pub(crate) end: AttemptEnd,
+    pub(crate) exit_status: Option<i32>,
+    /// Whether a command may have run.
+    pub(crate) may_have_run: bool,
+    /// The result of the element if it does not run again.
+    pub(crate) result: ElementResult,
+}
+
+/// The last report about a task.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::core) struct TaskIdleness {
+    pub(crate) report: IdleReport,
+    pub(crate) reported_at: Time,
+    /// Only the first member of a gang has a warning.
+    pub(crate) warning: Option<IdleWarning>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(in crate::core) struct IdleWarning {
+    pub(crate) rule: IdleRule,
+    pub(crate) at: Time,
+}
+
+/// A limit that applies to a job.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(in crate::core) enum IdleRule {
+    Session(Duration),
+    Gpus(Duration),
+}

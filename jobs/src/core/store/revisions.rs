@@ -1,0 +1,38 @@
+//! Revisions, by which a client learns what has changed since its last request.
+//!
+//! One counter numbers the changes of all jobs and tasks. It is not stored, so a revision also names the term
+//! of its scheduler. For a revision of another term, everything counts as changed.
+
+use api::jobs::Revision;
+
+/// The counter of changes.
+#[derive(Debug)]
+pub(in crate::core) struct Revisions {
+    /// The time at which the term began, in nanoseconds.
+    term: u64,
+    last: u64,
+}
+
+impl Revisions {
+    pub(crate) fn new(term: u64) -> Self {
+        Self { term, last: 0 }
+    }
+
+    pub(crate) fn advance(&mut self) -> u64 {
+        self.last += 1;
+        self.last
+    }
+
+    /// Returns the number of the last change that a client has seen in this term.
+    pub(crate) fn seen(&self, revision: Option<&Revision>) -> Option<u64> {
+        let (term, number) = revision?.0.split_once('-')?;
+        if u64::from_str_radix(term, 16) != Ok(self.term) {
+            return None;
+        }
+        number.parse().ok()
+    }
+
+    pub(crate) fn present(&self) -> Revision {
+        Revision(format!("{:x}-{}", self.term, self.last))
+    }
+}

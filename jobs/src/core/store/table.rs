@@ -1,0 +1,260 @@
+//! An ordered map that remembers which entries have to be stored, and how much space each team uses.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use api::job_file::JobId;
+use protocol::TeamName;
+use serde::Serialize;
+
+use super::keys::{JobKey, RecordKey};
+
+/// Size of a stored record besides its key and its JSON, in bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 64;
+
+/// Returns the size for which a record is charged, in bytes.
+pub(in crate::core) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
+    let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
+    (key.to_string().len() + json.len()) as u64 + RECORD_OVERHEAD_BYTES
+}
+
+/// A record whose size counts towards the limit of its team.
+pub trait ChargedRecord: Serialize {
+    /// Returns the further charge for memory that is out of proportion to the stored form, in stored bytes.
+    fn memory_charge(&self) -> u64 {
+        0
+    }
+}
+
+impl<T: ChargedRecord> ChargedRecord for Arc<T> {
+    fn memory_charge(&self) -> u64 {
+        T::memory_charge(self)
+    }
+}
+
+/// The records of one team in a table.
+#[derive(Debug)]
+struct TeamRecords<K> {
+    /// The size of each record at its insertion or its last write, in bytes.
+    sizes: BTreeMap<K, u64>,
+    bytes: u64,
+}
+
+/// Records by key. Everybody may read them as a map, but only the machine changes them.
+#[derive(Debug)]
+pub struct Table<K, V> {
+    entries: BTreeMap<K, V>,
+    changed: BTreeSet<K>,
+    /// Number of changes, including those that are not stored.
+    edits: u64,
+    teams: BTreeMap<TeamName, TeamRecords<K>>,
+    /// Sum of the sizes of all teams.
+    total_bytes: u64,
+}
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            edits: 0,
+            teams: BTreeMap::new(),
+            total_bytes: 0,
+        }
+    }
+}
+
+impl<K, V> Deref for Table<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.entries
+    }
+}
+
+impl<V> Table<JobId, V> {
+    /// Returns the names in a team that start with a text, in ascending order.
+    pub fn names_in<'a>(
+        &'a self,
+        team: &TeamName,
+        start: &str,
+    ) -> impl Iterator<Item = &'a JobId> + use<'a, V> {
+        let range = JobId::from(start)..JobId::from(format!("{start}{}", char::MAX));
+        self.teams.get(team).map(|own| own.sizes.range(range)).into_iter().flatten().map(|(name, _)| name)
+    }
+}
+
+impl<K: JobKey, V: ChargedRecord> Table<K, V> {
+    /// Returns the records of a job in ascending order.
+    pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
+        self.entries.range(K::all_of(job))
+    }
+
+    /// Reports whether a job has any record.
+    pub fn has_any(&self, job: &JobId) -> bool {
+        self.of(job).next().is_some()
+    }
+
+    pub(in crate::core) fn keys_of(&self, job: &JobId) -> Vec<K> {
+        self.keys_of_where(job, |_| true)
+    }
+
+    pub(in crate::core) fn keys_of_where(&self, job: &JobId, is_wanted: impl Fn(&V) -> bool) -> Vec<K> {
+        self.of(job).filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(in crate::core) fn remove_all_of(&mut self, job: &JobId) {
+        for key in self.keys_of(job) {
+            self.remove(&key);
+        }
+    }
+}
+
+impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
+    /// Returns the teams that have a record.
+    pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
+        self.teams.keys()
+    }
+
+    pub(in crate::core) fn keys_in(&self, team: &TeamName) -> impl Iterator<Item = &K> {
+        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys())
+    }
+
+    pub(in crate::core) fn count_in(&self, team: &TeamName) -> u64 {
+        self.teams.get(team).map_or(0, |own| own.sizes.len() as u64)
+    }
+
+    pub(in crate::core) fn bytes_in(&self, team: &TeamName) -> u64 {
+        self.teams.get(team).map_or(0, |own| own.bytes)
+    }
+
+    pub(in crate::core) fn total_bytes(&self) -> u64 {
+        self.total_bytes
+    }
+
+    /// Returns the size of an existing record, in bytes.
+    pub(in crate::core) fn bytes_of(&self, key: &K) -> u64 {
+        self.teams[&key.team()].sizes[key]
+    }
+
+    /// Charges the present size of a record to its team, in place of the previous size.
+    fn charge(&mut self, key: &K) {
+        self.edits += 1;
+        let team = key.team();
+        let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
+        let previous = own.sizes.remove(key).unwrap_or(0);
+        own.bytes -= previous;
+        self.total_bytes -= previous;
+        if let Some(record) = self.entries.get(key) {
+            let size = record_bytes(key, record) + record.memory_charge();
+            own.bytes += size;
+            self.total_bytes += size;
+            own.sizes.insert(key.clone(), size);
+        } else if own.sizes.is_empty() {
+            self.teams.remove(&team);
+        }
+    }
+
+    /// Returns copies of some keys, so that the caller can change the table while it visits them.
+    pub(in crate::core) fn keys_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<K> {
+        self.entries.iter().filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(in crate::core) fn insert(&mut self, key: K, value: V) {
+        self.changed.insert(key.clone());
+        self.entries.insert(key.clone(), value);
+        self.charge(&key);
+    }
+
+    pub(in crate::core) fn remove(&mut self, key: &K) -> Option<V> {
+        let value = self.entries.remove(key)?;
+        self.changed.insert(key.clone());
+        self.charge(key);
+        Some(value)
+    }
+
+    pub(in crate::core) fn retain(&mut self, is_needed: impl Fn(&V) -> bool) {
+        for key in self.keys_where(|record| !is_needed(record)) {
+            self.remove(&key);
+        }
+    }
+
+    /// Returns an existing record for a change.
+    pub(in crate::core) fn edit(&mut self, key: &K) -> &mut V {
+        self.persist(key);
+        self.edit_in_memory(key)
+    }
+
+    /// Adds a record to the next write.
+    pub(in crate::core) fn persist(&mut self, key: &K) {
+        self.edits += 1;
+        self.changed.insert(key.clone());
+    }
+
+    /// Returns an existing record for a change that need not survive a failover.
+    pub(in crate::core) fn edit_in_memory(&mut self, key: &K) -> &mut V {
+        self.edits += 1;
+        self.entries.get_mut(key).expect("an edited record must exist")
+    }
+
+    /// Returns all records for changes that need not survive a failover.
+    pub(in crate::core) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
+        self.edits += 1;
+        self.entries.values_mut()
+    }
+
+    /// Adds a stored record. Returns whether its key is well-formed.
+    pub(in crate::core) fn restore(&mut self, key: &str, value: V) -> bool {
+        let Some(key) = K::parse(key) else { return false };
+        self.insert_in_memory(key, value);
+        true
+    }
+
+    /// Adds a record without writing it.
+    pub(in crate::core) fn insert_in_memory(&mut self, key: K, value: V) {
+        self.entries.insert(key.clone(), value);
+        self.charge(&key);
+    }
+
+    pub(in crate::core) fn edits(&self) -> u64 {
+        self.edits
+    }
+
+    pub(in crate::core) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Returns the changed keys in descending order, so that a run precedes its scheduled job.
+    pub(super) fn take_changed_keys(&mut self) -> Vec<K> {
+        let keys = std::mem::take(&mut self.changed);
+        for key in &keys {
+            self.charge(key);
+        }
+        keys.into_iter().rev().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize)]
+    struct CostlyRecord;
+
+    impl ChargedRecord for CostlyRecord {
+        fn memory_charge(&self) -> u64 {
+            1000
+        }
+    }
+
+    #[test]
+    fn total_includes_the_memory_of_the_present_records_of_all_teams() {
+        let mut table = Table::<JobId, CostlyRecord>::default();
+        for name in ["a@x", "a@x", "a@y", "a@z"] {
+            table.insert(JobId::from(name), CostlyRecord);
+        }
+        table.remove(&JobId::from("a@z"));
+        assert_eq!(table.total_bytes(), 2 * (record_bytes(&JobId::from("a@x"), &CostlyRecord) + 1000));
+    }
+}

@@ -1,0 +1,73 @@
+//! The records of persistent volumes and network disks.
+
+use std::collections::BTreeMap;
+
+use libactor::Time;
+use protocol::{AgentId, Role, TaskId, TeamName};
+use serde::{Deserialize, Serialize};
+
+/// The persistent volumes of an instance.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VolumeClaim {
+    /// The label of the reservation, and the start of the volumes' IDs.
+    pub id: String,
+    /// The agent that has the volumes.
+    pub agent_id: AgentId,
+    /// The host name of that agent.
+    pub host: String,
+    /// The identity under which the volumes are reserved.
+    pub reserver: Reserver,
+    /// Whether a task has used the volumes. They are never created again then.
+    pub created: bool,
+    /// Since when the volumes wait for their destruction.
+    pub released_at: Option<Time>,
+}
+
+/// The identity in a reservation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reserver {
+    /// Absent for administrators.
+    pub principal: Option<String>,
+    /// The role for which the resources are reserved.
+    pub role: Role,
+}
+
+/// A part of a plugin's topology, such as a zone, by the values that all its nodes have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskZone {
+    pub(crate) segments: BTreeMap<String, String>,
+}
+
+/// The network disk of an instance.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DiskClaim {
+    /// The ID for users, and the name by which the plugin recognizes a repeated creation.
+    pub(crate) id: String,
+    pub(crate) team: TeamName,
+    pub(crate) reserver: Reserver,
+    pub(crate) profile: String,
+    pub(crate) size_bytes: u64,
+    /// The zones that reach the disk, or in which it is requested. Empty if all nodes reach it.
+    pub(crate) zones: Vec<DiskZone>,
+    /// Absent until the plugin has confirmed the creation.
+    pub(crate) volume: Option<PluginVolume>,
+    /// The only node that may have the disk: set before an attachment starts, and cleared after a confirmed detachment.
+    pub(crate) node: Option<DiskNode>,
+    /// The last task that was launched with the disk.
+    pub(crate) task_id: Option<TaskId>,
+}
+
+/// A plugin's description of a disk.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PluginVolume {
+    pub(crate) id: String,
+    /// Values that the plugin expects in later calls.
+    pub(crate) context: BTreeMap<String, String>,
+}
+
+/// A host as a node of a plugin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskNode {
+    pub(crate) id: String,
+    pub(crate) host: String,
+}

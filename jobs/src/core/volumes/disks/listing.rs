@@ -1,0 +1,82 @@
+//! Network disks in the list of volumes, and their removal.
+
+use api::volumes::{VolumeAddress, VolumeState, VolumeSummary};
+
+use crate::core::Jobs;
+use crate::core::store::{DiskClaim, VolumeKey};
+use crate::core::volumes::VolumeView;
+
+/// Replaces the agent in the address of a disk, which must not change when the disk moves.
+pub(in crate::core) const DISK_AGENT: &str = "csi";
+
+impl Jobs {
+    /// Deletes the disk of an instance as soon as no task uses it.
+    pub(in crate::core) fn release_disk(&mut self, key: &VolumeKey) {
+        let Some(disk) = self.tables.disks.remove(key) else { return };
+        if let VolumeKey::Instance { job, position } = key
+            && self.tables.jobs.contains_key(job)
+        {
+            // A restored backup may repeat this deletion, so the next disk needs another name.
+            *self.tables.jobs.edit(job).disk_generations.entry(*position).or_default() += 1;
+        }
+        if let Some(launch) = self.disks.launches.get_mut(key) {
+            launch.publish_context = None;
+        }
+        let released = VolumeKey::Released(disk.id.clone());
+        self.disks.due.extend([key.clone(), released.clone()]);
+        self.tables.disks.insert(released, disk);
+        self.reconsider_agents();
+    }
+
+    /// Completes the releases whose write was interrupted between the new record and the removal of the old one.
+    pub(in crate::core) fn finish_disk_releases(&mut self) {
+        let disks = &mut self.tables.disks;
+        for key in disks.keys_where(|disk| disks.contains_key(&VolumeKey::Released(disk.id.clone()))) {
+            if matches!(key, VolumeKey::Instance { .. }) {
+                disks.remove(&key);
+            }
+        }
+    }
+}
+
+impl VolumeView<'_> {
+    pub(crate) fn describe_disks(&self) -> Vec<VolumeSummary> {
+        self.tables.disks.iter().map(|(key, disk)| self.describe_disk(key, disk)).collect()
+    }
+
+    fn describe_disk(&self, key: &VolumeKey, disk: &DiskClaim) -> VolumeSummary {
+        let holder = self.holder_of(disk);
+        let mut summary = VolumeSummary {
+            address: VolumeAddress {
+                agent_id: DISK_AGENT.into(),
+                role: disk.reserver.role.clone(),
+                volume_id: disk.id.clone(),
+            },
+            team: disk.team.clone(),
+            host: disk.node.as_ref().map_or("-", |node| &node.host).to_owned(),
+            agent_address: None,
+            state: VolumeState::Removing,
+            size_bytes: disk.size_bytes,
+            job: None,
+            instance: None,
+            path: String::new(),
+            creator: disk.reserver.principal.clone(),
+            used_by: Vec::from_iter(holder.map(|task| task.job.clone())),
+            profile: Some(disk.profile.clone()),
+            name: None,
+            unlimited: false,
+        };
+        if let VolumeKey::Instance { job, position } = key {
+            let spec = self.tables.find_current(job).and_then(|version| version.spec.disk());
+            summary.job = self.tables.jobs.contains_key(job).then(|| job.clone());
+            summary.instance = Some(*position);
+            summary.path = spec.map(|spec| spec.path.to_owned()).unwrap_or_default();
+            summary.state = match holder {
+                Some(task) if self.tables.tasks[task].unreachable_since.is_some() => VolumeState::Unreachable,
+                Some(_) => VolumeState::InUse,
+                None => VolumeState::Idle,
+            };
+        }
+        summary
+    }
+}

@@ -1,0 +1,93 @@
+//! Network disks: volumes of CSI plugins that follow their instances. `docs/internals/disks.md` has the design.
+//!
+//! ```text
+//!   claim ── Create ──► detached ── Attach ──► attached ──► launch ──► end of the task
+//!                        │    ▲                                              │
+//!      released: Delete ◄┘    └────────────────── Detach ◄───────────────────┘
+//! ```
+//!
+//! | module | content |
+//! |---|---|
+//! | `profiles` | the operator's kinds of disks, and the jobs and agents that may use them |
+//! | `steps` | the next call for a disk, and the launch that waits for it |
+//! | `listing` | disks in the list of volumes, and their removal |
+
+mod listing;
+mod profiles;
+mod steps;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::{OfferId, Operation, TeamName};
+
+pub(in crate::core) use listing::DISK_AGENT;
+pub use profiles::DiskProfile;
+
+use crate::core::store::{DiskNode, DiskZone, PluginVolume, TaskKey, VolumeKey};
+
+/// A call to the controller of a plugin. Each one can be repeated.
+#[derive(Clone, Debug)]
+pub struct DiskCall {
+    pub(crate) key: VolumeKey,
+    pub(crate) disk_id: String,
+    pub(crate) profile: DiskProfile,
+    pub(crate) step: DiskStep,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum DiskStep {
+    Create { size_bytes: u64, zones: Vec<DiskZone> },
+    Attach { volume: PluginVolume, node: DiskNode },
+    Detach { volume: PluginVolume, node: DiskNode },
+    Delete { volume: PluginVolume },
+}
+
+/// The result of a [`DiskCall`].
+#[derive(Clone, Debug)]
+pub enum DiskReply {
+    /// The disk exists, and these zones reach it.
+    Created(PluginVolume, Vec<DiskZone>),
+    /// The node has the disk, and needs these values to mount it.
+    Attached(BTreeMap<String, String>),
+    /// The node can no longer use the disk.
+    Detached,
+    /// The disk no longer exists.
+    Deleted,
+    /// The plugin has refused the call for this reason, and has changed nothing.
+    Rejected(String),
+    /// The provider is at a limit. This call has changed nothing, but an earlier one may have succeeded.
+    Exhausted(String),
+    /// The plugin does not know the disk or the node.
+    NotFound(String),
+    /// The call has failed for this reason, but may have had its effect.
+    Failed(String),
+}
+
+/// A recorded task that is sent to the master as soon as its agent has the disk.
+#[derive(Debug)]
+struct DeferredLaunch {
+    task: TaskKey,
+    offer_ids: Vec<OfferId>,
+    operations: Vec<Operation>,
+    node: DiskNode,
+    zone: DiskZone,
+    /// Present once the attachment is confirmed.
+    publish_context: Option<BTreeMap<String, String>>,
+}
+
+/// The state of disks that need not survive a failover.
+#[derive(Debug, Default)]
+pub(in crate::core) struct DiskMemory {
+    profiles: BTreeMap<String, DiskProfile>,
+    launches: BTreeMap<VolumeKey, DeferredLaunch>,
+    /// Disks that may need a step.
+    due: BTreeSet<VolumeKey>,
+    /// Disks that wait for their alarm.
+    paused: BTreeSet<VolumeKey>,
+    /// The team of each call in progress, by the ID of the disk.
+    calls: BTreeMap<String, TeamName>,
+    /// The IDs of the disks that were claimed in this term, and whose first call has not ended.
+    fresh: BTreeSet<String>,
+    /// Number of failed calls since the last successful one, by the ID of the disk.
+    failures: BTreeMap<String, u32>,
+}

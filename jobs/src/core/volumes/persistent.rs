@@ -1,0 +1,216 @@
+//! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can
+//! change.
+
+use std::collections::btree_map;
+use std::sync::Arc;
+
+use api::job_file::JobId;
+use protocol::messages::Call;
+use protocol::planning::DirectOffer;
+use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
+use protocol::{Filters, Label, Operation, Resource, ResourceChange, Resources};
+
+use super::VolumeView;
+use super::orders::removal;
+use crate::core::fleet::Obstacle;
+use crate::core::store::{JobVersion, Tables, VolumeClaim, VolumeKey};
+use crate::core::{Jobs, Output};
+use crate::discovery::dns::team_label;
+use crate::limits::{KILL_INTERVAL, RETRY_INTERVAL};
+
+/// The label of a reservation that names its claim.
+pub(in crate::core) const CLAIM_LABEL: &str = "meseta.volume";
+/// The label of a reservation with the [`VolumeKey`] of its instance, by which a job finds it after a recovery.
+pub(in crate::core) const INSTANCE_LABEL: &str = "meseta.instance";
+
+/// The volumes for one launch.
+#[derive(Clone, Debug)]
+pub(in crate::core) struct VolumePlan {
+    pub(crate) claim_id: String,
+    pub(crate) volumes: Resources,
+    /// Operations that must precede the launch.
+    pub(crate) operations: Vec<Operation>,
+}
+
+pub(in crate::core) fn claim_of(resource: &Resource) -> Option<&str> {
+    resource.reservation_label(CLAIM_LABEL)
+}
+
+/// Returns an ID that no job of another team gets, although the placements of one turn have the same salt.
+pub(super) fn new_claim_id(job: &JobId, salt: u64) -> String {
+    let job = job.parent().unwrap_or_else(|| job.clone());
+    let team = job.team();
+    let suffix = if team.is_default() { String::new() } else { format!("@{}", team_label(&team)) };
+    format!("{}{suffix}-{salt:016x}", job.with_underscores())
+}
+
+/// Returns the ID of a claim's volume. `number` counts the persistent volumes in the job file.
+pub(in crate::core) fn volume_id(claim_id: &str, number: usize) -> String {
+    format!("{claim_id}-{number}")
+}
+
+/// Reports whether any task may use a resource.
+pub(in crate::core) fn is_ordinary(resource: &Resource) -> bool {
+    resource.disk.is_none() && !resource.revocable && claim_of(resource).is_none()
+}
+
+pub(in crate::core) fn operation(change: ResourceChange) -> Operation {
+    Operation::Change { change, allocated_to: None, operation_id: None }
+}
+
+/// Takes the volumes of an instance from free resources. Each step of their creation is repeated if it was
+/// lost.
+pub(in crate::core) fn plan_volumes(
+    version: &JobVersion,
+    claim: Option<&VolumeClaim>,
+    position: u32,
+    salt: u64,
+    free: &mut Resources,
+) -> Result<VolumePlan, Obstacle> {
+    let claim_id = claim.map_or_else(|| new_claim_id(&version.spec.name, salt), |claim| claim.id.clone());
+    let labels = vec![
+        Label {
+            key: INSTANCE_LABEL.to_owned(),
+            value: Some(VolumeKey::of_instance(&version.spec.name, position).to_string()),
+        },
+        Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) },
+    ];
+    // A teammate may have submitted a later version.
+    let principal = claim.map_or(&version.principal, |claim| &claim.reserver.principal);
+    let reservation = Reservation {
+        kind: ReservationKind::Dynamic,
+        role: version.spec.role(),
+        principal: principal.clone(),
+        labels,
+    };
+    let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
+    for (number, (spec, size)) in version.spec.persistent_volumes().enumerate() {
+        let volume = PersistentVolume {
+            id: volume_id(&plan.claim_id, number),
+            shared: false,
+            extra_copies: 0,
+            principal: principal.clone(),
+            container_path: crate::launch::sandbox_path(spec, number),
+            read_only: false,
+        };
+        // The principal does not count, because another member may have submitted this version.
+        let existing = free.filtered(|resource| {
+            resource.volume().is_some_and(|other| other.id == volume.id)
+                && resource.reservations.last().is_some_and(|last| last.role == reservation.role)
+        });
+        if !existing.is_empty() {
+            *free -= &existing;
+            plan.volumes += existing;
+            continue;
+        }
+        if let Some(claim) = claim.filter(|claim| claim.created) {
+            return Err(Obstacle::Volume(claim.host.clone()));
+        }
+        let reserved = Resource { reservations: vec![reservation.clone()], ..Resource::scalar("disk", size) };
+        let mut space = Resources::from(reserved.clone());
+        if !free.contains(&space) {
+            plan.operations.push(operation(ResourceChange::Reserve { resources: space }));
+            space = Resource::scalar("disk", size).into();
+        }
+        if !free.contains(&space) {
+            return Err(Obstacle::Resource("disk".to_owned()));
+        }
+        *free -= &space;
+        let volumes = Resources::from(Resource {
+            disk: Some(Arc::new(Disk { source: None, volume: Some(volume) })),
+            ..reserved
+        });
+        plan.volumes += &volumes;
+        plan.operations.push(operation(ResourceChange::Create { volumes }));
+    }
+    Ok(plan)
+}
+
+impl Tables {
+    /// Returns the volumes that wait for their destruction. They belong to no job.
+    pub(in crate::core) fn released_volumes(&self) -> btree_map::Range<'_, VolumeKey, VolumeClaim> {
+        self.volumes.range(VolumeKey::Released(String::new())..)
+    }
+}
+
+impl Jobs {
+    /// Destroys the volumes of a job as soon as no task uses them.
+    pub fn release_volumes(&mut self, name: &JobId) {
+        for key in [self.tables.volumes.keys_of(name), self.tables.disks.keys_of(name)].concat() {
+            self.release_volume(&key);
+        }
+    }
+
+    pub(in crate::core) fn release_volume(&mut self, key: &VolumeKey) {
+        self.release_disk(key);
+        let Some(claim) = self.tables.volumes.remove(key) else { return };
+        self.subscription.want_role(&claim.reserver.role);
+        if key.name().is_some() {
+            self.reconsider_agents();
+        }
+        self.queue.request_pass();
+        let released = VolumeKey::Released(claim.id.clone());
+        self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
+    }
+
+    /// Lets an instance choose another agent, after the creation of its volumes was refused.
+    pub(in crate::core) fn release_missing_volume(&mut self, key: &VolumeKey) {
+        let claim = self.tables.volumes.get(key);
+        if claim
+            .is_some_and(|claim| !claim.created && self.volume_view().has_reservation(claim) == Some(false))
+        {
+            self.release_volume(key);
+        }
+    }
+
+    /// Destroys the released volumes that no task uses, and forgets those that are gone. Nothing confirms the
+    /// operations, so they are repeated until the agent lacks the volumes.
+    pub(in crate::core) fn destroy_released_volumes(&mut self) {
+        let last = self.volumes.destroyed_at;
+        if !self.subscription.is_connected()
+            || self.recovery_hold().is_some()
+            || (last <= self.now && self.now < last + RETRY_INTERVAL)
+        {
+            return;
+        }
+        self.volumes.destroyed_at = self.now;
+        let mut gone = Vec::new();
+        for (key, claim) in self.tables.released_volumes() {
+            let since = claim.released_at.unwrap_or_default();
+            let is_gone = match self.volume_view().has_reservation(claim) {
+                // The operation that creates the volumes may still be on its way, so their absence proves nothing at first.
+                Some(exists) => !exists && self.now >= since + KILL_INTERVAL,
+                None => self.trusts_clock() && self.now >= since + self.history,
+            };
+            if is_gone {
+                gone.push(key.clone());
+            }
+            self.held.extend(self.destruction(claim).map(Output::Call));
+        }
+        for key in gone {
+            self.tables.volumes.remove(&key);
+        }
+    }
+
+    /// Returns the call that destroys the unused volumes of a claim.
+    fn destruction(&self, claim: &VolumeClaim) -> Option<Call> {
+        let role = claim.reserver.role.clone();
+        let free = self.fleet.free_on(&claim.agent_id).filter(|_| self.subscription.has_role(&role))?;
+        if self.volume_view().may_be_borrowed(claim) {
+            return None;
+        }
+        let parts =
+            free.filtered(|resource| claim_of(resource) == Some(&claim.id) && resource.role() == role);
+        let operations: Vec<_> = removal(parts).into_iter().map(operation).collect();
+        let offer_ids = vec![DirectOffer { agent_id: claim.agent_id.clone(), role }.id()];
+        (!operations.is_empty()).then(|| Call::Accept { offer_ids, operations, filters: Filters::default() })
+    }
+}
+
+impl VolumeView<'_> {
+    /// Reports whether the agent of a claim has any part of its volumes, unless that agent is away.
+    pub(crate) fn has_reservation(&self, claim: &VolumeClaim) -> Option<bool> {
+        let total = &self.fleet.agent(&claim.agent_id)?.info.resources;
+        Some(total.iter().any(|resource| claim_of(resource) == Some(&claim.id)))
+    }
+}

@@ -1,0 +1,84 @@
+//! The instructions for a container that Mesos's messages have no fields for. Each default is the behavior of Mesos.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::check::ReadinessPolicy;
+use crate::container_options::ContainerOptions;
+use crate::directory::ServiceMembership;
+use crate::gpus::GpuPlan;
+use crate::pod::MemberPolicy;
+use crate::recovery::TaskOrigin;
+use crate::setup::TaskSetup;
+use crate::time_limit::WarningSignal;
+use crate::volumes::BorrowedVolume;
+
+/// The instructions that masters and agents need for as long as a container runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Supervision {
+    /// The part of the container among the other containers of its task.
+    pub member: MemberPolicy,
+    /// The effect of a drain. It applies only to the tasks of a planning framework.
+    pub on_drain: OnDrain,
+    /// The job of the whole task. Only the first container has it.
+    pub origin: Option<Box<TaskOrigin>>,
+    /// The GPUs of the whole task. Only the first container has them.
+    pub gpus: Option<Box<GpuPlan>>,
+    /// Whether the limit for idle interactive sessions applies.
+    pub is_session: bool,
+    /// Whether the agent sends a [`LoadSample`](crate::idle::LoadSample) in each interval.
+    pub reports_load: bool,
+}
+
+/// The treatment of a task whose agent is drained.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnDrain {
+    /// The agent kills the task.
+    #[default]
+    Kill,
+    /// The drain waits until the framework has moved the task.
+    Move,
+    /// The task serves its host, so the drain neither kills it nor waits for it.
+    Stay,
+}
+
+/// The preparations of the containerizer. The needs of a task's first container apply to the container of its executor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerNeeds {
+    /// The options of a container with an image.
+    pub options: ContainerOptions,
+    /// The volumes to mount besides those among the container's resources.
+    pub borrowed_volumes: Vec<BorrowedVolume>,
+    /// Present if the container's CSI volume is a network disk. Only the scheduler of an administrator may set it.
+    pub disk: Option<DiskAttachment>,
+    /// Whether the container gets Meseta's program.
+    pub has_program: bool,
+    /// Whether the whole task may listen on any port of its host, as the ingress does. Only for administrators.
+    pub uses_any_port: bool,
+    /// The part of the whole task in the network `cluster`.
+    pub membership: ServiceMembership,
+}
+
+/// A disk that the scheduler has attached to the agent of a task. `docs/internals/disks.md` has the design.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskAttachment {
+    /// The result of the attachment, which the CSI plugin on the agent needs.
+    pub publish_context: BTreeMap<String, String>,
+}
+
+/// The way in which a built-in executor starts and observes the command of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Execution {
+    /// The directory and the files of the command.
+    pub setup: Option<Box<TaskSetup>>,
+    /// Whether the command runs under a [step server](crate::steps).
+    pub has_steps: bool,
+    /// The signal that precedes the time limit.
+    pub warning: Option<WarningSignal>,
+    /// Further settings of the general check.
+    pub readiness: ReadinessPolicy,
+    /// Present if the executor [reports](crate::serving) whether the container should get traffic. Lists the HTTP
+    /// statuses of the check that mean ready; without any, 200 to 399 do.
+    pub serving_statuses: Option<Vec<u32>>,
+}
