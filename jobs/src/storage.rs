@@ -33,7 +33,7 @@ pub struct RecordStorage {
 
 impl RecordStorage {
     /// Decodes all entries below [`PREFIX`]. A record that is damaged, missing, or of a newer release affects only its
-    /// own job: see [`Jobs::is_unreadable`](crate::core::Jobs::is_unreadable).
+    /// own job: see [`Tables::is_unreadable`](crate::core::Tables::is_unreadable).
     pub fn load(entries: Vec<StoreEntry>) -> (Self, Tables) {
         let mut storage = Self::default();
         let mut loader = TableLoader::default();

@@ -35,7 +35,8 @@ impl JobParts {
             number: jobs.current(&name).job_number,
             indices: Some([(CANCELLED, CANCELLED)].into_iter().collect()),
         };
-        let part = jobs.find_number(&selector).expect("the array must have the index");
+        let part =
+            jobs.catalog().find_number(jobs.tables(), &selector).expect("the array must have the index");
         // A restored cluster refuses both requests until its recovery is confirmed.
         if jobs.stop_part(&part).is_ok()
             && self.requeues < REQUEUES

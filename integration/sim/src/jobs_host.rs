@@ -280,7 +280,10 @@ impl JobsHost {
         }
         self.world.borrow_mut().parts.act(jobs.at(now));
         if let Some((_, mut submission)) = file.filter(|(at, _)| *at <= now) {
-            if jobs.find_current(&submission.spec.name).is_none_or(|version| version.spec != submission.spec)
+            if jobs
+                .tables()
+                .find_current(&submission.spec.name)
+                .is_none_or(|version| version.spec != submission.spec)
             {
                 let variables = [("INHERITED".to_owned(), "password".to_owned())].into();
                 let environment = submission

@@ -51,7 +51,7 @@ impl ServiceInputs {
     /// Reports the next second to the scheduler.
     pub(super) fn act(&mut self, jobs: &mut Jobs, term: u64) {
         let job = JobId::from(ELASTIC);
-        if let Some(size) = jobs.scaled_size(&job) {
+        if let Some(size) = jobs.tables().scaled_size(&job) {
             self.check_size(ChosenSize { term, version: jobs.current(&job).number, size });
         }
         self.present = self.remaining.pop_front().unwrap_or(self.present);

@@ -272,7 +272,7 @@ impl ApiCall<'_> {
     fn chronos_summary(&self, name: &JobId) -> Value {
         let job = self.chronos_job(name);
         let timetable = &self.caller.jobs.tables().jobs[name].timetable;
-        let runs = self.caller.jobs.active_runs(name);
+        let runs = self.caller.jobs.tables().active_runs(name);
         let status = match (timetable.consecutive_failures, timetable.last_success) {
             (0, None) => "fresh",
             (0, Some(_)) => "success",
@@ -296,7 +296,7 @@ impl ApiCall<'_> {
     /// Returns statistics of the durations of the retained successful runs, in milliseconds.
     fn durations(&self, name: &JobId) -> Value {
         let jobs = &self.caller.jobs;
-        let runs = jobs.runs(name).into_iter().map(|run| &jobs.tables().jobs[&run]);
+        let runs = jobs.tables().runs(name).into_iter().map(|run| &jobs.tables().jobs[&run]);
         let runs = runs.filter(|run| run.result() == Some(JobResult::Succeeded));
         let mut millis: Vec<f64> =
             runs.filter_map(|run| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64)).collect();

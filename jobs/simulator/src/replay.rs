@@ -148,7 +148,7 @@ impl<'a> Replay<'a> {
         let refusal = match result
             .and_then(|spec| scheduler.submit(vec![Submission { spec, ..Submission::default() }]))
         {
-            Ok(()) => scheduler.why_impossible(&name).inspect(|_| scheduler.remove(&name)),
+            Ok(()) => scheduler.queue_view().why_impossible(&name).inspect(|_| scheduler.remove(&name)),
             Err(refusal) => Some(refusal.to_string()),
         };
         self.runs.push(JobRun { job, submitted: self.now.since(ORIGIN), started: None, refusal });
@@ -208,7 +208,8 @@ impl<'a> Replay<'a> {
     }
 
     fn start(&mut self, task: &TaskInfo) {
-        let (name, _) = self.scheduler.task(&task.task_id).expect("a launched task must have a record");
+        let (name, _) =
+            self.scheduler.tables().task(&task.task_id).expect("a launched task must have a record");
         let job: usize = name.parse().expect("the name of a job must be its position");
         self.runs[job].started = Some(self.now.since(ORIGIN));
         let end = TaskEnd { at: self.now + self.runs[job].job.run_time, state: TaskState::Finished, job };

@@ -1,7 +1,7 @@
 //! The scheduler as a machine: it compares what runs with what the job files ask for.
 //!
 //! ```text
-//!   a change, a status update, a timer ──► review of the job ──► kills, runs, results
+//!   a change, a status update, a timer ──► plan for the job ───► kills, runs, results
 //!                                                 │
 //!                                              demand ──► queue ──► placement ──► new task records
 //!
@@ -12,28 +12,27 @@
 //! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is
 //! launched, and its end before it is acknowledged.
 //!
-//! A part imports only the parts above it in this table. [`Jobs`] owns the parts, and `flows` passes values between them.
+//! A part imports only the parts above it in this table, and no part knows [`Jobs`].
 //!
 //! | part | content |
 //! |---|---|
 //! | `store` | the records, their queries, and the pending write |
+//! | `panics` | jobs that are frozen after a panic, or because of an unreadable record |
 //! | `events` | the log of events, and notifications |
-//! | `framework` | the subscription at the master, and its roles |
 //! | `attempts` | status updates, the cause of each end, retries, and the quarantine of agents |
+//! | `framework` | the subscription at the master, and its roles |
 //! | `fleet` | the agents, and the resources that are booked on them |
 //! | `routing` | the network `cluster`, and the reports of the ingress |
 //! | `volumes` | persistent volumes, named volumes and network disks |
 //! | `placement` | the test whether a task fits on an agent |
 //! | `queue` | the order of waiting jobs, limits, reservations and preemption |
+//! | `reconcile` | the plan of the attempts that a job should have |
+//! | `recovery` | the comparison of restored records with the reports of the agents |
+//! | `inputs` | the load, secrets and addresses on which tasks depend |
+//! | `admission` | the checks of new versions, the indexes of jobs, and the retention of history |
+//! | `status` | the reason why a job waits |
 //!
-//! These folders consist of methods of [`Jobs`], as do the changes of volumes:
-//!
-//! | folder | content |
-//! |---|---|
-//! | `admission` | requests of users, the checks of new versions, and the retention of old ones |
-//! | `reconcile` | the tasks that each kind of job should have, and the recovery after a restore |
-//! | `inputs` | load, secrets, addresses and images on which tasks depend |
-//! | `panics` | jobs that are frozen after a panic, or because of an unreadable record |
+//! [`Jobs`] owns the parts. Its methods are in `flows`, and carry out the changes that concern several parts.
 
 mod admission;
 mod alarms;
@@ -49,7 +48,9 @@ mod panics;
 mod placement;
 mod queue;
 mod reconcile;
+mod recovery;
 mod routing;
+mod status;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -69,19 +70,23 @@ use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;
 
 pub(crate) use admission::merge;
-pub use admission::{DeploymentStage, EnvironmentParts, JobCatalog, JobPart, Submission};
+pub use admission::{Admission, EnvironmentParts, JobCatalog, JobPart, Submission};
 pub use answers::{Refusal, Wait};
 pub(crate) use events::TeamActivity;
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};
 pub use fleet::Obstacle;
+pub use flows::DeploymentStage;
 pub(crate) use focus::{JobFocus, PanicSite};
 pub(crate) use inputs::is_plain_script;
 pub use inputs::{MasterContact, SecretIndex};
 pub(crate) use panics::{RecentPanics, SchedulerPanic};
 pub(crate) use queue::ShareBalance;
-pub use queue::{ShareSettings, UnfitAgent};
+pub use queue::{QueueView, ShareSettings, UnfitAgent};
+pub use reconcile::JobView;
+pub use recovery::RecoveryView;
 pub(crate) use routing::{CertificateCondition, CertificateNeed, CertificateNeeds, group_of};
 pub use routing::{ClusterRange, InvalidClusterRange};
+pub use status::Explainer;
 pub use store::{
     AppGroup, Attempt, AttemptEnd, ClusterFault, Deployment, DiskClaim, DiskZone, EndCause, EnvironmentKey,
     EnvironmentReference, EventId, ImageDigests, JobOrigin, JobRecord, JobResult, JobVersion, LoggedEvent,
@@ -91,7 +96,7 @@ pub use store::{
 };
 pub(crate) use store::{TableLoader, responsible_team};
 pub(crate) use volumes::DiskStep;
-pub use volumes::{DiskCall, DiskProfile, DiskReply};
+pub use volumes::{DiskCall, DiskProfile, DiskReply, VolumeView};
 
 use crate::limits::MAX_CLOCK_SKEW;
 use admission::{ClaimIndex, HistoryIndex};
@@ -103,7 +108,8 @@ use framework::Subscription;
 use inputs::{Autoscaler, ConfigurationMemory, CredentialIssuer};
 use placement::Roster;
 use queue::JobQueue;
-use reconcile::{RecoveryMemory, Replacements};
+use reconcile::{Dependents, Replacements};
+use recovery::RecoveryMemory;
 use routing::{ClusterNetwork, IngressMemory};
 use store::{Revisions, WriteGate};
 use volumes::{DiskMemory, VolumeMemory};
@@ -186,10 +192,6 @@ pub struct Jobs {
     deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
-    /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
-    grants_exception: bool,
-    /// The jobs that the present request removes from their application. Its other jobs may take their ports and names.
-    leaving: BTreeSet<JobId>,
     catalog: JobCatalog,
     claims: ClaimIndex,
     pub(crate) ingress: IngressMemory,
@@ -231,10 +233,7 @@ pub struct Jobs {
     recovery: RecoveryMemory,
     /// Jobs that need a review.
     stale: BTreeSet<JobId>,
-    /// Jobs that wait for another job, by its name.
-    dependents: BTreeMap<JobId, BTreeSet<JobId>>,
-    /// Jobs that wait for the start or the end of a task, by the name of that task's job.
-    task_followers: BTreeMap<JobId, BTreeSet<JobId>>,
+    dependents: Dependents,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
     stored_bytes: u64,
@@ -259,6 +258,7 @@ impl Jobs {
         reading: Time,
         focus: JobFocus,
     ) -> Self {
+        tables.index_tasks();
         tables.apply_marks();
         let now = reading.time_of_day();
         let mut jobs = Self {
@@ -282,8 +282,6 @@ impl Jobs {
             deferred_ends: BTreeMap::new(),
             policy: AccessPolicy::mesos(Acls::default()),
             serves_admin: false,
-            grants_exception: false,
-            leaving: BTreeSet::new(),
             catalog: JobCatalog::default(),
             claims: ClaimIndex::default(),
             ingress: IngressMemory::new(reading),
@@ -300,8 +298,7 @@ impl Jobs {
             random: Random::new(seed),
             issuer: CredentialIssuer::default(),
             timers: Timers::default(),
-            dependents: BTreeMap::new(),
-            task_followers: BTreeMap::new(),
+            dependents: Dependents::default(),
             is_due: true,
             stored_bytes: 0,
             masters_protocol: protocol::version::PROTOCOL,
@@ -315,13 +312,15 @@ impl Jobs {
     /// Builds the indexes, the queue and the alarms.
     fn derive_from_records(&mut self) {
         for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            self.work_on(&name, |jobs| jobs.update_claims(&name));
+            self.work_on(&name, |jobs| jobs.claims.update_claims(&jobs.tables, &name));
         }
-        self.finish_disk_releases();
+        self.tables.finish_disk_releases();
         self.event_writer().index_events();
         self.network.index_network(&self.tables);
         self.index_deployments();
-        self.index_history();
+        for name in self.tables.jobs.keys_where(|_| true) {
+            self.work_on(&name, |jobs| jobs.history_index.index_job(&jobs.tables, &name));
+        }
         self.check_stored_times(MAX_CLOCK_SKEW);
         self.rebuild_queue();
         self.extend_deadlines();
@@ -344,9 +343,6 @@ impl Jobs {
         self.read_clock(now);
         self.queue.expire_forecast(self.now);
         self.is_due = true;
-        // A request that has panicked has not reset these fields.
-        self.grants_exception = false;
-        self.leaving.clear();
         self.serves_admin = false;
         self
     }
@@ -366,12 +362,12 @@ impl Jobs {
         !self.queue.is_idle()
             || !self.rosters.is_empty()
             || self.has_storage()
-            || self.recovery_hold().is_some()
+            || self.recovery().hold().is_some()
     }
 
     /// Reports whether any volume or network disk exists or has been ordered.
     fn has_storage(&self) -> bool {
-        !(self.tables.volumes.is_empty() && self.volumes.orders.is_empty() && self.tables.disks.is_empty())
+        !(self.tables.volumes.is_empty() && self.volumes.ordered().len() == 0 && self.tables.disks.is_empty())
     }
 }
 
@@ -419,10 +415,13 @@ impl Machine for Jobs {
                 }
                 Alarm::Delivery(key) => self.event_writer().end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.events.release_mailbox(&mailbox),
-                Alarm::Disk(key) => self.resume_disk(key),
+                Alarm::Disk(key) => self.disks.resume_disk(key),
                 Alarm::Directory => self.network.start_round(),
                 Alarm::Subnets => self.network.reconsider_agents(),
-                Alarm::Inputs(name) => self.retry_inputs(name),
+                Alarm::Inputs(name) => {
+                    self.configuration.repeat_orders(&name);
+                    self.stale.insert(name);
+                }
                 Alarm::Pass => self.queue.request_pass(),
                 Alarm::Quarantine(id) => self.apply_quarantine(&id),
                 Alarm::Reconcile => {
@@ -464,22 +463,22 @@ impl Machine for Jobs {
                 "{name} must have a lease while it is attached"
             );
         }
-        self.check_catalog();
+        self.catalog.check_catalog(&self.tables);
         self.check_autoscalers();
-        self.check_numbers();
+        self.catalog.check_numbers(&self.tables);
         self.network.check_network(&self.tables);
         self.volume_view().check_volume_hosts();
         self.check_posts();
-        self.check_elements();
+        self.tables.check_elements();
         self.events.check_events(&self.tables);
-        self.check_environments();
-        self.check_history_index();
+        self.tables.check_environments();
+        self.history_index.check_history_index(&self.tables);
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;
             assert!(self.tables.jobs[name].ended_at.is_none(), "an ended job has the task {key}");
             assert!(self.tables.frameworks.contains_key(&task.framework_id), "{key} has no framework");
-            let is_exclusive = self.version(name, task.version).spec.is_exclusive();
+            let is_exclusive = self.tables.version(name, task.version).spec.is_exclusive();
             assert!(!is_exclusive || positions.insert((name, task.position)), "{key} is a second copy");
         }
     }

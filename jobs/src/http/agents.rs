@@ -14,7 +14,7 @@ use crate::time::seconds;
 impl Caller<'_> {
     pub(super) fn agent_notices(&self) -> AgentNotices {
         let mut notices = AgentNotices::default();
-        for (id, quarantine) in self.jobs.quarantines() {
+        for (id, quarantine) in self.jobs.tables().quarantines() {
             let mut reason = "launches keep failing".to_owned();
             if self.subject.is_admin() || self.is_visible(&quarantine.job) {
                 reason += &format!(", last for {}: {}", quarantine.job, quarantine.message);
@@ -28,12 +28,12 @@ impl Caller<'_> {
         for name in self.jobs.moving_services() {
             let message = if !self.is_visible(name) {
                 "moving a service of another team".to_owned()
-            } else if let Some(wait) = self.jobs.why_waiting(name) {
+            } else if let Some(wait) = self.jobs.explainer().why_waiting(name) {
                 format!("moving {name}: {}", wait.message)
             } else {
                 format!("moving {name}")
             };
-            let moving = self.jobs.tasks(name).filter(|task| self.jobs.must_move(name, task));
+            let moving = self.jobs.tasks(name).filter(|task| self.jobs.job(name).must_move(task));
             for id in moving.map(|task| &task.agent_id).collect::<BTreeSet<_>>() {
                 notices.moves.push(MoveNotice { agent_id: id.clone(), message: message.clone() });
             }

@@ -99,7 +99,7 @@ impl Caller<'_> {
             |name: &JobId| !self.policy.separates_teams() || self.may_view_team(&name.team()).is_ok();
         names
             .filter(may_view)
-            .flat_map(|name| self.jobs.application_jobs(&name))
+            .flat_map(|name| self.jobs.tables().application_jobs(&name))
             .find(|job| self.is_visible(job))
     }
 
@@ -120,7 +120,7 @@ impl Caller<'_> {
         let unknown = || Refusal::Unknown(format!("there is no application '{given:.200}'"));
         let name = self.application_name(given).map_err(|_| unknown())?;
         let mut jobs = Vec::new();
-        for job in self.jobs.application_jobs(&name).iter().filter(|job| self.is_visible(job)) {
+        for job in self.jobs.tables().application_jobs(&name).iter().filter(|job| self.is_visible(job)) {
             let depth =
                 if jobs.len() < MAX_APPLICATION_JOBS { Depth::InspectAgents } else { Depth::RecordsOnly };
             jobs.push(views::list_entry(self.jobs, job, depth));
@@ -137,7 +137,7 @@ impl Caller<'_> {
         if is_stranger || self.own_job.is_some() {
             return Vec::new();
         }
-        self.jobs.application_volumes(&name.team(), name.base())
+        self.jobs.volume_view().application_volumes(&name.team(), name.base())
     }
 
     /// Checks that the client may replace the present jobs of an application by the requested ones.
@@ -147,7 +147,7 @@ impl Caller<'_> {
         request: UpRequest,
     ) -> Result<SecretsToCheck<Vec<Submission>>, Refusal> {
         self.require(ActionKind::Deploy, None, &name.team())?;
-        for job in self.jobs.application_jobs(name) {
+        for job in self.jobs.tables().application_jobs(name) {
             self.may_change(&job)?;
         }
         let mut read = SecretsToCheck { response: Vec::new(), secrets: BTreeMap::new() };
@@ -166,7 +166,7 @@ impl Caller<'_> {
         self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
-        Ok(SecretsToCheck { response: self.jobs.plan_application(&name, submissions)?, secrets })
+        Ok(SecretsToCheck { response: self.jobs.admission().plan_application(&name, submissions)?, secrets })
     }
 
     fn start_application(
@@ -181,8 +181,11 @@ impl Caller<'_> {
         for job in
             jobs.iter().filter(|job| matches!(job.effect, MemberEffect::Started | MemberEffect::Updated))
         {
-            let warning =
-                self.jobs.recovery_notice(&job.name).or_else(|| self.jobs.why_impossible(&job.name));
+            let warning = self
+                .jobs
+                .recovery()
+                .notice(&job.name)
+                .or_else(|| self.jobs.queue_view().why_impossible(&job.name));
             warnings.extend(warning.map(|warning| format!("{}: {warning}", job.name)));
         }
         Ok(SecretsToCheck { response: ApplicationReceipt { name, jobs, volumes, warnings }, secrets })
@@ -191,7 +194,7 @@ impl Caller<'_> {
     fn remove_application(&mut self, request: &DownRequest) -> Result<ApplicationReceipt, Refusal> {
         let name = self.application_name(&request.name)?;
         self.require(ActionKind::Deploy, None, &name.team())?;
-        for job in self.jobs.application_jobs(&name) {
+        for job in self.jobs.tables().application_jobs(&name) {
             self.may_stop(&job)?;
             if request.volumes {
                 self.may_wipe(&job)?;

@@ -112,7 +112,7 @@ impl<'a> Caller<'a> {
 
     /// Reports whether a job exists, and the client may see it.
     pub fn is_visible(&self, name: &JobId) -> bool {
-        self.jobs.find_current(name).is_some_and(|version| {
+        self.jobs.tables().find_current(name).is_some_and(|version| {
             self.token_reaches(version) && may_view(self.policy, &self.subject, version)
         })
     }
@@ -298,7 +298,8 @@ impl<'a> Caller<'a> {
     /// Returns the role of a job that names none: the first one of its team, unless its volumes have another.
     fn default_role(&self, name: &JobId) -> Option<String> {
         let first = self.policy.directory.roles(&name.team()).first()?.to_string();
-        let with_data = self.jobs.find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
+        let with_data =
+            self.jobs.tables().find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
         with_data.and_then(|version| version.spec.role.clone()).or(Some(first))
     }
 
@@ -353,7 +354,8 @@ impl<'a> Caller<'a> {
         if let Some(lender) = spec.lender() {
             self.may_change(&lender)?;
         }
-        for claim in spec.named_volumes().iter().filter_map(|name| self.jobs.named_claim(name)) {
+        for claim in spec.named_volumes().iter().filter_map(|name| self.jobs.volume_view().named_claim(name))
+        {
             self.may_replace_creator(&team, claim.reserver.principal.as_deref())?;
         }
         if spec.is_stateful() || spec.has_named_volumes() {

@@ -97,7 +97,7 @@ impl Caller<'_> {
             team: key.team.clone(),
             to: receiver.rule.to.to_string(),
             on: receiver.rule.on.clone(),
-            pending: self.jobs.notices(key).count() as u64,
+            pending: self.jobs.tables().notices.waiting_for(key).count() as u64,
             delivered: receiver.delivered,
             dropped: receiver.dropped,
             error: receiver.error.clone(),
@@ -119,8 +119,8 @@ impl Caller<'_> {
                 let owner = Owner { team: team.clone(), submitter: self.principal() };
                 self.jobs.set_notify_rule(&key.name, rule, owner)?;
             }
-            RuleAction::Remove if exists => self.jobs.remove_receiver(&key),
-            RuleAction::Test if exists => self.jobs.test_receiver(&key),
+            RuleAction::Remove if exists => self.jobs.event_writer().remove_receiver(&key),
+            RuleAction::Test if exists => self.jobs.event_writer().test_receiver(&key),
             RuleAction::Remove | RuleAction::Test => {
                 let problem =
                     format!("the team '{team}' has no rule '{:.200}'; see 'meseta notify list'", key.name);

@@ -59,13 +59,14 @@ impl Caller<'_> {
     fn ingress_status(&self) -> IngressStatus {
         let visible = self.jobs.catalog().services_after(None).filter(|name| self.is_visible(name));
         IngressStatus {
-            copies: self.jobs.ingress_reports().map(|report| report.copy.clone()).collect(),
+            copies: self.jobs.ingress_view().ingress_reports().map(|report| report.copy.clone()).collect(),
             addresses: visible.flat_map(|name| self.jobs.addresses(name)).collect(),
             acme_server: self
                 .jobs
+                .ingress_view()
                 .ingress_settings()
                 .and_then(|settings| Some(settings.acme.as_ref()?.server.clone())),
-            authority: self.jobs.ingress.authority.clone(),
+            authority: self.jobs.ingress.authority(),
         }
     }
 
@@ -86,7 +87,7 @@ impl Caller<'_> {
         }
         self.jobs.ingress_reported(report)?;
         // The copies of a stopped ingress retain their ports until they end.
-        let job = self.jobs.find_current(&api::ingress::JOB_NAME.into());
+        let job = self.jobs.tables().find_current(&api::ingress::JOB_NAME.into());
         let settings = job.and_then(|version| version.spec.ingress.as_deref());
         let instructions = IngressInstructions {
             version: job.map_or(0, |version| version.number),
@@ -103,7 +104,7 @@ impl Caller<'_> {
             let problem = "only an administrator may run the ingress, and in no team, because it receives the certificates of all teams";
             return Err(Refusal::Forbidden(problem.to_owned()));
         }
-        if self.jobs.keeps_routes(spec) {
+        if self.jobs.admission().keeps_routes(spec) {
             return Ok(());
         }
         spec.validate_balancer_labels()?;

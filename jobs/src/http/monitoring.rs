@@ -20,7 +20,7 @@ impl Caller<'_> {
         let tables = self.jobs.tables();
         // The team `default` has no members, so only those see it who see all teams.
         metrics.add("meseta_sees_all_teams", &[], self.may_view_team(&TeamName::default()).is_ok().into());
-        metrics.add("meseta_quarantined_agents", &[], self.jobs.quarantines().count() as f64);
+        metrics.add("meseta_quarantined_agents", &[], self.jobs.tables().quarantines().count() as f64);
         let mut teams: BTreeSet<&TeamName> = tables.jobs.teams().chain(tables.receivers.teams()).collect();
         teams.extend(self.jobs.activity().keys());
         teams.retain(|team| self.may_view_team(team).is_ok());
@@ -56,7 +56,7 @@ impl Caller<'_> {
 }
 
 fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Attempt) -> impl Iterator<Item = TargetGroup> {
-    let ports = jobs.version(name, task.version).spec.ports.iter().zip(&task.ports);
+    let ports = jobs.tables().version(name, task.version).spec.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
         let path = port.metrics_path()?;
         let address = SocketAddr::new(task.ip.parse().ok()?, *number);
@@ -117,7 +117,7 @@ fn add_teams(metrics: &mut LabeledMetrics, jobs: &Jobs, teams: &BTreeSet<&TeamNa
         add("meseta_team_started_jobs_total", activity.started as f64);
         add("meseta_team_succeeded_jobs_total", activity.succeeded as f64);
         add("meseta_team_failed_jobs_total", activity.failed as f64);
-        for disk in jobs.disks_of_team(team) {
+        for disk in jobs.volume_view().disks_of_team(team) {
             let labels = [("team", team.as_str()), ("profile", disk.profile.as_str())];
             metrics.add("meseta_team_disks", &labels, 1.0);
             metrics.add("meseta_team_disk_bytes", &labels, disk.size_bytes as f64);
@@ -126,16 +126,16 @@ fn add_teams(metrics: &mut LabeledMetrics, jobs: &Jobs, teams: &BTreeSet<&TeamNa
     for (key, receiver) in jobs.tables().receivers.iter().filter(|(key, _)| teams.contains(&key.team)) {
         let mut add = |name, value| metrics.add(name, &[("team", key.team.as_str())], value);
         add("meseta_team_failing_receivers", receiver.is_reported.into());
-        add("meseta_team_pending_notifications", jobs.notices(key).count() as f64);
+        add("meseta_team_pending_notifications", jobs.tables().notices.waiting_for(key).count() as f64);
     }
 }
 
 /// Returns how long a job has been waiting for resources, or zero.
 fn wait_seconds(jobs: &Jobs, name: &JobId) -> f64 {
-    let Some(since) = jobs.waiting_since(name) else { return 0.0 };
+    let Some(since) = jobs.queue().waiting_since(name) else { return 0.0 };
     // The time of the submission outlasts a failover.
     let wait = if jobs.tables().jobs[name].launched == 0 {
-        jobs.time_in_queue(name)
+        jobs.job(name).time_in_queue()
     } else {
         jobs.now().since(since)
     };
@@ -165,18 +165,18 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
         |metric, value| metrics.add(metric, &[("team", team.as_str()), ("job_name", name.base())], value);
     let job = &jobs.tables().jobs[name];
     let spec = &jobs.current(name).spec;
-    let waits = jobs.active_runs(name).into_iter().map(|run| wait_seconds(jobs, &run));
+    let waits = jobs.tables().active_runs(name).into_iter().map(|run| wait_seconds(jobs, &run));
     add("meseta_job_wait_seconds", waits.fold(wait_seconds(jobs, name), f64::max));
     match spec.kind() {
         JobKind::Service => {
-            add("meseta_job_wanted_instances", jobs.unfinished_size(name).into());
+            add("meseta_job_wanted_instances", jobs.job(name).unfinished_size().into());
             add(
                 "meseta_job_ready_instances",
                 jobs.tasks(name).filter(|task| task.is_serving()).count() as f64,
             );
             add("meseta_job_restarts_total", job.tally.failed_attempts as f64);
-            add("meseta_job_failing", jobs.is_failing(name).into());
-            add("meseta_job_degraded", jobs.is_degraded(name).into());
+            add("meseta_job_failing", jobs.job(name).is_failing().into());
+            add("meseta_job_degraded", jobs.tables().is_degraded(name).into());
             add("meseta_job_update_failed", job.update_failure.is_some().into());
         }
         JobKind::Scheduled => {

@@ -43,7 +43,7 @@ impl Caller<'_> {
     /// Returns a file whose submission leaves the job as it is. A run has the file of its scheduled job.
     pub(super) fn file(&self, name: &JobId) -> Result<JobText, Refusal> {
         let name = self.resolve(name.parent().as_ref().unwrap_or(name))?;
-        self.jobs.check_readable(&name)?;
+        self.jobs.tables().check_readable(&name)?;
         let version = self.jobs.current(&name);
         let mut spec = version.spec.clone();
         // The scheduler has filled in this user. In a file, it would override the user of the image.
@@ -92,7 +92,8 @@ impl Caller<'_> {
             found.jobs.insert(name.clone(), tasks);
             return Ok(found);
         }
-        let mut named: BTreeSet<JobId> = found.named.iter().flat_map(|name| self.jobs.runs(name)).collect();
+        let mut named: BTreeSet<JobId> =
+            found.named.iter().flat_map(|name| self.jobs.tables().runs(name)).collect();
         named.extend(found.named.clone());
         for name in
             named.iter().chain(self.jobs.catalog().with_task(text)).filter(|name| self.is_visible(name))
@@ -137,10 +138,10 @@ impl Caller<'_> {
         let mut submission = self.submission(request.job, JobOrigin::Native, default_user)?;
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
-            submission = self.jobs.choose_nodes(&submission, spread)?;
+            submission = self.jobs.admission().choose_nodes(&submission, spread)?;
         }
         if request.require_fit {
-            self.jobs.require_fit(&submission)?;
+            self.jobs.admission().require_fit(&submission)?;
         }
         let size = &submission.spec.resources;
         let is_size_open =
@@ -167,7 +168,7 @@ impl Caller<'_> {
         let mut submission = self.read_submission(request)?;
         submission.inherit(environment)?;
         let secrets = NeededSecrets::of(&submission);
-        Ok((self.jobs.plan(submission)?, secrets))
+        Ok((self.jobs.admission().plan(submission)?, secrets))
     }
 
     pub(super) fn submit(
@@ -193,7 +194,8 @@ impl Caller<'_> {
                 Ok(())
             }
         })?;
-        let warning = self.jobs.recovery_notice(&name).or_else(|| self.jobs.why_impossible(&name));
+        let warning =
+            self.jobs.recovery().notice(&name).or_else(|| self.jobs.queue_view().why_impossible(&name));
         Ok((JobReceipt { warning, ..receipt }, secrets))
     }
 
@@ -226,7 +228,7 @@ impl Caller<'_> {
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
         if action == JobAction::Trigger {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
-            receipt.number = self.jobs.find_current(&receipt.name).map_or(0, |run| run.job_number);
+            receipt.number = self.jobs.tables().find_current(&receipt.name).map_or(0, |run| run.job_number);
         }
         Ok(receipt)
     }
@@ -286,7 +288,7 @@ impl Caller<'_> {
             )));
         }
         if !matches!(action, JobAction::Stop | JobAction::Remove { .. }) {
-            self.jobs.check_readable(name)?;
+            self.jobs.tables().check_readable(name)?;
         }
         let mandate =
             if self.subject.level >= Some(Level::Operator) { Mandate::Operator } else { Mandate::Member };
@@ -315,7 +317,7 @@ impl Caller<'_> {
     }
 
     fn remove(&mut self, name: &JobId, destroys_volumes: bool) -> Result<(), Refusal> {
-        if !destroys_volumes && self.jobs.has_volumes(name) {
+        if !destroys_volumes && self.jobs.tables().has_volumes(name) {
             let problem = format!("'{name}' has persistent volumes; add --volumes to destroy their data");
             return Err(Refusal::Conflict(problem));
         }

@@ -19,7 +19,8 @@ impl Caller<'_> {
         if self.is_visible(&own) {
             return Ok(Some(own.into()));
         }
-        let part = JobSelector::of_id(name).and_then(|selector| self.jobs.find_number(&selector));
+        let part = JobSelector::of_id(name)
+            .and_then(|selector| self.jobs.catalog().find_number(self.jobs.tables(), &selector));
         if let Some(part) = part.filter(|part| self.is_visible(&part.name)) {
             return Ok(Some(part));
         }
@@ -34,8 +35,10 @@ impl Caller<'_> {
             .filter(|word| !word.is_empty())
             .collect();
         let stem = if words.is_empty() { "job".to_owned() } else { words.join("-") };
-        let unique =
-            request.token.clone().unwrap_or_else(|| format!("after job {}", self.jobs.last_number()));
+        let unique = request
+            .token
+            .clone()
+            .unwrap_or_else(|| format!("after job {}", self.jobs.catalog().last_number(self.jobs.tables(),)));
         let hash = stable_hash(&format!("{unique}\n{}\n{title}", self.principal().unwrap_or_default()));
         Some(format!("{stem:.24}-{:012x}", hash >> 16).into())
     }
@@ -50,17 +53,22 @@ impl Caller<'_> {
     /// Replaces the numbers in the dependencies of a job by names. A number may be that of a job in another team.
     pub(super) fn resolve_dependencies(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         for dependency in std::mem::take(&mut spec.after) {
-            let is_name = self.jobs.find_current(&dependency.job).is_some();
+            let is_name = self.jobs.tables().find_current(&dependency.job).is_some();
             let Some(selector) = JobSelector::of_id(&dependency.job).filter(|_| !is_name) else {
                 spec.after.push(dependency);
                 continue;
             };
-            let has_left_history = (1..=self.jobs.last_number()).contains(&selector.number)
-                && self.jobs.find_number(&selector.number.into()).is_none();
+            let has_left_history = (1..=self.jobs.catalog().last_number(self.jobs.tables()))
+                .contains(&selector.number)
+                && self.jobs.catalog().find_number(self.jobs.tables(), &selector.number.into()).is_none();
             if has_left_history && dependency.success.is_none() {
                 continue;
             }
-            let Some(part) = self.jobs.find_number(&selector).filter(|part| self.is_visible(&part.name))
+            let Some(part) = self
+                .jobs
+                .catalog()
+                .find_number(self.jobs.tables(), &selector)
+                .filter(|part| self.is_visible(&part.name))
             else {
                 let problem =
                     if has_left_history { "has left the scheduler's history" } else { "does not exist" };

@@ -23,8 +23,8 @@ impl Caller<'_> {
     pub(super) fn confine_to(&mut self, task_id: Option<&TaskId>) -> Result<(), Refusal> {
         let Some(task_id) = task_id else { return Ok(()) };
         let ended = || Refusal::Forbidden("the task of this token has ended".to_owned());
-        let (name, task) = self.jobs.task(task_id).ok_or_else(ended)?;
-        let version = self.jobs.version(name, task.version).clone();
+        let (name, task) = self.jobs.tables().task(task_id).ok_or_else(ended)?;
+        let version = self.jobs.tables().version(name, task.version).clone();
         self.subject = version.subject();
         self.own_job = Some(version);
         Ok(())
@@ -51,7 +51,7 @@ impl Caller<'_> {
     /// Checks a job that a token submits, and gives it the account of the token's job.
     pub(super) fn adopt_submission(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let Some(own) = &self.own_job else { return Ok(()) };
-        let is_allowed = self.jobs.may_submit_jobs(own)
+        let is_allowed = self.jobs.admission().may_submit_jobs(own)
             && is_plain_script(spec)
             && spec.notify.iter().all(|rule| matches!(rule.to, Recipient::Mail(_)))
             && (spec.user.is_empty() || spec.user == own.spec.user)
@@ -66,6 +66,7 @@ impl Caller<'_> {
 
     /// Reports whether a name belongs to a job that the token has not submitted. A repeated request names its own.
     fn would_replace(&self, name: &JobId, own: &JobVersion) -> bool {
-        *name == own.spec.name || self.jobs.find_current(name).is_some_and(|other| !self.token_reaches(other))
+        *name == own.spec.name
+            || self.jobs.tables().find_current(name).is_some_and(|other| !self.token_reaches(other))
     }
 }

@@ -54,7 +54,7 @@ impl Caller<'_> {
             last = Some(cursor);
             let texts = [name.as_str(), &self.jobs.current(name).spec.user];
             if texts.iter().any(|text| text.to_lowercase().contains(&search)) && self.is_visible(name) {
-                waiting += usize::from(self.jobs.waits_for_resources(name));
+                waiting += usize::from(self.jobs.queue().waits_for_resources(name));
                 let depth =
                     if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
                 page.jobs.push(views::list_entry(self.jobs, name, depth));
@@ -65,9 +65,9 @@ impl Caller<'_> {
 
     pub(super) fn queue(&self, query: QueueQuery) -> QueuePage {
         let size = page_size(query.limit);
-        let placed = self.jobs.queue_len();
+        let placed = self.jobs.queue().queue_len();
         let parked = self.jobs.catalog().parked();
-        let mut entries = self.jobs.queue(query.offset, size);
+        let mut entries = self.jobs.queue_view().queue(query.offset, size);
         let end = query.offset.saturating_add(size).saturating_sub(placed);
         let further = parked.iter().take(end).skip(query.offset.saturating_sub(placed));
         entries.extend(further.map(|name| self.parked_entry(name)));
@@ -80,7 +80,8 @@ impl Caller<'_> {
     }
 
     pub(super) fn timeline(&self, query: TimelineQuery) -> TimelinePage {
-        let mut page = self.jobs.timeline(query.offset, page_size(query.limit).min(MAX_TIMELINE_AGENTS));
+        let mut page =
+            self.jobs.queue_view().timeline(query.offset, page_size(query.limit).min(MAX_TIMELINE_AGENTS));
         for agent in &mut page.agents {
             for period in &mut agent.periods {
                 // The queue shows the team of every waiting job, but nothing shows where a team's tasks run.
@@ -108,11 +109,15 @@ impl Caller<'_> {
             class: spec.class(),
             user: Some(version.principal.as_ref().unwrap_or(&spec.user).clone()),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
-            waiting: self.jobs.why_waiting(name).map_or(WaitReason::Dependency, |wait| wait.reason),
+            waiting: self
+                .jobs
+                .explainer()
+                .why_waiting(name)
+                .map_or(WaitReason::Dependency, |wait| wait.reason),
             number: version.job_number,
             team: name.team(),
             name: Some(name.clone()),
-            tasks: (self.jobs.size(name) as usize).saturating_sub(started),
+            tasks: (self.jobs.job(name).size() as usize).saturating_sub(started),
             resources: launch::sizes(spec).into_iter().sum::<Resources>().to_string(),
             submitted_at: seconds(job.submitted_at),
         }

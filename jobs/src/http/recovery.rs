@@ -17,9 +17,9 @@ impl Caller<'_> {
         if let Some(choice) = confirmation {
             self.jobs.confirm_recovery(choice)?;
         }
-        let mut report = self.jobs.recovery_report();
+        let mut report = self.jobs.recovery().report();
         if confirmation.is_some_and(|choice| choice.kill_unknown) {
-            report.differences.extend(self.jobs.strays_out_of_reach());
+            report.differences.extend(self.jobs.recovery().strays_out_of_reach());
             report.differences.sort();
         }
         Ok(report)

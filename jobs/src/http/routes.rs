@@ -157,7 +157,7 @@ async fn nodes(session: ClientSession, Query(query): Query<NodeQuery>) -> JsonRe
     session
         .ask(with_agents(AGENTS_AGE), move |caller| {
             let owner = protocol::Owner { team: caller.home_team(), submitter: caller.principal() };
-            Ok(caller.jobs.nodes(query.offset, &owner))
+            Ok(caller.jobs.admission().nodes(query.offset, &owner))
         })
         .await
 }

@@ -41,7 +41,11 @@ impl Caller<'_> {
         let numbers = self.jobs.catalog().numbers();
         let all = between(0, u32::MAX.into());
         let mut selected: BTreeMap<u64, Ranges> = BTreeMap::new();
-        for part in filter.jobs.iter().filter_map(|selector| self.jobs.find_number(selector)) {
+        for part in filter
+            .jobs
+            .iter()
+            .filter_map(|selector| self.jobs.catalog().find_number(self.jobs.tables(), selector))
+        {
             let number = self.jobs.current(&part.name).job_number;
             selected.entry(number).or_default().add(part.elements.as_ref().unwrap_or(&all));
         }
@@ -79,17 +83,17 @@ impl Caller<'_> {
         let is_visible = self.is_visible(name);
         let redact = |row| if is_visible { row } else { anonymous(row) };
         // Filters apply to the redacted rows, so that they reveal nothing either.
-        let common = redact(self.jobs.common_row(name));
+        let common = redact(self.jobs.job(name).common_row());
         if !filter.admits_job(&common, principal.as_deref()) {
             return;
         }
-        let mut rows = self.jobs.running_rows(name, &common, &elements, MAX_PAGE);
+        let mut rows = self.jobs.job(name).running_rows(&common, &elements, MAX_PAGE);
         if let Some(last) = rows.get(MAX_PAGE - 1) {
             page.next = Some(last.number);
             elements = elements.intersection(&between(0, last.number.saturating_sub(last.job_number + 1)));
         }
         if filter.admits_state(RowState::Pending) {
-            rows.extend(self.jobs.pending_rows(name, &common, &elements));
+            rows.extend(self.jobs.explainer().pending_rows(name, &common, &elements));
         }
         let is_listed =
             |row: &JobRow| filter.admits_state(row.state) && filter.admits_job(row, principal.as_deref());

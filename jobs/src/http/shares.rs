@@ -17,7 +17,7 @@ struct SiblingTotals {
 
 impl Caller<'_> {
     pub(super) fn shares(&self) -> ShareList {
-        let mut balances: Vec<ShareBalance<'_>> = self.jobs.share_balances().collect();
+        let mut balances: Vec<ShareBalance<'_>> = self.jobs.queue_view().share_balances().collect();
         balances.sort_by_key(|balance| (balance.group, balance.person));
         let mut totals: BTreeMap<Option<&str>, SiblingTotals> = BTreeMap::new();
         let mut team_levels = BTreeMap::new();

@@ -37,7 +37,7 @@ pub(crate) fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary 
         team: name.team(),
         submitter: version.principal.clone(),
         kind: version.spec.kind(),
-        state: jobs.try_view(|| jobs.state(name)).unwrap_or(JobState::Paused),
+        state: jobs.try_view(|| jobs.job(name).state()).unwrap_or(JobState::Paused),
         user: version.spec.user.clone(),
         version: job.version,
         desired: 0,
@@ -65,14 +65,16 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
-    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.unfinished_size(name)) };
+    let desired =
+        if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.job(name).unfinished_size()) };
     let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
     let running =
-        if spec.kind() == JobKind::Scheduled { jobs.active_runs(name).len() } else { running_tasks } as u64;
-    let wait = if depth == Depth::RecordsOnly && jobs.waits_for_resources(name) {
+        if spec.kind() == JobKind::Scheduled { jobs.tables().active_runs(name).len() } else { running_tasks }
+            as u64;
+    let wait = if depth == Depth::RecordsOnly && jobs.queue().waits_for_resources(name) {
         Some(Wait { reason: WaitReason::Resources, message: "waits for resources".to_owned() })
     } else {
-        jobs.why_waiting(name)
+        jobs.explainer().why_waiting(name)
     };
     JobSummary {
         name: name.clone(),
@@ -81,7 +83,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
-        state: jobs.state(name),
+        state: jobs.job(name).state(),
         user: spec.user.clone(),
         version: job.version,
         desired,
@@ -98,19 +100,19 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         submitted_at: seconds(job.submitted_at),
         ended_at: job.ended_at.map(seconds),
         waiting: wait.as_ref().map(|wait| wait.reason),
-        queue: jobs.queue_place(name),
+        queue: jobs.queue_view().queue_place(name),
         held: job.hold.is_some(),
         message: wait
             .map(|wait| wait.message)
-            .or_else(|| jobs.idle_warning(name))
-            .or_else(|| jobs.inputs_warning(name))
-            .or_else(|| jobs.is_asleep(name).then(|| "sleeps until the next request".to_owned()))
+            .or_else(|| jobs.job(name).idle_warning())
+            .or_else(|| jobs.job(name).inputs_warning())
+            .or_else(|| jobs.tables().is_asleep(name).then(|| "sleeps until the next request".to_owned()))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
 }
 
 pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
-    let version = jobs.find_version(name, task.version).unwrap_or_else(|| jobs.current(name));
+    let version = jobs.tables().find_version(name, task.version).unwrap_or_else(|| jobs.current(name));
     let sidecars = task.sidecars.iter().map(|sidecar| SidecarReport {
         id: sidecar_id(&task.id, &sidecar.name),
         name: sidecar.name.clone(),
@@ -149,7 +151,7 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
 /// those of its last run.
 pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
     let is_scheduled = jobs.current(name).spec.kind() == JobKind::Scheduled;
-    let owner = jobs.runs(name).pop().filter(|_| is_scheduled).unwrap_or_else(|| name.clone());
+    let owner = jobs.tables().runs(name).pop().filter(|_| is_scheduled).unwrap_or_else(|| name.clone());
     let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
 }
@@ -172,7 +174,7 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
 
 pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let version = jobs.current(name);
-    let runs = jobs.runs(name);
+    let runs = jobs.tables().runs(name);
     let run_summary = |run| {
         let depth = if Some(run) == runs.last() { Depth::InspectAgents } else { Depth::RecordsOnly };
         list_entry(jobs, run, depth)
@@ -200,7 +202,7 @@ fn address(jobs: &Jobs, name: &JobId, task: &Attempt, mut position: usize) -> Op
     let current = jobs.current(name);
     if task.template != current.template {
         // A task of an older version may have its ports in another order. The service port identifies them.
-        let own = &jobs.version(name, task.version).service_ports;
+        let own = &jobs.tables().version(name, task.version).service_ports;
         position = own.iter().position(|own| *own == current.service_ports[position])?;
     }
     // In the network of the cluster, a task that has started without a route has no port on its host.

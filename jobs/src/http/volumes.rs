@@ -26,8 +26,12 @@ impl Caller<'_> {
     /// # Errors
     /// The client lacks the permission for one of them.
     pub fn may_wipe_application(&self, team: &TeamName, application: &str) -> Result<(), Refusal> {
-        for name in self.jobs.application_volumes(team, application) {
-            let creator = self.jobs.named_claim(&name).and_then(|claim| claim.reserver.principal.as_deref());
+        for name in self.jobs.volume_view().application_volumes(team, application) {
+            let creator = self
+                .jobs
+                .volume_view()
+                .named_claim(&name)
+                .and_then(|claim| claim.reserver.principal.as_deref());
             self.require(ActionKind::DestroyVolume, creator, team)?;
             self.may_replace_creator(team, creator)?;
         }
@@ -42,7 +46,7 @@ impl Caller<'_> {
 
     pub(super) fn volumes(&self, query: &VolumeQuery) -> VolumeList {
         let mut list = VolumeList::default();
-        for of_agent in self.jobs.volumes_by_agent(query.after.as_ref()) {
+        for of_agent in self.jobs.volume_view().volumes_by_agent(query.after.as_ref()) {
             for mut volume in
                 of_agent.into_iter().filter(|one| selects(query, one) && self.may_view_volume(one))
             {
@@ -59,7 +63,12 @@ impl Caller<'_> {
 
     pub(super) fn change_volume(&mut self, request: VolumeRequest) -> Result<(), Refusal> {
         let VolumeRequest { volume: address, action } = request;
-        let volume = self.jobs.volumes_on(&address.agent_id).into_iter().find(|one| one.address == address);
+        let volume = self
+            .jobs
+            .volume_view()
+            .volumes_on(&address.agent_id)
+            .into_iter()
+            .find(|one| one.address == address);
         let volume = volume.filter(|volume| self.may_view_volume(volume)).ok_or_else(|| {
             Refusal::Unknown(format!(
                 "there is no volume '{:.200}'; 'meseta volume list' shows all",

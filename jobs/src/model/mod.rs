@@ -297,14 +297,20 @@ impl ModelCluster {
         }
     }
 
+    /// Passes the waiting inputs to the machine, without a tick.
+    pub(crate) fn handle_inputs(&mut self) -> Vec<Output> {
+        let mut out = Vec::new();
+        while let Some(input) = self.inputs.pop_front() {
+            self.observe(|observer| (observer.input)(&input));
+            self.jobs.handle(self.now, input, &mut out);
+        }
+        out
+    }
+
     /// Runs the machine until it has nothing left to do at the present time.
     pub(crate) fn settle(&mut self) {
         while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
-            let mut out = Vec::new();
-            while let Some(input) = self.inputs.pop_front() {
-                self.observe(|observer| (observer.input)(&input));
-                self.jobs.handle(self.now, input, &mut out);
-            }
+            let mut out = self.handle_inputs();
             self.jobs.tick(self.now, &mut out);
             self.jobs.check();
             for output in out {

@@ -88,12 +88,12 @@ impl HolderIndex {
 
     fn add(&mut self, jobs: &Jobs, record_key: &str, task: &Attempt) {
         let Some(hash) = task.token_hash.as_deref() else { return };
-        let Some((name, _)) = jobs.task(&task.id) else { return };
-        let version = jobs.version(name, task.version);
+        let Some((name, _)) = jobs.tables().task(&task.id) else { return };
+        let version = jobs.tables().version(name, task.version);
         let holder = TokenHolder {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
-            may_submit: jobs.try_view(|| jobs.may_submit_jobs(version)).unwrap_or(false),
+            may_submit: jobs.try_view(|| jobs.admission().may_submit_jobs(version)).unwrap_or(false),
             is_ingress: version.spec.ingress.is_some(),
         };
         self.by_hash.insert(*hash, holder);

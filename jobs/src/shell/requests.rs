@@ -116,7 +116,7 @@ impl JobsService {
     ) -> Option<ChunkResponse> {
         let session = ClientSession { scheduler: self, subject: access::Subject::ADMIN, own_task: None };
         let response = session.ask(Timing::default(), move |caller| {
-            let is_settled = caller.jobs.recovery_hold().is_none();
+            let is_settled = caller.jobs.recovery().hold().is_none();
             Ok(is_settled.then(|| ChunkResponse::References(TeamUploads::next(caller.jobs, after.as_ref()))))
         });
         response.await.ok()?.0

@@ -178,8 +178,7 @@ impl Machine for JobsServer {
                 drop(manager.send(self.jobs.at(now).certificate_needs()))
             }
             ServerInput::Certificates { conditions, authority } => {
-                self.jobs.ingress.certificates = conditions;
-                self.jobs.ingress.authority = authority;
+                self.jobs.ingress.record_certificates(conditions, authority);
             }
             ServerInput::Native(mut errand) => {
                 let policy = self.policy.current();

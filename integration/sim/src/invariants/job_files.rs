@@ -173,7 +173,7 @@ impl Invariant for JobFiles {
             ensure!(
                 versions == vec![spec.env.get("VERSION"); size],
                 "{name} runs {versions:?}: {}",
-                jobs.explain(name)
+                jobs.explainer().explain(name)
             );
         }
         for (name, job) in jobs.tables().jobs.iter() {
@@ -186,7 +186,7 @@ impl Invariant for JobFiles {
             ensure!(
                 job.rollout.is_none() && (spec.kind() != JobKind::Batch || is_done),
                 "{name} is not done: {}",
-                jobs.explain(name)
+                jobs.explainer().explain(name)
             );
         }
         let time_of = |variables: &BTreeMap<String, String>| {

@@ -142,7 +142,7 @@ impl Invariant for ServiceKinds {
             return Ok(());
         }
         for (name, job) in jobs.tables().jobs.iter() {
-            ensure!(job.rollout.is_none(), "{name} is being updated: {}", jobs.explain(name));
+            ensure!(job.rollout.is_none(), "{name} is being updated: {}", jobs.explainer().explain(name));
         }
         ensure!(self.are_current(&self.log.processes(cluster, MIGRATED), 1), "{MIGRATED} is not current");
         let elastic = self.log.processes(cluster, ELASTIC);

@@ -248,13 +248,14 @@ impl Invariant for TeamBorders {
             cluster.executors().flat_map(|(_, executor)| executor.tasks()).collect();
         for honest in &HONEST_JOBS {
             let name = honest.name.into();
-            let spec = &jobs.find_current(&name).ok_or_else(|| format!("{name} is not accepted"))?.spec;
+            let spec =
+                &jobs.tables().find_current(&name).ok_or_else(|| format!("{name} is not accepted"))?.spec;
             let is_served = if spec.kind() == JobKind::Service {
                 jobs.tasks(&name).filter(|task| processes.contains(&task.id)).count() == spec.size() as usize
             } else {
                 jobs.tables().jobs[&name].result() == Some(JobResult::Succeeded)
             };
-            ensure!(is_served, "{name} does not run: {}", jobs.explain(&name));
+            ensure!(is_served, "{name} does not run: {}", jobs.explainer().explain(&name));
         }
         Ok(())
     }

@@ -130,7 +130,7 @@ pub(crate) fn use_jobs(jobs: &mut Jobs, world: &mut TeamsWorld, random: &mut Ran
         }
     }
     for job in FLOODS.iter().chain(&HONEST_JOBS) {
-        if jobs.find_current(&job.name.into()).is_none() && random.chance(100) {
+        if jobs.tables().find_current(&job.name.into()).is_none() && random.chance(100) {
             JobsUser { jobs, world, person: job.author }.submit(job.name, job.lines);
         }
     }

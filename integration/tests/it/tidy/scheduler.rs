@@ -3,40 +3,50 @@
 use super::{Source, assert_no_problems, sources};
 
 /// The modules of `jobs/src/core`. Each one may import those before it.
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 18] = [
     "store",
     "answers",
     "alarms",
     "focus",
+    "panics",
     "events",
-    "framework",
     "attempts",
+    "framework",
     "fleet",
     "routing",
     "volumes",
     "placement",
     "queue",
+    "reconcile",
+    "recovery",
+    "inputs",
+    "admission",
+    "status",
 ];
-/// The parts that also contain methods of `Jobs`.
-const MIXED: [&str; 1] = ["volumes"];
+/// The modules that may import `Jobs` and all parts.
+const TOP: [&str; 3] = ["mod", "flows", "tests"];
 
 fn upward_imports(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
-    for (level, part) in LAYERS.iter().enumerate().filter(|(_, part)| !MIXED.contains(part)) {
-        let folder = format!("jobs/src/core/{part}");
-        for source in sources {
-            let Some(file) = source.path.strip_prefix(&folder) else { continue };
-            let is_top = matches!(file, ".rs" | "/mod.rs");
-            let text = if is_top {
-                source.text.replace("use super::", "use crate::core::")
-            } else {
-                source.text.clone()
-            };
-            for path in text.split("use crate::core::").skip(1) {
-                let target = path.split([':', ';']).next().unwrap_or_default();
-                if !LAYERS[..=level].contains(&target) {
-                    problems.push(format!("{} imports {target}", source.path));
-                }
+    for source in sources {
+        let Some(path) = source.path.strip_prefix("jobs/src/core/") else { continue };
+        let (part, file) = path.split_at(path.find(['/', '.']).unwrap_or(path.len()));
+        let Some(level) = LAYERS.iter().position(|layer| *layer == part) else {
+            if !TOP.contains(&part) {
+                problems.push(format!("{} is in no layer", source.path));
+            }
+            continue;
+        };
+        let is_top = matches!(file, ".rs" | "/mod.rs");
+        let text = if is_top {
+            source.text.replace("use super::", "use crate::core::")
+        } else {
+            source.text.clone()
+        };
+        for path in text.split("use crate::core::").skip(1) {
+            let target = path.split([':', ';']).next().unwrap_or_default();
+            if !LAYERS[..=level].contains(&target) {
+                problems.push(format!("{} imports {target}", source.path));
             }
         }
     }
@@ -52,4 +62,5 @@ fn parts_of_the_scheduler_import_only_lower_parts() {
 fn upward_import_is_found() {
     let text = "use crate::core::Jobs; use crate::core::store::Tables; use super::queue::JobQueue;";
     assert_eq!(upward_imports(&[Source::new("jobs/src/core/fleet/mod.rs", text)]).len(), 2);
+    assert_eq!(upward_imports(&[Source::new("jobs/src/core/new/mod.rs", "")]).len(), 1);
 }

@@ -158,7 +158,9 @@ impl ApiCall<'_> {
         {
             return Err(conflict(format!("The job '{}' depends on this job; remove it first", child.base())));
         }
-        if !self.switch("stopCurrentJobRuns", false) && !self.caller.jobs.active_runs(name).is_empty() {
+        if !self.switch("stopCurrentJobRuns", false)
+            && !self.caller.jobs.tables().active_runs(name).is_empty()
+        {
             return Err(conflict("The job has active runs; wait for them, or add stopCurrentJobRuns=true"));
         }
         let job = self.metronome_job(name);

@@ -55,7 +55,7 @@ impl ApiCall<'_> {
 
     /// Returns the active runs that the client may see. An earlier version of the job may have had another user.
     fn active_runs(&self, name: &JobId) -> Vec<JobId> {
-        let mut runs = self.caller.jobs.active_runs(name);
+        let mut runs = self.caller.jobs.tables().active_runs(name);
         runs.retain(|run| self.caller.is_visible(run));
         runs
     }
@@ -110,7 +110,7 @@ impl ApiCall<'_> {
     /// Returns the last runs with a result, the newest first.
     fn finished_runs(&self, name: &JobId, result: JobResult) -> Value {
         let tables = self.caller.jobs.tables();
-        let runs = self.caller.jobs.runs(name).into_iter().rev();
+        let runs = self.caller.jobs.tables().runs(name).into_iter().rev();
         let runs =
             runs.filter(|run| tables.jobs[run].result() == Some(result) && self.caller.is_visible(run));
         let entries = runs.filter_map(|run| {

@@ -164,7 +164,7 @@ fn chronos_jobs_have_the_time_zones_of_java_and_name_their_files() {
         client.expect(204, "POST /v1/scheduler/iso8601", job(zone));
         client.cluster.run(1);
         assert_eq!(
-            client.cluster.jobs.explain(&"a".into()),
+            client.cluster.jobs.explainer().explain(&"a".into()),
             format!("next run at 2030-07-01T{time}:00.000Z"),
             "{zone}"
         );

@@ -239,12 +239,13 @@ impl ApiCall<'_> {
         let mut killed = Vec::new();
         let mut remaining = BTreeMap::new();
         for id in ids {
-            let task = self.caller.jobs.task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
+            let task =
+                self.caller.jobs.tables().task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
             let (name, task) =
                 task.ok_or_else(|| Fault::new(StatusCode::BAD_REQUEST, format!("Invalid task id '{id}'.")))?;
             let spec = &self.caller.jobs.current(name).spec;
             self.caller.may_stop(name)?;
-            self.caller.jobs.check_readable(name)?;
+            self.caller.jobs.tables().check_readable(name)?;
             if wipe {
                 self.caller.may_wipe(name)?;
             } else if scale && spec.has_data() {

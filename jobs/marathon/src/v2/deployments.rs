@@ -91,7 +91,7 @@ pub(super) fn actions(
         deployment.jobs.iter().filter(|(name, _)| jobs.tables().jobs.contains_key(*name) && is_visible(name));
     let actions = visible.map(|(name, before)| {
         let current = jobs.current(name);
-        let before = before.and_then(|number| jobs.find_version(name, number));
+        let before = before.and_then(|number| jobs.tables().find_version(name, number));
         let verb = match before {
             _ if !jobs.is_active(name) => "Stop",
             Some(before) if before.template != current.template => "Restart",
@@ -208,26 +208,26 @@ impl ApiCall<'_> {
     pub(super) fn deploy(&mut self, mut change: ChangeSet, force: bool) -> Result<Started, Fault> {
         self.authorize(&change)?;
         self.link(&mut change)?;
-        let versions = self.caller.jobs.check_submissions(change.put.clone())?;
+        let versions = self.caller.jobs.admission().check_submissions(change.put.clone())?;
         // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its
         // end.
         let is_done = |name: &JobId| self.caller.jobs.tables().jobs[name].rollout.is_none();
-        let changed = versions
-            .iter()
-            .filter(|version| !self.caller.jobs.is_current(version) || !is_done(&version.spec.name));
+        let changed = versions.iter().filter(|version| {
+            !self.caller.jobs.admission().is_current(version) || !is_done(&version.spec.name)
+        });
         let before = self.lock(
             &changed.map(|version| &version.spec.name).chain(&change.delete).cloned().collect::<Vec<_>>(),
             force,
         )?;
         let groups = change.groups.iter().filter_map(|(name, group)| Some((self.key(name), group.as_ref()?)));
-        self.caller.jobs.check_room(&self.team, &versions, groups)?;
+        self.caller.jobs.admission().check_room(&self.team, &versions, groups)?;
         self.caller.jobs.submit(change.put)?;
         let starting = versions
             .iter()
             .map(|version| &version.spec)
             .filter(|spec| spec.size() > 0 && before.contains_key(&spec.name));
         self.warning = starting.take(MAX_CHECKED_SERVICES).find_map(|spec| {
-            let reason = self.caller.jobs.why_impossible(&spec.name)?;
+            let reason = self.caller.jobs.queue_view().why_impossible(&spec.name)?;
             Some(format!("{}: {reason}", app_id(&spec.name)))
         });
         for name in &change.delete {
@@ -252,13 +252,9 @@ impl ApiCall<'_> {
             .iter()
             .map(|name| action("Stop", name, &self.caller.jobs.current(name).origin))
             .collect();
-        for version in self
-            .caller
-            .jobs
-            .check_submissions(change.put)?
-            .iter()
-            .filter(|version| !self.caller.jobs.is_current(version))
-        {
+        let admission = self.caller.jobs.admission();
+        let versions = admission.check_submissions(change.put)?;
+        for version in versions.iter().filter(|version| !admission.is_current(version)) {
             let name = &version.spec.name;
             let verb = match self.caller.is_active(name).then(|| self.caller.jobs.current(name).template) {
                 None => "Start",
@@ -321,14 +317,16 @@ impl ApiCall<'_> {
     pub(super) fn queue(&self) -> Answered {
         let names = self.services("").into_iter();
         let waiting = names.filter(|name| {
-            self.caller.jobs.waits_for_resources(name) || self.caller.jobs.next_retry(name).is_some()
+            self.caller.jobs.queue().waits_for_resources(name)
+                || self.caller.jobs.job(name).next_retry().is_some()
         });
         ok(json!({ "queue": waiting.map(|name| self.queue_entry(&name)).collect::<Value>() }))
     }
 
     fn queue_entry(&self, name: &JobId) -> Value {
-        let version = self.caller.jobs.current(name);
-        let obstacles = self.caller.jobs.unfit_agents(name);
+        let jobs = &self.caller.jobs;
+        let version = jobs.current(name);
+        let obstacles = jobs.queue_view().unfit_agents(name);
         let reason_of = |obstacle: &Obstacle| match obstacle {
             Obstacle::Constraint(_)
             | Obstacle::Member
@@ -357,14 +355,10 @@ impl ApiCall<'_> {
             remaining -= declined;
             json!({ "reason": reason, "declined": declined, "processed": remaining + declined })
         });
-        let placed = self
-            .caller
-            .jobs
-            .tasks(name)
-            .filter(|task| task.template == version.template && !task.is_stopping())
-            .count();
+        let placed =
+            jobs.tasks(name).filter(|task| task.template == version.template && !task.is_stopping()).count();
         let unused_at =
-            self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
+            jobs.queue_view().last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
         let unused = obstacles.iter().map(|UnfitAgent { id, info, obstacle }| {
             let offer = json!({
                 "id": id,
@@ -376,7 +370,7 @@ impl ApiCall<'_> {
             json!({ "offer": offer, "timestamp": unused_at, "reason": [reason_of(obstacle)] })
         });
         let kind = if self.is_pod(name) { "pod" } else { "app" };
-        let delay = self.caller.jobs.next_retry(name).map(|at| at.since(self.caller.jobs.now()).as_secs());
+        let delay = jobs.job(name).next_retry().map(|at| at.since(jobs.now()).as_secs());
         json!({
             kind: render::definition(version),
             "count": (version.spec.size() as usize).saturating_sub(placed),
@@ -387,7 +381,7 @@ impl ApiCall<'_> {
                 "processedOffersCount": obstacles.len(),
                 "unusedOffersCount": obstacles.len(),
                 "lastUnusedOfferAt": unused_at,
-                "lastUsedOfferAt": self.caller.jobs.last_used_offer(name).map(format_time),
+                "lastUsedOfferAt": jobs.job(name).last_used_offer().map(format_time),
                 "rejectSummaryLastOffers": funnel,
                 "rejectSummaryLaunchAttempt": funnel,
             },

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use access::{AccessPolicy, Action, ActionKind, PRINCIPAL_PARTS, Subject, decide};
-use jobs::core::{Attempt, DeploymentStage, JobEvent, JobOrigin, JobVersion, Jobs};
+use jobs::core::{Attempt, DeploymentStage, EndCause, JobEvent, JobOrigin, JobVersion, Jobs, TaskEnd};
 use jobs::http::may_view;
 use jobs::limits::MAX_REQUESTS;
 use jobs::time::format_time;
@@ -231,7 +231,7 @@ fn of_task(version: &JobVersion, task: &Attempt) -> Vec<Named> {
     });
     let mut events =
         vec![("status_update_event", merged(common.clone(), status)), ("instance_changed_event", instance)];
-    if task.has_failed() && task.healthy == Some(false) {
+    if task.end.is_some_and(|end| end.cause == EndCause::Task(TaskEnd::FailedCheck)) {
         events.push((
             "unhealthy_instance_kill_event",
             merged(common, json!({ "instanceId": task.id, "reason": task.message })),

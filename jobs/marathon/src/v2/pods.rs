@@ -95,7 +95,7 @@ impl ApiCall<'_> {
             "spec": render::definition(version),
             "status": if is_stable { "STABLE" } else { "DEGRADED" },
             "statusSince": format_time(version.at),
-            "message": self.caller.jobs.explain(name),
+            "message": self.caller.jobs.explainer().explain(name),
             "instances": self.caller.jobs.tasks(name).map(|task| self.pod_instance(name, task)).collect::<Value>(),
             "terminationHistory": ended.collect::<Value>(),
             "lastUpdated": format_time(self.caller.jobs.now()),
@@ -105,7 +105,7 @@ impl ApiCall<'_> {
 
     /// Describes an instance. All containers show the state of the first one, with which they start and end.
     fn pod_instance(&self, name: &JobId, task: &Attempt) -> Value {
-        let version = self.caller.jobs.version(name, task.version);
+        let version = self.caller.jobs.tables().version(name, task.version);
         let mut ports = task.ports.iter();
         let pod = document(&version.origin);
         let since = format_time(task.started_at.unwrap_or(task.launched_at));

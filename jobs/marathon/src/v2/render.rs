@@ -78,7 +78,7 @@ impl ApiCall<'_> {
             "ipAddresses": addresses(task),
             "stagedAt": format_time(task.launched_at),
             "startedAt": task.started_at.map(format_time),
-            "version": format_time(self.caller.jobs.version(name, task.version).at),
+            "version": format_time(self.caller.jobs.tables().version(name, task.version).at),
             "healthCheckResults": health,
         })
     }
@@ -90,6 +90,7 @@ impl ApiCall<'_> {
         let failure = self
             .caller
             .jobs
+            .tables()
             .last_failure(name)
             .filter(|_| complete || self.embeds("lastTaskFailure") || self.embeds("failures"));
         let state = json!({
@@ -108,7 +109,7 @@ impl ApiCall<'_> {
                 "taskId": task.id,
                 "slaveId": task.agent_id,
                 "timestamp": task.ended_at().map(format_time),
-                "version": self.caller.jobs.find_version(name, task.version).map(|version| format_time(version.at)),
+                "version": self.caller.jobs.tables().find_version(name, task.version).map(|version| format_time(version.at)),
             })),
         });
         merged(definition(self.caller.jobs.current(name)), state)

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use access::QueueLimits;
 use api::job_file::limits::MAX_DURATION;
-use api::job_file::{JobId, JobKind, JobSpec, Written};
+use api::job_file::{JobKind, JobSpec, Written};
 use protocol::notation::Span;
 use protocol::{JobClass, TeamName};
 
+use super::Admission;
 use super::submissions::{Submission, is_scaling};
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
 use crate::core::store::JobVersion;
 use crate::limits::MAX_PREEMPTION_GRACE;
@@ -38,8 +38,8 @@ pub(super) fn written_limit(limit: Duration) -> Result<Written<Span>, Refusal> {
     Ok(readable)
 }
 
-impl Jobs {
-    pub(in crate::core) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
+impl Admission<'_> {
+    pub(super) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
         let directory = &self.policy.directory;
         let rules = &self.policy.rules;
         let settings = (!team.is_default()).then(|| directory.team(team));
@@ -59,15 +59,11 @@ impl Jobs {
         }
     }
 
-    fn active_spec(&self, name: &JobId) -> Option<&JobSpec> {
-        self.is_active(name).then(|| &self.current(name).spec)
-    }
-
     /// Writes the default time into a batch job, and a lower class into a job whose team lacks the usual one.
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
         let allowance = self.allowance(&spec.name.team(), submission.principal.as_deref());
-        match self.active_spec(&spec.name) {
+        match self.tables.active_spec(&spec.name) {
             Some(old) if spec.kind() == JobKind::Batch => {
                 spec.time_limit = spec.time_limit.take().or_else(|| old.time_limit.clone());
                 spec.class = spec.class.or(old.class);
@@ -94,13 +90,13 @@ impl Jobs {
             let allowance = self.allowance(team, version.principal.as_deref());
             check_signal(spec, &allowance)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
-            if self.grants_exception && spec.kind() != JobKind::Scheduled {
+            if self.terms.grants_exception && spec.kind() != JobKind::Scheduled {
                 continue;
             }
             self.check_class(version, &allowance)?;
             self.check_time(spec, &allowance)?;
             self.check_running_tasks(version)?;
-            if spec.kind() == JobKind::Batch && !self.is_active(&spec.name) {
+            if spec.kind() == JobKind::Batch && !self.tables.is_active(&spec.name) {
                 new_jobs += 1;
                 self.check_waiting_jobs(version, &allowance, new_jobs)?;
             }
@@ -119,10 +115,10 @@ impl Jobs {
                 Span(MAX_PREEMPTION_GRACE)
             )));
         }
-        let is_retained = self.active_spec(&spec.name).is_some_and(|old| {
+        let is_retained = self.tables.active_spec(&spec.name).is_some_and(|old| {
             old.class() == class
                 && spec.size() <= old.size()
-                && self.current(&spec.name).template == version.template
+                && self.tables.current(&spec.name).template == version.template
         });
         if is_retained || allowance.classes.contains(&class) {
             return Ok(());
@@ -139,7 +135,7 @@ impl Jobs {
 
     fn check_time(&self, spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {
         let Some((limit, max)) = spec.time_limit().zip(allowance.max_time) else { return Ok(()) };
-        let old = self.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
+        let old = self.tables.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
         if old.is_none() && spec.kill_grace() > MAX_PREEMPTION_GRACE {
             return Err(Refusal::Conflict(format!(
                 "the job '{}' has a maximum time, so its kill_grace can be at most {}; use --signal for an earlier warning",
@@ -163,8 +159,10 @@ impl Jobs {
     fn check_running_tasks(&self, version: &JobVersion) -> Result<(), Refusal> {
         let spec = &version.spec;
         let name = &spec.name;
-        let Some(old) =
-            self.active_spec(name).filter(|_| self.tasks(name).any(|task| task.template == version.template))
+        let Some(old) = self
+            .tables
+            .active_spec(name)
+            .filter(|_| self.tables.tasks(name).any(|task| task.template == version.template))
         else {
             return Ok(());
         };
@@ -175,7 +173,7 @@ impl Jobs {
         } else {
             return Ok(());
         };
-        if self.serves_admin {
+        if self.terms.serves_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(format!(

@@ -12,10 +12,9 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::JobState;
 use protocol::TeamName;
 
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
-use crate::core::reconcile::{has_conditions, same_indices};
-use crate::core::store::{JobResult, responsible_team};
+use crate::core::reconcile::{JobView, has_conditions, same_indices};
+use crate::core::store::{Tables, responsible_team};
 use crate::launch::comparable_id;
 
 /// The place of a job in lists: the newest first. It lacks the name, because a page may end at a hidden job.
@@ -60,7 +59,7 @@ pub(crate) type Shelf = BTreeMap<ListCursor, JobId>;
 
 /// The facts under which a job is indexed at present.
 #[derive(Debug, PartialEq)]
-struct CatalogEntry {
+pub(in crate::core) struct CatalogEntry {
     cursor: ListCursor,
     state: JobState,
     kind: JobKind,
@@ -197,7 +196,7 @@ impl JobCatalog {
     }
 
     /// Adds a job to all indexes, or removes it from them.
-    fn apply(&mut self, name: &JobId, entry: &CatalogEntry, is_added: bool) {
+    pub(in crate::core) fn apply(&mut self, name: &JobId, entry: &CatalogEntry, is_added: bool) {
         let team = name.team();
         match entry.kind {
             JobKind::Service => set_member(&mut self.services, (team.clone(), name.clone()), is_added),
@@ -241,80 +240,43 @@ impl JobCatalog {
             self.shelves.remove(&key);
         }
     }
+
+    pub(in crate::core) fn check_catalog(&self, tables: &Tables) {
+        let listed = self.entries.keys().filter(|name| !tables.is_marked(name));
+        let stored = tables.jobs.keys().filter(|name| !tables.is_marked(name));
+        assert!(listed.eq(stored), "the catalog must have exactly the jobs");
+    }
+
+    pub(in crate::core) fn replace_entry(&mut self, name: &JobId, entry: CatalogEntry) {
+        if self.entries.get(name) != Some(&entry) {
+            self.remove(name);
+            self.apply(name, &entry, true);
+            self.entries.insert(name.clone(), entry);
+        }
+    }
 }
 
-impl Jobs {
-    /// Returns the indexes of the jobs.
-    pub fn catalog(&self) -> &JobCatalog {
-        &self.catalog
-    }
-
-    /// Returns the state of an existing job, as lists show it.
-    pub(crate) fn state(&self, name: &JobId) -> JobState {
-        let job = &self.tables.jobs[name];
-        let spec = &self.current(name).spec;
-        match job.result() {
-            Some(_) if job.is_stopping() => return JobState::Stopping,
-            Some(JobResult::Succeeded) => return JobState::Succeeded,
-            Some(JobResult::Failed) => return JobState::Failed,
-            Some(JobResult::Stopped) => return JobState::Stopped,
-            None => {}
-        }
-        if self.tables.is_frozen(name) {
-            return JobState::Paused;
-        }
-        if let Some(schedule) = &spec.schedule {
-            return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
-        }
-        let lacks_tasks = self.unfinished_size(name) > 0 && self.tasks(name).next().is_none();
-        if self.is_paused(name) {
-            JobState::Paused
-        } else if self.is_failing(name) {
-            JobState::Failing
-        } else if job.rollout.is_some() && job.stable.is_some() {
-            JobState::Updating
-        } else if job.rollout.is_some() || lacks_tasks {
-            JobState::Pending
-        } else {
-            JobState::Running
-        }
-    }
-
-    /// Brings the entries of an existing job up to date.
-    pub(in crate::core) fn update_catalog(&mut self, name: &JobId) {
-        let job = &self.tables.jobs[name];
-        let version = self.current(name);
-        let spec = &version.spec;
+impl CatalogEntry {
+    pub(crate) fn of(view: &JobView<'_>) -> Self {
+        let JobView { name, record: job, version, spec, .. } = *view;
         let is_active_batch = job.is_active() && spec.kind() == JobKind::Batch;
         let title = spec.title.as_deref().filter(|_| job.ended_at.is_none() && spec.kind() == JobKind::Batch);
         let person = version.principal.as_ref().unwrap_or(&spec.user);
-        let awaits_indices = same_indices(spec).next().is_some()
-            && !self.waits_for_resources(name)
-            && !self.tables.tasks.has_any(name);
-        let entry = CatalogEntry {
+        let awaits_indices =
+            same_indices(spec).next().is_some() && view.waiting_since.is_none() && !view.has_attempts();
+        Self {
             cursor: ListCursor {
                 submitted_nanos: Reverse(job.submitted_at.as_nanos()),
                 name_hash: hash(name),
             },
-            state: self.state(name),
+            state: view.state(),
             kind: spec.kind(),
             principal: version.principal.as_deref().map(Box::from),
-            is_waiting: is_active_batch && job.tally.done.is_empty() && !self.tables.tasks.has_any(name),
+            is_waiting: is_active_batch && job.tally.done.is_empty() && !view.has_attempts(),
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
             number: version.job_number,
             namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
-        };
-        if self.catalog.entries.get(name) != Some(&entry) {
-            self.catalog.remove(name);
-            self.catalog.apply(name, &entry, true);
-            self.catalog.entries.insert(name.clone(), entry);
         }
-    }
-
-    pub(in crate::core) fn check_catalog(&self) {
-        let listed = self.catalog.entries.keys().filter(|name| !self.tables.is_marked(name));
-        let stored = self.tables.jobs.keys().filter(|name| !self.tables.is_marked(name));
-        assert!(listed.eq(stored), "the catalog must have exactly the jobs");
     }
 }

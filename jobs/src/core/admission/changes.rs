@@ -1,39 +1,105 @@
-//! Changes that users request for existing jobs. The edge has checked their permissions, and responds when
-//! the change is durable.
+//! The versions that result from changes of existing jobs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::events::EventKind;
-use api::job_file::{JobId, JobKind};
-use api::jobs::{SignalScope, TaskSignal};
-use protocol::messages::Call;
-use protocol::steps::ServerOrder;
-use protocol::{TaskId, TaskState};
+use api::job_file::{JobId, JobKind, JobSpec};
+use api::jobs::JobAdjustment;
+use protocol::Ranges;
 
+use super::allowances::written_limit;
 use super::numbers::JobPart;
 use super::submissions::{Submission, is_scaling};
+use super::{Admission, AdmittedVersions};
 use crate::core::answers::Refusal;
-use crate::core::store::{JobResult, JobVersion, Rollout, StopCause, VolumeKey};
-use crate::core::{Jobs, Output};
+use crate::core::store::{JobVersion, Mandate, Tables};
 
-impl Jobs {
+impl Tables {
+    pub(in crate::core) fn require_active(&self, name: &JobId) -> Result<(), Refusal> {
+        if self.is_active(name) {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!("the job '{name}' has ended; submit it again")))
+    }
+}
+
+impl Admission<'_> {
     fn checked(&self, submission: Submission) -> Result<JobVersion, Refusal> {
-        self.check_readable(&submission.spec.name)?;
-        self.require_recovered(&submission.spec.name)?;
+        self.tables.check_readable(&submission.spec.name)?;
+        self.recovery.require_recovered(&submission.spec.name)?;
         if submission.spec.name.is_run() {
             return Err(Refusal::Invalid("a run cannot change; name its scheduled job".to_owned()));
         }
         Ok(self.next_versions(vec![submission])?.remove(0))
     }
 
-    /// Sets the number of a service's instances, or the limit of an array's simultaneous tasks.
-    ///
-    /// # Errors
-    /// The job is neither a service nor an active array, or the number is not allowed.
-    pub fn scale(&mut self, name: &JobId, instances: u32) -> Result<(), Refusal> {
-        self.check_readable(name)?;
-        self.require_recovered(name)?;
-        let mut submission = Submission::from(&**self.current(name));
+    /// Returns the newest version that differs from the current one in more than its number of instances.
+    fn last_other_version(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
+        let current = self.tables.current(name);
+        self.tables.versions.of(name).rev().map(|(_, version)| version).find(|version| {
+            !is_scaling(&current.spec, &version.spec) || version.digests.contradict(&current.digests)
+        })
+    }
+
+    pub(in crate::core) fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
+        let name = &part.name;
+        let version = self.tables.current(name);
+        let has_ended =
+            |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
+        let problem = if version.spec.kind() != JobKind::Batch {
+            "it is no batch job; use 'meseta restart'"
+        } else if !self.tables.is_active(name) {
+            "it has ended; 'meseta restart' runs it again with a new number"
+        } else if part.elements.as_ref().is_some_and(has_ended) {
+            "these array tasks have ended; submit their indices again"
+        } else if version.lease.is_some() {
+            "it is attached to a command; stop it, and run that command again"
+        } else if version.spec.queue.no_requeue {
+            "it has 'no_requeue'; stop it, and submit it again"
+        } else {
+            return self.recovery.require_recovered(name);
+        };
+        Err(Refusal::Conflict(format!("cannot requeue the job '{name}': {problem}")))
+    }
+
+    /// Returns the version with adjusted settings, unless the job has them already.
+    pub(in crate::core) fn adjusted(
+        mut self,
+        name: &JobId,
+        adjustment: JobAdjustment,
+        mandate: Mandate,
+    ) -> Result<AdmittedVersions, Refusal> {
+        self.tables.require_active(name)?;
+        self.recovery.require_recovered(name)?;
+        let current = self.tables.current(name).clone();
+        let mut submission = Submission::from(&*current);
+        let spec = &mut submission.spec;
+        spec.priority = adjustment.priority.unwrap_or(spec.priority);
+        spec.class = adjustment.class.or(spec.class);
+        match adjustment.time_limit_ms {
+            // In Slurm, zero means no limit. Here it would kill the tasks.
+            Some(0) => return Err(Refusal::Invalid("a time limit must be above zero".to_owned())),
+            Some(millis) => spec.time_limit = Some(written_limit(Duration::from_millis(millis))?),
+            None => {}
+        }
+        if *spec == current.spec {
+            return Ok(AdmittedVersions::default());
+        }
+        JobSpec { name: name.parent().unwrap_or_else(|| name.clone()), ..spec.clone() }.validate()?;
+        let version = JobVersion {
+            template: current.template,
+            digests: current.digests.clone(),
+            note: "adjusted".to_owned(),
+            ..self.next_version(submission)
+        };
+        self.terms.grants_exception = mandate == Mandate::Operator;
+        self.admit(vec![version])
+    }
+
+    pub(in crate::core) fn scaled(&self, name: &JobId, instances: u32) -> Result<Submission, Refusal> {
+        self.tables.check_readable(name)?;
+        self.recovery.require_recovered(name)?;
+        let mut submission = Submission::from(&**self.tables.current(name));
         if let Some(rules) = submission.spec.autoscale.as_deref() {
             return Err(Refusal::Conflict(format!(
                 "'{name}' scales by its load, from {} to {} instances; change autoscale.min and autoscale.max in its \
@@ -42,7 +108,7 @@ impl Jobs {
             )));
         }
         match &mut submission.spec.array {
-            Some(array) if self.is_active(name) => *array = array.with_limit(Some(instances))?,
+            Some(array) if self.tables.is_active(name) => *array = array.with_limit(Some(instances))?,
             Some(_) => {
                 return Err(Refusal::Conflict(format!(
                     "the array '{name}' has ended or is stopping; 'meseta restart {name}' runs it again"
@@ -50,23 +116,19 @@ impl Jobs {
             }
             None => submission.spec.instances = Some(instances),
         }
-        self.submit(vec![submission])
+        Ok(submission)
     }
 
-    /// Replaces all instances of a service, or starts an ended job again. That job is no longer attached.
-    ///
-    /// # Errors
-    /// The job is an active one of another type, or would be refused as a submission.
-    pub fn restart(&mut self, name: &JobId) -> Result<(), Refusal> {
-        let mut submission = Submission::from(&**self.current(name));
-        if let Some(streams) = submission.spec.streams.as_mut().filter(|_| !self.is_active(name)) {
+    pub(in crate::core) fn restarted(&self, name: &JobId) -> Result<JobVersion, Refusal> {
+        let mut submission = Submission::from(&**self.tables.current(name));
+        if let Some(streams) = submission.spec.streams.as_mut().filter(|_| !self.tables.is_active(name)) {
             streams.append = streams.stdout.is_some() || streams.stderr.is_some();
         }
         let version = self.checked(submission)?;
-        if version.spec.kind() != JobKind::Service && self.is_active(name) {
+        if version.spec.kind() != JobKind::Service && self.tables.is_active(name) {
             return Err(Refusal::Conflict(format!("the job '{name}' has not ended; stop it first")));
         }
-        self.install_without_canaries(JobVersion {
+        Ok(JobVersion {
             template: version.number,
             configured_at: version.at,
             note: "restarted".to_owned(),
@@ -75,14 +137,13 @@ impl Jobs {
         })
     }
 
-    /// Returns to a version. Without a number, it returns to the last other description and retains the
-    /// number of instances.
-    ///
-    /// # Errors
-    /// There is no such version, or it would be refused as a submission.
-    pub fn roll_back(&mut self, name: &JobId, number: Option<u64>) -> Result<(), Refusal> {
+    pub(in crate::core) fn rolled_back(
+        &self,
+        name: &JobId,
+        number: Option<u64>,
+    ) -> Result<JobVersion, Refusal> {
         let target = match number {
-            Some(number) => self.find_version(name, number),
+            Some(number) => self.tables.find_version(name, number),
             None => self.tables.fallback(name).or_else(|| self.last_other_version(name)),
         };
         let Some(target) = target else {
@@ -96,130 +157,14 @@ impl Jobs {
             && target.spec.autoscale.is_none()
         {
             // Nothing would wake a service that returns from its sleep to a fixed number.
-            let scaled = self.scaled_size(name).map(|size| size.max(1));
-            submission.spec.instances = scaled.or(self.current(name).spec.instances);
+            let scaled = self.tables.scaled_size(name).map(|size| size.max(1));
+            submission.spec.instances = scaled.or(self.tables.current(name).spec.instances);
         }
         let version = self.checked(submission)?;
-        let is_running_service = self.is_active(name) && version.spec.kind() == JobKind::Service;
+        let is_running_service = self.tables.is_active(name) && version.spec.kind() == JobKind::Service;
         let template = if is_running_service { target.template } else { version.template };
         let note = format!("rolled back to version {}", target.number);
         let digests = target.digests.clone();
-        // The earlier version may have other receivers, or none. Those who watched the update must learn of its end.
-        let replaced = self.current(name).clone();
-        self.install_without_canaries(JobVersion { template, note: note.clone(), digests, ..version })?;
-        // The database is ahead of an older version, whose migration would reject it.
-        if is_running_service
-            && template < replaced.template
-            && self.current(name).spec.before_update.is_some()
-        {
-            self.tables.jobs.edit(name).released = true;
-        }
-        self.event_writer().publish_for(&replaced, EventKind::RolledBack, &note);
-        Ok(())
-    }
-
-    /// Returns the newest version that differs from the current one in more than its number of instances.
-    fn last_other_version(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
-        let current = self.current(name);
-        self.tables.versions.of(name).rev().map(|(_, version)| version).find(|version| {
-            !is_scaling(&current.spec, &version.spec) || version.digests.contradict(&current.digests)
-        })
-    }
-
-    pub(in crate::core) fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
-        let name = version.spec.name.clone();
-        self.install(vec![version])?;
-        if let Some(rollout) = &mut self.tables.jobs.edit(&name).rollout {
-            rollout.promoted = true;
-        }
-        Ok(())
-    }
-
-    /// Continues an update after its canaries, or after it has failed.
-    ///
-    /// # Errors
-    /// The job is not being updated.
-    pub fn promote(&mut self, name: &JobId) -> Result<(), Refusal> {
-        if self.tables.jobs[name].rollout.is_none() {
-            return Err(Refusal::Conflict(format!("'{name}' is not being updated")));
-        }
-        let job = self.tables.jobs.edit(name);
-        if job.is_overdue() {
-            job.preparing_run = None;
-        }
-        job.rollout = Some(Rollout { ready: 0, progress_at: self.now, promoted: true, failure: None });
-        job.update_failure = None;
-        self.record_event(name, "promoted".to_owned());
-        self.reset_backoff(name);
-        Ok(())
-    }
-
-    /// Lets a service launch at once, despite earlier failures.
-    pub fn reset_backoff(&mut self, name: &JobId) {
-        self.tables.jobs.edit(name).clear_delays();
-        self.stale.insert(name.clone());
-    }
-
-    /// Kills all tasks of a job and starts no further ones. Its history and volumes remain.
-    pub fn stop(&mut self, name: &JobId) {
-        self.stop_despite_hold(name);
-        self.decide(name, JobResult::Stopped, String::new());
-    }
-
-    /// Stops a job, destroys its volumes and removes its history.
-    pub fn remove(&mut self, name: &JobId) {
-        self.stop(name);
-        self.release_volumes(name);
-        self.tables.jobs.edit(name).purge = true;
-    }
-
-    /// Kills an active task. A service replaces it; with `wipe`, on new volumes. In a batch job, it counts as
-    /// failed.
-    pub fn kill_task(&mut self, id: &TaskId, wipe: bool) {
-        let Some(key) = self.tables.task_keys().get(id).cloned() else { return };
-        if wipe {
-            self.release_volume(&VolumeKey::of_instance(&key.job, self.tables.tasks[&key].position));
-        }
-        self.stop_task(&key, StopCause::Kill);
-    }
-
-    /// Asks the executors of a job's tasks to send a signal to their commands. Delivery is not confirmed.
-    ///
-    /// # Errors
-    /// The job's executors do not forward signals.
-    pub fn signal(&mut self, part: &JobPart, signal: TaskSignal, scope: SignalScope) -> Result<(), Refusal> {
-        let name = &part.name;
-        let spec = &self.current(name).spec;
-        if !spec.sidecars.is_empty() || spec.docker.is_some() {
-            return Err(Refusal::Conflict(format!(
-                "{} is not forwarded to tasks with sidecars or in Docker; use 'meseta exec' to signal a task",
-                signal.name()
-            )));
-        }
-        let order = match scope {
-            SignalScope::Steps if spec.steps.is_some() => ServerOrder::SignalSteps(signal.name()),
-            SignalScope::Script if spec.steps.is_some() => ServerOrder::SignalScript(signal.name()),
-            SignalScope::Steps | SignalScope::Script | SignalScope::All => {
-                ServerOrder::SignalAll(signal.name())
-            }
-        };
-        let selected = self.tables.tasks.keys_of_where(name, |task| {
-            task.state != TaskState::Unreachable && part.contains(spec, task.position)
-        });
-        for key in selected {
-            let task = &self.tables.tasks[&key];
-            let call = Call::Message {
-                agent_id: task.agent_id.clone(),
-                executor_id: task.id.as_str().into(),
-                data: order.to_string().into(),
-            };
-            self.held.push(Output::Call(call));
-        }
-        Ok(())
-    }
-
-    /// Stores a client's token with the change that it has requested.
-    pub(crate) fn set_token(&mut self, name: &JobId, token: Option<String>) {
-        self.tables.jobs.edit(name).token = token;
+        Ok(JobVersion { template, note, digests, ..version })
     }
 }

@@ -10,9 +10,9 @@ use access::{Action, ActionKind, decide};
 use api::job_file::{JobId, JobKind, JobSpec, canonical_host};
 use protocol::TeamName;
 
-use crate::core::Jobs;
+use super::Admission;
 use crate::core::answers::Refusal;
-use crate::core::store::{JobOrigin, JobVersion};
+use crate::core::store::{JobOrigin, JobVersion, Tables};
 use crate::discovery::dns::{dns_labels, job_label};
 use crate::limits::{MAX_TEAM_ROUTES, SERVICE_PORTS};
 
@@ -104,6 +104,16 @@ impl ClaimIndex {
     fn holders_of_port(&self, port: u16) -> impl Iterator<Item = &JobId> {
         self.holders_of(TrafficClaim::Port(port))
     }
+
+    /// Replaces the claims of a job by those of its current version.
+    pub(crate) fn update_claims(&mut self, tables: &Tables, name: &JobId) {
+        let version = tables.current(name);
+        let mut claims = requested_claims(version);
+        claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
+        let holding = Holding { claimant: tables.claimant(version), claims: claims.into_iter().collect() };
+        self.release(name);
+        self.insert(name, holding);
+    }
 }
 
 /// Returns the claims that a job file names. Automatic ports are not among them.
@@ -135,23 +145,15 @@ fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
     labeled.chain(spec.ports.iter().filter_map(|port| port.service_port))
 }
 
-impl Jobs {
-    /// Replaces the claims of a job by those of its current version.
-    pub(in crate::core) fn update_claims(&mut self, name: &JobId) {
-        let version = self.current(name);
-        let mut claims = requested_claims(version);
-        claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
-        let holding = Holding { claimant: self.claimant(version), claims: claims.into_iter().collect() };
-        self.claims.release(name);
-        self.claims.insert(name, holding);
-    }
-
+impl Tables {
     fn claimant(&self, version: &JobVersion) -> Claimant {
         let team = version.spec.name.team();
-        let creator = self.tables.jobs.get(&version.spec.name).map_or(&version.principal, |job| &job.owner);
+        let creator = self.jobs.get(&version.spec.name).map_or(&version.principal, |job| &job.owner);
         Claimant { principal: creator.clone().filter(|_| team.is_default()), team }
     }
+}
 
+impl Admission<'_> {
     /// Checks the claims of a team's new versions, and gives each port of a service its number.
     pub(super) fn settle_claims(&self, team: &TeamName, versions: &mut [JobVersion]) -> Result<(), Refusal> {
         self.check_claim_count(team, versions)?;
@@ -168,7 +170,7 @@ impl Jobs {
     }
 
     fn check_claim_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
-        if self.serves_admin || team.is_default() {
+        if self.terms.serves_admin || team.is_default() {
             return Ok(());
         }
         let before = self.claims.counts.get(team).copied().unwrap_or(0);
@@ -196,8 +198,8 @@ impl Jobs {
         };
         let name = &version.spec.name;
         let decision =
-            decide(&self.policy, &version.subject(), &Action::on(kind, &object).in_team(&name.team()));
-        if decision.allowed || self.serves_admin {
+            decide(self.policy, &version.subject(), &Action::on(kind, &object).in_team(&name.team()));
+        if decision.allowed || self.terms.serves_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(decision.explained(format!("the job '{name}' cannot have {claim}"))))
@@ -205,11 +207,11 @@ impl Jobs {
 
     fn check_holders(&self, version: &JobVersion, claim: &TrafficClaim) -> Result<(), Refusal> {
         // An administrator may choose to share a claim, but does not do so by restarting the job of somebody else.
-        let is_chosen_by_admin = self.serves_admin && version.principal.is_none();
+        let is_chosen_by_admin = self.terms.serves_admin && version.principal.is_none();
         if is_chosen_by_admin || self.claims.holds(&version.spec.name, claim) {
             return Ok(());
         }
-        let own = self.claimant(version);
+        let own = self.tables.claimant(version);
         let mut claimants =
             self.claims.holders_of(claim.clone()).map(|name| &self.claims.holdings[name].claimant);
         let Some(Claimant { team, .. }) = claimants.find(|other| **other != own) else { return Ok(()) };
@@ -224,7 +226,7 @@ impl Jobs {
             version.origin == JobOrigin::Native && version.spec.name.base().contains('/')
         };
         let name = &version.spec.name;
-        if !is_grouped(version) || name.is_run() || self.is_active(name) {
+        if !is_grouped(version) || name.is_run() || self.tables.is_active(name) {
             return Ok(());
         }
         let label = job_label(name);
@@ -232,11 +234,11 @@ impl Jobs {
             other.len() == name.len()
                 && other.named_team() == name.named_team()
                 && job_label(other) == label
-                && !self.leaving.contains(other)
-                && self.is_active(other)
-                && is_grouped(self.current(other))
+                && !self.terms.leaving.contains(other)
+                && self.tables.is_active(other)
+                && is_grouped(self.tables.current(other))
         };
-        match self.catalog().services_after(None).find(|other| has_label(other)) {
+        match self.catalog.services_after(None).find(|other| has_label(other)) {
             Some(other) => Err(Refusal::Conflict(format!(
                 "the DNS name '{label}' belongs to the service '{other}'; choose another name for the job"
             ))),
@@ -251,9 +253,9 @@ impl Jobs {
             for port in ports.iter().filter_map(|port| port.service_port) {
                 let has_port = |other: &&JobId| {
                     versions.iter().all(|version| version.spec.name != **other)
-                        && !self.leaving.contains(*other)
-                        && self.is_active(other)
-                        && self.current(other).service_ports.contains(&port)
+                        && !self.terms.leaving.contains(*other)
+                        && self.tables.is_active(other)
+                        && self.tables.current(other).service_ports.contains(&port)
                 };
                 let other =
                     requested.insert(port, name).or_else(|| self.claims.holders_of_port(port).find(has_port));
@@ -315,12 +317,12 @@ impl Jobs {
 
     /// Reports whether a job still has a port of its current version. While it stops, another job may get the port.
     fn retains_port(&self, name: &JobId, port: u16) -> bool {
-        self.is_active(name) || self.claims.holders_of_port(port).eq([name])
+        self.tables.is_active(name) || self.claims.holders_of_port(port).eq([name])
     }
 
     /// Returns the number that the current version has for a port: by its name, or else by its position.
     fn previous_service_port(&self, spec: &JobSpec, position: usize) -> Option<u16> {
-        let old = self.find_current(&spec.name)?;
+        let old = self.tables.find_current(&spec.name)?;
         let name = &spec.ports[position].name;
         let old_position = match name {
             Some(_) => old.spec.ports.iter().position(|other| other.name == *name)?,

@@ -5,29 +5,25 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::JobId;
 use api::jobs::SubmitterEnvironment;
-use libactor::Time;
 use protocol::TeamName;
 use ring::digest::{SHA256, digest};
 
 use super::submissions::Submission;
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
-use crate::core::store::{EnvironmentKey, EnvironmentReference, JobResult, JobVersion};
+use crate::core::store::{EnvironmentKey, EnvironmentReference, Tables};
 
 /// Minimum length of a long value, in bytes.
 const LONG_VALUE_BYTES: usize = 64;
 /// Length of a digest, in bytes.
 const DIGEST_BYTES: usize = 20;
-const MISSING: &str = "the environment of its submitter is no longer stored; submit the job again";
 
 /// The records for the environment of a request, by their digests.
 #[derive(Debug, Default)]
 pub struct EnvironmentParts(BTreeMap<String, SubmitterEnvironment>);
 
 impl Submission {
-    /// Lets the job inherit an environment. Returns the records for [`Jobs::submit_with`].
+    /// Lets the job inherit an environment. Returns the records for `Jobs::submit_with`.
     ///
     /// # Errors
     /// The environment is invalid, or the job does not work in a shared directory.
@@ -57,103 +53,17 @@ impl Submission {
     }
 }
 
-impl JobVersion {
-    fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
-        let digests = self.environment.iter().flat_map(|environment| &environment.digests);
-        digests.map(|digest| EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() })
-    }
-}
-
-impl Jobs {
-    /// Submits a job together with the records of its environment.
-    ///
-    /// # Errors
-    /// As [`Self::submit`].
-    pub fn submit_with(&mut self, submission: Submission, parts: EnvironmentParts) -> Result<(), Refusal> {
-        let name = submission.spec.name.clone();
+impl EnvironmentParts {
+    /// Stores the parts that a team lacks, and returns their keys.
+    pub(in crate::core) fn store(self, tables: &mut Tables, team: &TeamName) -> Vec<EnvironmentKey> {
         let mut added = Vec::new();
-        for (digest, part) in parts.0 {
-            let key = EnvironmentKey { team: name.team(), digest };
-            if !self.tables.environments.contains_key(&key) {
-                self.tables.environments.insert(key.clone(), part);
+        for (digest, part) in self.0 {
+            let key = EnvironmentKey { team: team.clone(), digest };
+            if !tables.environments.contains_key(&key) {
+                tables.environments.insert(key.clone(), part);
                 added.push(key);
             }
         }
-        let result = self.submit(vec![submission]);
-        for key in added {
-            if !self
-                .find_current(&name)
-                .is_some_and(|version| version.environment_keys().any(|own| own == key))
-            {
-                self.tables.environments.remove(&key);
-            }
-        }
-        result
-    }
-
-    /// Returns the parts of the environment that the tasks of a version inherit.
-    pub(in crate::core) fn environment_of(&self, version: &JobVersion) -> Vec<&SubmitterEnvironment> {
-        version.environment_keys().filter_map(|key| self.tables.environments.get(&key)).collect()
-    }
-
-    /// Returns the stored size of a version's environment, in bytes.
-    pub(in crate::core) fn environment_bytes(&self, version: &JobVersion) -> u64 {
-        let table = &self.tables.environments;
-        version.environment_keys().filter(|key| table.contains_key(key)).map(|key| table.bytes_of(&key)).sum()
-    }
-
-    /// Reports whether a job can launch tasks with its whole environment. A record may be damaged, or may have left the
-    /// history before a restart. Such a job fails once its running tasks have ended.
-    pub(in crate::core) fn require_environment(&mut self, name: &JobId) -> bool {
-        let is_complete =
-            self.current(name).environment_keys().all(|key| self.tables.environments.contains_key(&key));
-        if !is_complete && !self.tables.tasks.has_any(name) {
-            self.decide(name, JobResult::Failed, MISSING.to_owned());
-        }
-        is_complete
-    }
-
-    /// Returns the records of a team that no unfinished job needs, each with the time of its last use. That time is
-    /// absent if no version refers to the record.
-    pub(super) fn idle_environments(&self, team: &TeamName) -> BTreeMap<EnvironmentKey, Option<Time>> {
-        let mut idle: BTreeMap<_, Option<Time>> =
-            self.tables.environments.keys_in(team).map(|key| (key.clone(), None)).collect();
-        for key in self.tables.versions.keys_in(team) {
-            if idle.is_empty() {
-                break;
-            }
-            let version = &self.tables.versions[key];
-            for part in version.environment_keys() {
-                let job = self.tables.jobs.get(&key.job).filter(|job| job.version == key.number);
-                let used_until = job.map_or(Some(version.at), |job| job.ended_at);
-                if used_until.is_none() {
-                    idle.remove(&part);
-                } else if let Some(last_use) = idle.get_mut(&part) {
-                    *last_use = used_until.max(*last_use);
-                }
-            }
-        }
-        idle
-    }
-
-    /// Removes the environments of the jobs that have left the history.
-    pub(super) fn sweep_environments(&mut self) {
-        let teams: Vec<TeamName> = self.tables.environments.teams().cloned().collect();
-        for team in teams {
-            for (key, _) in
-                self.idle_environments(&team).into_iter().filter(|(_, last_use)| last_use.is_none())
-            {
-                self.tables.environments.remove(&key);
-            }
-        }
-    }
-
-    pub(in crate::core) fn check_environments(&self) {
-        for (key, version) in self.tables.versions.iter().filter(|(key, _)| !self.is_unreadable(&key.job)) {
-            assert!(
-                version.environment.is_none() || version.spec.is_shared(),
-                "{key} must not inherit variables"
-            );
-        }
+        added
     }
 }

@@ -3,37 +3,39 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::JobId;
+use access::AccessPolicy;
+use api::job_file::{JobId, JobKind};
 use libactor::Time;
 use protocol::TeamName;
 
 use super::submissions::prerequisites;
-use crate::core::Jobs;
-use crate::core::alarms::Alarm;
 use crate::core::reconcile::same_indices;
-use crate::core::store::{Attempt, TaskKey, VersionKey};
-use crate::limits::{MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL};
+use crate::core::store::{Attempt, EnvironmentKey, Tables, TaskKey, VersionKey};
+use crate::limits::{
+    CROWDED_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, MIN_HISTORY, RECENT_WORK_BYTES,
+    SWEEP_INTERVAL,
+};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
 
 /// Some jobs of each team.
 #[derive(Debug, Default)]
-pub(in crate::core) struct JobsByTeam(BTreeMap<TeamName, BTreeSet<JobId>>);
+struct JobsByTeam(BTreeMap<TeamName, BTreeSet<JobId>>);
 
 impl JobsByTeam {
     fn insert(&mut self, name: &JobId) {
         self.0.entry(name.team()).or_default().insert(name.clone());
     }
 
-    fn remove(&mut self, name: &JobId) {
+    pub(in crate::core) fn remove(&mut self, name: &JobId) {
         let team = name.team();
         if self.0.get_mut(&team).is_some_and(|names| names.remove(name) && names.is_empty()) {
             self.0.remove(&team);
         }
     }
 
-    pub(crate) fn of(&self, team: &TeamName) -> impl ExactSizeIterator<Item = &JobId> {
+    fn of(&self, team: &TeamName) -> impl ExactSizeIterator<Item = &JobId> {
         self.0.get(team).map(BTreeSet::iter).unwrap_or_default()
     }
 
@@ -52,9 +54,9 @@ struct Prerequisite {
 /// Finds the removable records without a scan of the waiting jobs.
 #[derive(Debug, Default)]
 pub(in crate::core) struct HistoryIndex {
-    pub(crate) ended: JobsByTeam,
+    ended: JobsByTeam,
     /// The jobs that may have older versions.
-    pub(crate) revised: JobsByTeam,
+    revised: JobsByTeam,
     prerequisites: BTreeSet<Prerequisite>,
 }
 
@@ -64,143 +66,130 @@ impl HistoryIndex {
         let first = Prerequisite { job: name.clone(), follower: JobId::default() };
         self.prerequisites.range(first..).take_while(move |link| link.job == *name).map(|link| &link.follower)
     }
-}
-
-impl Jobs {
-    pub(in crate::core) fn index_history(&mut self) {
-        for name in self.tables.jobs.keys_where(|_| true) {
-            self.work_on(&name, |jobs| jobs.index_job(&name));
-        }
-    }
 
     /// Adds a job to the index, after it has got a version or has ended.
-    pub(in crate::core) fn index_job(&mut self, name: &JobId) {
-        let _focus = self.focus.on(name);
-        let version = self.current(name).clone();
-        let index = &mut self.history_index;
-        if self.tables.jobs[name].ended_at.is_some() {
-            index.ended.insert(name);
+    pub(crate) fn index_job(&mut self, tables: &Tables, name: &JobId) {
+        let version = tables.current(name).clone();
+        if tables.jobs[name].ended_at.is_some() {
+            self.ended.insert(name);
         }
         if version.number > 1 {
-            index.revised.insert(name);
+            self.revised.insert(name);
         }
         for job in prerequisites(&version.spec) {
-            index.prerequisites.insert(Prerequisite { job: job.clone(), follower: name.clone() });
+            self.prerequisites.insert(Prerequisite { job: job.clone(), follower: name.clone() });
         }
     }
 
     /// Removes a job from the index, before it gets another version or is removed.
-    pub(super) fn unindex_job(&mut self, name: &JobId) {
-        let Some(version) = self.find_current(name).cloned() else { return };
-        let index = &mut self.history_index;
-        index.ended.remove(name);
-        index.revised.remove(name);
+    pub(crate) fn unindex_job(&mut self, tables: &Tables, name: &JobId) {
+        let Some(version) = tables.find_current(name).cloned() else { return };
+        self.ended.remove(name);
+        self.revised.remove(name);
         for job in prerequisites(&version.spec) {
-            index.prerequisites.remove(&Prerequisite { job: job.clone(), follower: name.clone() });
+            self.prerequisites.remove(&Prerequisite { job: job.clone(), follower: name.clone() });
         }
     }
 
-    pub(in crate::core) fn check_history_index(&self) {
-        let mut indexed: Vec<JobId> = self.history_index.ended.all().cloned().collect();
+    pub(crate) fn check_history_index(&self, tables: &Tables) {
+        let mut indexed: Vec<JobId> = self.ended.all().cloned().collect();
         indexed.sort();
-        indexed.retain(|name| !self.tables.is_marked(name));
-        let mut ended = self.tables.jobs.keys_where(|job| job.ended_at.is_some());
-        ended.retain(|name| !self.tables.is_marked(name));
+        indexed.retain(|name| !tables.is_marked(name));
+        let mut ended = tables.jobs.keys_where(|job| job.ended_at.is_some());
+        ended.retain(|name| !tables.is_marked(name));
         assert_eq!(indexed, ended, "the index must have the ended jobs");
     }
+}
 
+/// A record that no decision needs any more.
+pub(in crate::core) enum HistoryKey {
+    Task(TaskKey),
+    Version(VersionKey),
+    /// An ended job with its last version.
+    Job(JobId),
+    Environment(EnvironmentKey),
+}
+
+struct HistoryItem {
+    key: HistoryKey,
+    at: Time,
+    bytes: u64,
+}
+
+fn total_bytes(items: &[HistoryItem]) -> u64 {
+    items.iter().map(|item| item.bytes).sum()
+}
+
+/// Returns the oldest of these records, without which the others have at most this size.
+fn oldest_beyond(mut items: Vec<HistoryItem>, max_bytes: u64) -> Vec<HistoryKey> {
+    items.sort_by_key(|item| item.at);
+    let mut bytes = total_bytes(&items);
+    let mut keys = Vec::new();
+    for item in items {
+        if bytes <= max_bytes {
+            break;
+        }
+        bytes -= item.bytes;
+        keys.push(item.key);
+    }
+    keys
+}
+
+/// Decides which records of the history are removed.
+pub(in crate::core) struct Retention<'v> {
+    pub(crate) tables: &'v Tables,
+    pub(crate) history_index: &'v HistoryIndex,
+    pub(crate) policy: &'v AccessPolicy,
+    /// Size of all stored records.
+    pub(crate) stored_bytes: u64,
+    pub(crate) now: Time,
+}
+
+impl Tables {
     /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others.
-    pub(in crate::core) fn archive(&mut self, key: &TaskKey, mut task: Attempt) {
+    pub(in crate::core) fn archive(&mut self, now: Time, key: &TaskKey, mut task: Attempt) {
         // The time limit, the class and the priority can change while a task continues.
         let current = self.current(&key.job);
         let own = self.find_version(&key.job, task.version);
         let version = own
             .filter(|own| own.template != current.template || own.principal != current.principal)
             .unwrap_or(current);
-        let record = crate::usage::record(&self.tables.jobs[&key.job], version, &task, self.now);
-        self.tables.outbox.push(record);
+        let record = crate::usage::record(&self.jobs[&key.job], version, &task, now);
+        self.outbox.push(record);
         task.final_report = None;
         task.element = Default::default();
-        self.tables.ended.insert(key.clone(), task);
+        self.ended.insert(key.clone(), task);
         if !key.serial.is_multiple_of(TRIM_INTERVAL) {
             return;
         }
-        let mut keys = self.tables.ended.keys_of(&key.job);
-        keys.sort_by_cached_key(|key| self.tables.ended[key].has_failed());
+        let mut keys = self.ended.keys_of(&key.job);
+        keys.sort_by_cached_key(|key| self.ended[key].has_failed());
         keys.truncate(keys.len().saturating_sub(MAX_ENDED_TASKS));
         for key in keys {
-            self.tables.ended.remove(&key);
+            self.ended.remove(&key);
         }
     }
 
-    pub(super) fn trim_versions(&mut self, name: &JobId) {
-        let used = self.tables.used_versions(name);
-        let old = self.tables.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
+    pub(in crate::core) fn trim_versions(&mut self, name: &JobId) {
+        let used = self.used_versions(name);
+        let old = self.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
         let unused: Vec<u64> = old.filter(|number| !used.contains(number)).collect();
         for number in unused {
-            self.tables.versions.remove(&VersionKey::new(name, number));
+            self.versions.remove(&VersionKey::new(name, number));
         }
     }
+}
 
-    /// Removes an ended job with its runs.
-    pub(in crate::core) fn forget(&mut self, name: &JobId) {
-        let _focus = self.focus.on(name);
-        for run in self.runs(name) {
-            self.forget(&run);
-        }
-        self.work_on(name, |jobs| jobs.unindex_job(name));
-        self.discard_unreadable(name);
-        self.tables.ended.remove_all_of(name);
-        self.tables.versions.remove_all_of(name);
-        self.tables.jobs.remove(name);
-        self.catalog.remove(name);
-        self.claims.release(name);
-        self.wake_dependents(name);
-    }
-
-    pub(in crate::core) fn schedule_sweep(&mut self) {
-        self.timers.set(Alarm::Sweep, self.now + self.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL));
-    }
-
-    pub(in crate::core) fn sweep(&mut self) {
-        self.schedule_sweep();
-        if self.recovery_hold().is_some() {
-            return self.sweep_framework();
-        }
-        let horizon = if self.trusts_clock() { self.now - self.history } else { Time::default() };
-        let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
-        let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
-        for team in &teams {
-            self.stop_orphans(team);
-            self.trim_history(team);
-            self.trim_ended_work(team);
-        }
-        let old = self.history_index.ended.all().filter(|name| is_old(self.tables.jobs[*name].ended_at));
-        let mut removable: Vec<JobId> = old.cloned().collect();
-        removable.extend(self.surplus_attached_jobs());
-        for name in removable {
-            if !self.is_needed(&name) {
-                self.forget(&name);
-            }
-        }
-        self.tables.ended.retain(|task| !is_old(task.ended_at()));
-        self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
-        self.sweep_environments();
-        self.sweep_faults();
-        let directory = self.policy.directory.clone();
-        self.event_writer().sweep_receivers(|team| directory.is_dissolved(team));
-        self.sweep_framework();
-    }
-
+impl Retention<'_> {
     /// Reports whether an ended job must stay, because it has volumes, must not run again, or another job still waits for it.
-    pub(in crate::core) fn is_needed(&self, name: &JobId) -> bool {
+    pub(crate) fn is_needed(&self, name: &JobId) -> bool {
         let is_waiting = |follower: &JobId| {
-            let follows_indices = same_indices(&self.current(follower).spec).next().is_some();
-            self.is_active(follower) && (!self.tables.jobs[follower].released || follows_indices)
+            let follows_indices = same_indices(&self.tables.current(follower).spec).next().is_some();
+            self.tables.is_active(follower) && (!self.tables.jobs[follower].released || follows_indices)
         };
         self.history_index.followers(name).any(is_waiting)
-            || self.is_finished_member(name)
-            || self.has_volumes(name)
+            || self.tables.is_finished_member(name)
+            || self.tables.has_volumes(name)
     }
 
     /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected
@@ -212,7 +201,7 @@ impl Jobs {
         let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
         let mut surplus = Vec::new();
         for (name, job) in ended {
-            let Some(lease) = self.current(name).lease else { continue };
+            let Some(lease) = self.tables.current(name).lease else { continue };
             let count = counts.entry(job.owner.as_deref()).or_default();
             *count += 1;
             if *count > MAX_ENDED_ATTACHED && job.ended_at.is_some_and(|end| end + lease <= self.now) {
@@ -220,5 +209,121 @@ impl Jobs {
             }
         }
         surplus
+    }
+
+    /// Returns the size that counts towards the limits of the whole store. Compiled patterns can exceed its real size.
+    pub(super) fn charged_bytes(&self) -> u64 {
+        self.stored_bytes.max(self.tables.versions.total_bytes())
+    }
+
+    pub(crate) fn byte_limit(&self, team: &TeamName) -> u64 {
+        if team.is_default() {
+            return CROWDED_BYTES;
+        }
+        let own = self.policy.directory.team(team).limits.stored_bytes;
+        let equal_part = CROWDED_BYTES / self.tables.jobs.teams().len().max(1) as u64;
+        if self.charged_bytes() > CROWDED_BYTES { own.min(equal_part) } else { own }
+    }
+
+    /// Returns the records of a team that can be removed. A job follows its tasks and its older versions.
+    fn history_of(&self, team: &TeamName) -> Vec<HistoryItem> {
+        let tables = self.tables;
+        // The client of an attached job has yet to read its results.
+        let is_unread = |name: &JobId, end: Time| {
+            self.now < end + SWEEP_INTERVAL
+                && self.tables.find_current(name).is_some_and(|version| version.lease.is_some())
+        };
+        let mut items = Vec::new();
+        for key in tables.ended.keys_in(team) {
+            if let Some(at) = tables.ended[key].ended_at().filter(|end| !is_unread(&key.job, *end)) {
+                items.push(HistoryItem {
+                    key: HistoryKey::Task(key.clone()),
+                    at,
+                    bytes: tables.ended.bytes_of(key),
+                });
+            }
+        }
+        for name in self.history_index.revised.of(team) {
+            let used = self.tables.used_versions(name);
+            for (key, version) in
+                tables.versions.of(name).filter(|(_, version)| !used.contains(&version.number))
+            {
+                let bytes = tables.versions.bytes_of(key);
+                items.push(HistoryItem { key: HistoryKey::Version(key.clone()), at: version.at, bytes });
+            }
+        }
+        for name in self.history_index.ended.of(team).filter(|name| !self.is_needed(name)) {
+            if let Some(at) = tables.jobs[name].ended_at.filter(|end| !is_unread(name, *end)) {
+                let keys =
+                    self.tables.used_versions(name).into_iter().map(|number| VersionKey::new(name, number));
+                let bytes =
+                    tables.jobs.bytes_of(name) + keys.map(|key| tables.versions.bytes_of(&key)).sum::<u64>();
+                items.push(HistoryItem { key: HistoryKey::Job(name.clone()), at, bytes });
+            }
+        }
+        for (key, last_use) in self.tables.idle_environments(team) {
+            let bytes = tables.environments.bytes_of(&key);
+            items.push(HistoryItem {
+                key: HistoryKey::Environment(key),
+                at: last_use.unwrap_or_default(),
+                bytes,
+            });
+        }
+        items
+    }
+
+    /// Returns the oldest history of a team that is over its limit. That frees an eighth more, so that this is rare.
+    pub(crate) fn beyond_limit(&self, team: &TeamName) -> Vec<HistoryKey> {
+        let limit = self.byte_limit(team);
+        let bytes = self.tables.bytes_in(team);
+        if bytes <= limit {
+            return Vec::new();
+        }
+        let items = self.history_of(team);
+        let needed = bytes - total_bytes(&items);
+        oldest_beyond(items, (limit - limit / 8).saturating_sub(needed))
+    }
+
+    /// Returns the older part of a team's ended work. Accounting has the records of its tasks.
+    pub(crate) fn older_work(&self, team: &TeamName) -> Vec<HistoryKey> {
+        let mut items = self.history_of(team);
+        items.retain(|item| {
+            let is_over = |name: &JobId| {
+                let Some(version) = self.tables.find_current(name) else { return true };
+                let is_unread = version.lease.is_some_and(|lease| self.now < item.at + lease);
+                item.at + MIN_HISTORY <= self.now && !is_unread
+            };
+            // Failures explain an active job. Users roll back to old versions, and start stopped services again.
+            match &item.key {
+                HistoryKey::Task(key) => {
+                    is_over(&key.job)
+                        && !(self.tables.ended[key].has_failed() && self.tables.is_active(&key.job))
+                }
+                HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
+                HistoryKey::Job(name) => {
+                    is_over(name) && self.tables.current(name).spec.kind() == JobKind::Batch
+                }
+            }
+        });
+        oldest_beyond(items, RECENT_WORK_BYTES)
+    }
+
+    /// Returns the oldest history of a team, without which the rest has at most this size.
+    pub(crate) fn beyond_size(&self, team: &TeamName, max_bytes: u64) -> Vec<HistoryKey> {
+        oldest_beyond(self.history_of(team), max_bytes)
+    }
+
+    /// Returns the jobs that have ended up to a time, and the surplus attached ones.
+    pub(crate) fn expired_jobs(&self, horizon: Time) -> Vec<JobId> {
+        let is_old = |name: &&JobId| self.tables.jobs[*name].ended_at.is_some_and(|end| end <= horizon);
+        self.history_index.ended.all().filter(is_old).cloned().chain(self.surplus_attached_jobs()).collect()
+    }
+
+    pub(super) fn removable_bytes(&self, team: &TeamName) -> u64 {
+        total_bytes(&self.history_of(team))
+    }
+
+    pub(super) fn count_ended_jobs(&self, team: &TeamName) -> u64 {
+        self.history_index.ended.of(team).len() as u64
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::job_file::{JobId, JobSpec, PortSpec, VipHost};
 use protocol::{Ranges, TeamName};
 
-use crate::core::Jobs;
+use super::Admission;
 use crate::core::answers::Refusal;
 use crate::core::routing::{full_name, is_listed};
 use crate::core::store::JobVersion;
@@ -28,22 +28,22 @@ fn entry_count(spec: &JobSpec) -> usize {
     address_count(spec) + spec.discovery.aliases.len() + spec.discovery.open_to.len()
 }
 
-impl Jobs {
+impl Admission<'_> {
     pub(super) fn check_listings(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
         let growing =
             versions.iter().filter(|version| is_listed(&version.spec) && !self.is_shrinking(version));
         let mut specs: Vec<&JobSpec> = growing.map(|version| &version.spec).collect();
         // A shared secret restarts many services at once, and each check visits all services of the team.
-        specs.retain(|spec| !self.is_active(&spec.name) || self.current(&spec.name).spec != **spec);
+        specs.retain(|spec| self.tables.active_spec(&spec.name) != Some(spec));
         if specs.is_empty() {
             return Ok(());
         }
         let active = self
-            .catalog()
+            .catalog
             .services_in(team, "")
-            .filter(|name| self.is_active(name) && !self.leaving.contains(*name));
+            .filter(|name| self.tables.is_active(name) && !self.terms.leaving.contains(*name));
         let mut all: BTreeMap<&JobId, &JobSpec> =
-            active.map(|name| (name, &self.current(name).spec)).collect();
+            active.map(|name| (name, &self.tables.current(name).spec)).collect();
         all.retain(|_, spec| is_listed(spec));
         let mut addresses = self.tables.addresses.len();
         for spec in specs {
@@ -51,7 +51,7 @@ impl Jobs {
             addresses += address_count(spec).saturating_sub(old.map_or(0, address_count));
             self.check_listed_ports(spec, old)?;
         }
-        if addresses > self.network.cluster_range(&self.tables).address_count() as usize {
+        if addresses > self.queue.sites.network.cluster_range(self.tables).address_count() as usize {
             return Err(Refusal::Conflict(
                 "all virtual addresses are used; the masters need a larger --cluster_network".to_owned(),
             ));
@@ -77,7 +77,7 @@ impl Jobs {
     }
 
     fn check_listed_ports(&self, spec: &JobSpec, old: Option<&JobSpec>) -> Result<(), Refusal> {
-        let range = self.network.cluster_range(&self.tables);
+        let range = self.queue.sites.network.cluster_range(self.tables);
         for label in spec.ports.iter().flat_map(PortSpec::vips) {
             if let VipHost::Address(address) = label.host
                 && (range.0.contains(&address) || self.is_host_address(address))
@@ -109,8 +109,8 @@ impl Jobs {
     fn is_host_address(&self, address: std::net::Ipv4Addr) -> bool {
         let prefix = format!("{address}:");
         let agents =
-            self.fleet.agent_ids().filter_map(|id| self.agent(id)).map(|agent| agent.address.as_str());
-        agents.chain(self.issuer.contact.masters.split(',')).any(|own| own.starts_with(&prefix))
+            self.queue.sites.fleet.all().map(|host| &host.capacity).map(|agent| agent.address.as_str());
+        agents.chain(self.masters.split(',')).any(|own| own.starts_with(&prefix))
     }
 
     /// Returns the purpose for which some host needs a port.
@@ -119,11 +119,11 @@ impl Jobs {
             return Some((*purpose).to_owned());
         }
         let suffix = format!(":{port}");
-        if self.issuer.contact.masters.split(',').any(|master| master.ends_with(&suffix)) {
+        if self.masters.split(',').any(|master| master.ends_with(&suffix)) {
             return Some("the masters".to_owned());
         }
         let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
-        let mut agents = self.fleet.agent_ids().filter_map(|id| self.agent(id));
+        let mut agents = self.queue.sites.fleet.all().map(|host| &host.capacity);
         let agent = agents.find(|agent| {
             [agent.info.port, wireguard_port(agent.info.port)].contains(&port)
                 || agent.info.resources.ranges("ports").contains(&wanted)

@@ -5,9 +5,10 @@
 use api::job_file::{JobId, JobKind, JobSpec};
 use api::jobs::JobSelector;
 use protocol::Ranges;
+use protocol::recovery::Epoch;
 
-use crate::core::Jobs;
-use crate::core::store::{JobVersion, NumberCounter, only};
+use super::catalog::JobCatalog;
+use crate::core::store::{JobVersion, NumberCounter, Tables, only};
 use crate::limits::SKIPPED_NUMBERS;
 
 /// The key of the only counter.
@@ -49,30 +50,30 @@ impl JobVersion {
     }
 }
 
-impl Jobs {
+impl JobCatalog {
     /// Returns the highest number so far. The jobs count too, because the counter's record may be damaged.
-    pub(crate) fn last_number(&self) -> u64 {
-        let newest = self.catalog.numbers().values().next_back();
-        let of_jobs = newest.map_or(0, |name| self.current(name).last_number());
-        self.tables.numbers.get(&COUNTER).map_or(of_jobs, |counter| counter.last.max(of_jobs))
+    pub(crate) fn last_number(&self, tables: &Tables) -> u64 {
+        let newest = self.numbers().values().next_back();
+        let of_jobs = newest.map_or(0, |name| tables.current(name).last_number());
+        tables.numbers.get(&COUNTER).map_or(of_jobs, |counter| counter.last.max(of_jobs))
     }
 
     /// Gives a version the next numbers, unless it has one.
-    pub(super) fn assign_number(&mut self, version: &mut JobVersion) {
+    pub(in crate::core) fn assign_number(&self, tables: &mut Tables, version: &mut JobVersion, epoch: Epoch) {
         if version.job_number != 0 {
             return;
         }
-        let previous = self.tables.numbers.get(&COUNTER).copied().unwrap_or_default();
-        let skipped = if self.recovery.epoch > previous.epoch { SKIPPED_NUMBERS } else { 0 };
-        version.job_number = self.last_number().saturating_add(skipped + 1);
-        let epoch = previous.epoch.max(self.recovery.epoch);
-        self.tables.numbers.insert(COUNTER, NumberCounter { last: version.last_number(), epoch });
+        let previous = tables.numbers.get(&COUNTER).copied().unwrap_or_default();
+        let skipped = if epoch > previous.epoch { SKIPPED_NUMBERS } else { 0 };
+        version.job_number = self.last_number(tables).saturating_add(skipped + 1);
+        let epoch = previous.epoch.max(epoch);
+        tables.numbers.insert(COUNTER, NumberCounter { last: version.last_number(), epoch });
     }
 
     /// Returns the job or the array tasks with a number, if the scheduler still has that job.
-    pub fn find_number(&self, selector: &JobSelector) -> Option<JobPart> {
-        let (first, name) = self.catalog.numbers().range(..=selector.number).next_back()?;
-        let version = self.current(name);
+    pub fn find_number(&self, tables: &Tables, selector: &JobSelector) -> Option<JobPart> {
+        let (first, name) = self.numbers().range(..=selector.number).next_back()?;
+        let version = tables.current(name);
         let offset = selector.number - first;
         let elements = match &selector.indices {
             None if offset == 0 => return Some(name.clone().into()),
@@ -85,17 +86,17 @@ impl Jobs {
         (!elements.is_empty()).then(|| JobPart { name: name.clone(), elements: Some(elements) })
     }
 
-    pub(in crate::core) fn check_numbers(&self) {
+    pub(in crate::core) fn check_numbers(&self, tables: &Tables) {
         let mut listed = 0;
         let mut last = 0;
-        for (number, name) in self.catalog.numbers() {
+        for (number, name) in self.numbers() {
             assert!(*number > last, "{name} has the number of another job's task");
-            last = self.current(name).last_number();
-            listed += usize::from(!self.tables.is_marked(name));
+            last = tables.current(name).last_number();
+            listed += usize::from(!tables.is_marked(name));
         }
-        let numbered = self.tables.jobs.keys().filter(|name| self.current(name).job_number != 0);
+        let numbered = tables.jobs.keys().filter(|name| tables.current(name).job_number != 0);
         assert_eq!(
-            numbered.filter(|name| !self.tables.is_marked(name)).count(),
+            numbered.filter(|name| !tables.is_marked(name)).count(),
             listed,
             "two jobs have the same number"
         );

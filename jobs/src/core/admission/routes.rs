@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::ingress::{HTTP_PORT, HTTPS_PORT};
 use api::job_file::{CertificateSource, IngressSpec, JobId, JobSpec, PortBalancing};
 
-use crate::core::Jobs;
+use super::Admission;
 use crate::core::answers::Refusal;
 use crate::core::store::JobVersion;
 use crate::ingress::is_served_by_agents;
@@ -86,10 +86,10 @@ fn check_ports(spec: &JobSpec, ingress: &IngressSpec) -> Result<(), Refusal> {
     Ok(())
 }
 
-impl Jobs {
+impl Admission<'_> {
     /// Reports whether a job has the ports and labels with which it runs already. Such a job can always be scaled.
     pub(crate) fn keeps_routes(&self, spec: &JobSpec) -> bool {
-        let Some(running) = self.find_current(&spec.name).filter(|_| self.is_active(&spec.name)) else {
+        let Some(running) = self.tables.active_version(&spec.name) else {
             return false;
         };
         running.spec.ports == spec.ports
@@ -102,9 +102,9 @@ impl Jobs {
         let mut routes = Vec::new();
         for JobVersion { spec, .. } in versions {
             if let Some(settings) = spec.ingress.as_deref() {
-                for name in self.catalog().services_after(None).filter(|name| self.is_active(name)) {
-                    check_ports(&self.current(name).spec, settings)?;
-                    self.check_opened_ports(&self.current(name).spec)?;
+                for name in self.catalog.services_after(None).filter(|name| self.tables.is_active(name)) {
+                    check_ports(&self.tables.current(name).spec, settings)?;
+                    self.check_opened_ports(&self.tables.current(name).spec)?;
                 }
             }
             let is_new = !self.keeps_routes(spec);
@@ -118,7 +118,7 @@ impl Jobs {
         }
         self.check_address_count(versions)?;
         for name in self.neighbors_of(versions, &routes) {
-            routes.extend(RoutedPort::all_of(&self.current(name).spec, false));
+            routes.extend(RoutedPort::all_of(&self.tables.current(name).spec, false));
         }
         routes.sort_by_key(|route| route.is_new);
         let mut by_host: BTreeMap<String, Vec<_>> = BTreeMap::new();
@@ -134,13 +134,13 @@ impl Jobs {
         let team = versions[0].spec.name.team();
         let replaced: BTreeSet<&JobId> = versions.iter().map(|version| &version.spec.name).collect();
         let others = self
-            .catalog()
+            .catalog
             .services_after(None)
-            .filter(|name| name.team() == team && self.is_active(name) && !replaced.contains(name));
-        let all = versions.iter().chain(others.map(|name| &**self.current(name)));
+            .filter(|name| name.team() == team && self.tables.is_active(name) && !replaced.contains(name));
+        let all = versions.iter().chain(others.map(|name| &**self.tables.current(name)));
         let routes = all.flat_map(|version| version.spec.balanced_ports()).map(|port| port.route);
         let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
-        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.serves_admin {
+        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.terms.serves_admin {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -157,13 +157,15 @@ impl Jobs {
             let is_beside = |JobVersion { spec, .. }: &JobVersion| {
                 spec.name != **name && spec.name.named_team() == name.named_team()
             };
-            !self.leaving.contains(*name) && self.is_active(name) && versions.iter().all(is_beside)
+            !self.terms.leaving.contains(*name)
+                && self.tables.is_active(name)
+                && versions.iter().all(is_beside)
         });
         names
     }
 
     fn check_against_ingress(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let Some(settings) = self.ingress_settings() else { return Ok(()) };
+        let Some(settings) = self.ingress.ingress_settings() else { return Ok(()) };
         let needs_acme = spec
             .balanced_ports()
             .any(|port| port.route.certificate.as_deref() == Some(&CertificateSource::Acme));

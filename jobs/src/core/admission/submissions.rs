@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::events::EventKind;
 use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
 use api::job_file::{JobId, JobKind, JobSpec, Sparse};
+use api::jobs::{MAX_LEASE, MIN_LEASE};
 use libactor::Time;
+use protocol::notation::Span;
 
+use super::{Admission, AdmittedVersions};
 use crate::core::answers::Refusal;
 use crate::core::reconcile::{problem_with_tasks, same_indices};
-use crate::core::store::{
-    EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout, VersionKey,
-};
-use crate::core::{JobEvent, Jobs, Output};
+use crate::core::store::{EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout};
 use crate::launch;
 
 /// A new job, or a new description of an existing one.
@@ -61,34 +60,20 @@ pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
     *old == JobSpec { instances: old.instances, ..new.clone() }
 }
 
-impl Jobs {
-    /// Creates or changes several jobs of one team, all or none. A job that does not differ from before gets no
-    /// new version.
-    ///
-    /// # Errors
-    /// As [`Self::check_submissions`].
-    pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
-        let versions = self.next_versions(submissions)?.into_iter();
-        let (unchanged, changed): (Vec<_>, Vec<_>) = versions.partition(|version| self.is_current(version));
-        self.install(changed)?;
-        for version in unchanged {
-            self.adopt_at_submission(&version.spec.name, false);
-        }
-        Ok(())
-    }
-
+impl Admission<'_> {
     /// Returns the versions that a submission would create.
     ///
     /// # Errors
     /// A job is invalid, conflicts with its previous version or with another job, or exceeds a limit.
     pub fn check_submissions(&self, submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
-        let mut versions = self.next_versions(submissions)?;
-        self.admit(&mut versions)?;
-        Ok(versions)
+        Ok(self.admit(self.next_versions(submissions)?)?.into_versions())
     }
 
     /// Validates submissions, and numbers their versions.
-    pub(super) fn next_versions(&self, mut submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
+    pub(in crate::core) fn next_versions(
+        &self,
+        mut submissions: Vec<Submission>,
+    ) -> Result<Vec<JobVersion>, Refusal> {
         for submission in &mut submissions {
             self.continue_batch(submission);
         }
@@ -108,18 +93,18 @@ impl Jobs {
             launch::validate(spec)?;
             self.check_membership(spec)?;
             self.check_update(spec)?;
-            self.volume_view().check_named_volumes(spec)?;
-            self.volume_view().check_disks(&self.policy, spec)?;
-            self.queue_view().check_partitions(spec)?;
-            self.volume_view().lent_numbers_among(spec, &specs)?;
+            self.queue.sites.volumes.check_named_volumes(spec)?;
+            self.queue.sites.volumes.check_disks(spec)?;
+            self.queue.check_partitions(spec)?;
+            self.queue.sites.volumes.lent_numbers_among(spec, &specs)?;
             self.check_dependencies(spec, &specs)?;
         }
         self.check_cycles(&specs)?;
-        self.check_template_services(&specs)?;
+        self.tables.check_template_services(&specs)?;
         let mut versions = Vec::new();
         for submission in submissions {
-            let version = self.sites().with_fair_size(self.next_version(submission));
-            self.check_recent_panics(&version)?;
+            let version = self.queue.sites.with_fair_size(self.next_version(submission));
+            self.recent_panics.check_recent_panics(self.now, &version)?;
             versions.push(version);
         }
         Ok(versions)
@@ -129,8 +114,7 @@ impl Jobs {
     /// [`Self::check_update`] ensures that no other command gets that environment.
     fn continue_batch(&self, submission: &mut Submission) {
         let name = &submission.spec.name;
-        let Some(old) =
-            self.find_current(name).filter(|old| self.is_active(name) && old.spec.kind() == JobKind::Batch)
+        let Some(old) = self.tables.active_version(name).filter(|old| old.spec.kind() == JobKind::Batch)
         else {
             return;
         };
@@ -146,21 +130,24 @@ impl Jobs {
     }
 
     /// Checks new versions against the limits and grants of their team and the claims of others, and assigns their ports.
-    pub(super) fn admit(&self, versions: &mut [JobVersion]) -> Result<(), Refusal> {
-        let Some(team) = versions.first().map(|version| version.spec.name.team()) else { return Ok(()) };
-        for version in versions.iter() {
+    pub(in crate::core) fn admit(&self, mut versions: Vec<JobVersion>) -> Result<AdmittedVersions, Refusal> {
+        let Some(team) = versions.first().map(|version| version.spec.name.team()) else {
+            return Ok(AdmittedVersions::default());
+        };
+        for version in &versions {
             let name = &version.spec.name;
             if name.team() != team {
                 return Err(Refusal::Invalid("a request can change the jobs of only one team".to_owned()));
             }
-            if let Some(problem) = self.why_disowned(version).filter(|_| !self.is_shrinking(version)) {
+            if let Some(problem) = version.why_disowned(self.policy).filter(|_| !self.is_shrinking(version)) {
                 return Err(Refusal::Forbidden(format!("this version of the job '{name}' {problem}")));
             }
         }
-        self.check_allowances(&team, versions)?;
-        self.check_room(&team, versions, [])?;
-        self.check_listings(&team, versions)?;
-        self.settle_claims(&team, versions)
+        self.check_allowances(&team, &versions)?;
+        self.check_room(&team, &versions, [])?;
+        self.check_listings(&team, &versions)?;
+        self.settle_claims(&team, &mut versions)?;
+        Ok(AdmittedVersions(versions))
     }
 
     /// Rejects a job that a master of an older release could not read when it becomes the leader.
@@ -179,10 +166,10 @@ impl Jobs {
     fn check_update(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let name = &spec.name;
         let Some(job) = self.tables.jobs.get(name) else { return Ok(()) };
-        let old = &self.current(name).spec;
+        let old = &self.tables.current(name).spec;
         // In an application, a job that still waits for its siblings is corrected together with them.
         let is_untouched = spec.application.is_some()
-            && self.current(name).environment.is_none()
+            && self.tables.current(name).environment.is_none()
             && job.is_active()
             && !job.released
             && old.array == spec.array;
@@ -190,7 +177,7 @@ impl Jobs {
         let old_paths = old.persistent_volumes().map(|(volume, _)| &volume.path);
         let has_same_data = old.role() == spec.role()
             && old_paths.eq(spec.persistent_volumes().map(|(volume, _)| &volume.path));
-        let is_data_unknown = self.is_unreadable(name) && !old.has_data() && spec.has_data();
+        let is_data_unknown = self.tables.is_unreadable(name) && !old.has_data() && spec.has_data();
         let problem = if old.kind() != spec.kind() {
             "has another type; remove it first, or choose another name"
         } else if old.every_agent != spec.every_agent && job.ended_at.is_none() {
@@ -200,7 +187,7 @@ impl Jobs {
              time limit, retries and the limit of its array can change"
         } else if !has_same_data && !is_data_unknown && self.tables.volumes.has_any(name) {
             "has persistent volumes, so that they and its role cannot change; remove the job with its data first"
-        } else if self.volume_view().exceeds_volumes(old, spec) {
+        } else if self.queue.sites.volumes.exceeds_volumes(old, spec) {
             "has smaller volumes than this version; use 'meseta volume grow' first"
         } else {
             return Ok(());
@@ -213,7 +200,7 @@ impl Jobs {
         spec: &JobSpec,
         submitted: &BTreeMap<&JobId, &JobSpec>,
     ) -> Result<(), Refusal> {
-        let stored = |name: &JobId| self.find_current(name).map(|version| &version.spec);
+        let stored = |name: &JobId| self.tables.find_current(name).map(|version| &version.spec);
         let find = |name: &JobId| submitted.get(name).copied().or_else(|| stored(name));
         let invalid = |other: &JobId, problem: &str| {
             Err(Refusal::Invalid(format!("'{}' depends on '{other}', {problem}", spec.name)))
@@ -250,8 +237,9 @@ impl Jobs {
 
     /// Searches the dependencies depth first. It visits each job once, however many jobs a request has.
     fn check_cycles(&self, submitted: &BTreeMap<&JobId, &JobSpec>) -> Result<(), Refusal> {
-        let find =
-            |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
+        let find = |name: &JobId| {
+            submitted.get(name).copied().or_else(|| Some(&self.tables.find_current(name)?.spec))
+        };
         let mut entered = BTreeSet::new();
         let mut cleared = BTreeSet::new();
         for start in submitted.values() {
@@ -283,11 +271,11 @@ impl Jobs {
     pub(in crate::core) fn next_version(&self, mut submission: Submission) -> JobVersion {
         self.apply_defaults(&mut submission);
         let name = &submission.spec.name;
-        let previous = self.find_current(name);
+        let previous = self.tables.find_current(name);
         let number = previous.map_or(1, |previous| previous.number + 1);
         let now = self.version_time();
         let at = previous.map_or(now, |previous| now.max(previous.at + Duration::from_millis(1)));
-        let running = previous.filter(|_| self.is_active(name));
+        let running = previous.filter(|_| self.tables.is_active(name));
         let scaled = running.filter(|running| is_scaling(&running.spec, &submission.spec));
         let is_resized = scaled.is_some_and(|scaled| scaled.spec.size() != submission.spec.size());
         let continued = running.and_then(|_| self.version_with_same_tasks(&submission, is_resized));
@@ -340,85 +328,81 @@ impl Jobs {
     fn is_in_service(&self, version: &JobVersion) -> bool {
         let name = &version.spec.name;
         let job = &self.tables.jobs[name];
-        let has_same_tasks = |number| self.version(name, number).template == version.template;
+        let has_same_tasks = |number| self.tables.version(name, number).template == version.template;
         (!job.is_overdue() && has_same_tasks(job.version)) || job.stable.is_some_and(has_same_tasks)
     }
 
     /// Reports whether a new version would change nothing.
     pub fn is_current(&self, version: &JobVersion) -> bool {
         let name = &version.spec.name;
-        if !self.is_active(name) || self.tables.jobs[name].is_overdue() || self.is_unreadable(name) {
+        if !self.tables.is_active(name)
+            || self.tables.jobs[name].is_overdue()
+            || self.tables.is_unreadable(name)
+        {
             return false;
         }
-        let current = self.current(name);
-        self.describe_exhaustion(name).is_none()
+        let current = self.tables.current(name);
+        self.snapshot.job(name).describe_exhaustion().is_none()
             && current.spec == version.spec
             && current.origin == version.origin
             && current.environment == version.environment
             && current.sets_image_user == version.sets_image_user
     }
 
-    /// Makes versions the current ones, all or none. Every new version passes through this function, so no path avoids
-    /// the limits and claims of teams.
-    pub(in crate::core) fn install(&mut self, mut versions: Vec<JobVersion>) -> Result<(), Refusal> {
-        self.admit(&mut versions)?;
-        for version in versions {
-            let name = version.spec.name.clone();
-            let is_fresh = !self.is_active(&name);
-            self.activate(version);
-            self.adopt_at_submission(&name, is_fresh);
+    /// Returns the number of instances with which a new version starts, if it scales by its load.
+    pub(in crate::core) fn inherited_size(&self, version: &JobVersion) -> Option<u32> {
+        let rules = version.spec.autoscale.as_deref()?;
+        let name = &version.spec.name;
+        if !self.tables.is_active(name) {
+            return Some(rules.min.max(1));
         }
-        Ok(())
+        let job = self.snapshot.job(name);
+        let mut size = job.size();
+        if job.lacks_room() && job.record.rollout.is_none() && !self.is_current(version) {
+            // The update could never finish if it waited for instances that the autoscaler has requested in vain.
+            size = size.min(job.staying_instances().max(1));
+        }
+        // New tasks must prove themselves now, while a rollback is possible, and not at the next request.
+        let has_new_tasks = self.tables.current(name).template != version.template;
+        Some(size.max(has_new_tasks.into()).max(rules.min).min(rules.max))
     }
 
-    /// Records an admitted version, and starts its job again if that has ended.
-    fn activate(&mut self, mut version: JobVersion) {
-        let _focus = self.focus.on(&version.spec.name);
-        self.assign_number(&mut version);
-        let version = Arc::new(version);
-        let name = &version.spec.name;
-        let team = name.team();
-        let running = self.is_active(name).then(|| self.current(name).clone());
-        let scaled_to = self.inherited_size(&version);
-        self.work_on(name, |jobs| jobs.unindex_job(name));
-        self.replace_unreadable(name);
-        if !self.tables.jobs.contains_key(name) {
-            // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
-            let digits: usize = if team.is_default() { 5 } else { 12 };
-            let tag = format!("{:0digits$x}", self.random.below(1 << (4 * digits)));
-            let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
-            self.tables.jobs.insert(name.clone(), job);
+    /// Checks the lease that a submission requests.
+    fn check_lease(&self, submission: &Submission) -> Result<(), Refusal> {
+        let name = &submission.spec.name;
+        let Some(lease) = submission.lease else {
+            let is_attached = self.tables.active_version(name).is_some_and(|version| version.lease.is_some());
+            if submission.spec.session.is_some() && !is_attached {
+                return Err(Refusal::Invalid(
+                    "an interactive job needs a client: remove 'session', or use 'meseta run'".to_owned(),
+                ));
+            }
+            return Ok(());
+        };
+        if submission.spec.kind() != JobKind::Batch {
+            return Err(Refusal::Invalid("only a batch job can have a lease".to_owned()));
         }
-        self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
-        self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
-        self.tables.jobs.edit(name).scaled_to = scaled_to;
-        self.start_autoscaler(name);
-        self.update_claims(name);
-        self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, name);
-        self.release_equal_versions(&version);
-        self.rebook_job(name);
-        self.grown.insert(team);
-        match &running {
-            Some(old) => self.start_limit_delivery(&version, old),
-            None => self.grant_lease(name),
+        if !(MIN_LEASE..=MAX_LEASE).contains(&lease) {
+            let bounds = format!("{} to {}", Span(MIN_LEASE), Span(MAX_LEASE));
+            return Err(Refusal::Invalid(format!("a lease must last {bounds}")));
         }
-        self.reset_timetable(&version, running.as_deref());
-        self.record_event_as(
-            name,
-            EventKind::Submitted,
-            &format!("version {}: {}", version.number, version.note),
-        );
-        self.trim_versions(name);
-        self.update_catalog(name);
-        self.index_job(name);
-        self.stale.insert(name.clone());
-        self.held.push(Output::Notify(JobEvent::Submitted(version)));
+        if self.tables.jobs.get(name).is_some_and(|job| job.ended_at.is_none()) {
+            return Err(Refusal::Conflict(format!(
+                "the job '{name}' has not ended; stop it and wait, or choose another name"
+            )));
+        }
+        Ok(())
     }
 }
 
 impl JobRecord {
     /// Resets the progress for a new version. `running` is the previous version, unless the job had a result.
-    fn switch_to(&mut self, version: &JobVersion, running: Option<&JobVersion>, now: Time) {
+    pub(in crate::core) fn switch_to(
+        &mut self,
+        version: &JobVersion,
+        running: Option<&JobVersion>,
+        now: Time,
+    ) {
         self.version = version.number;
         if running.is_none() {
             self.outcome = None;

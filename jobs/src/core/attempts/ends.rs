@@ -25,8 +25,8 @@ pub(in crate::core) struct EndCircumstances<'a> {
     pub(crate) current: &'a JobVersion,
     /// Number of earlier failures of the task that were excused.
     pub(crate) excused: u32,
-    /// Whether a launch that has failed may succeed later, or on another agent.
-    pub(crate) may_launch_again: bool,
+    /// Searches the agents, and reports whether a launch that has failed may still succeed.
+    pub(crate) may_launch_again: &'a dyn Fn() -> bool,
     pub(crate) now: Time,
 }
 
@@ -64,8 +64,8 @@ impl Attempt {
     }
 
     /// Records the end of the attempt, unless it has one, and returns that end.
-    pub(in crate::core) fn close(&mut self, circumstances: EndCircumstances<'_>) -> AttemptEnd {
-        let end = self.end.unwrap_or_else(|| self.judge(circumstances));
+    pub(in crate::core) fn close(&mut self, end: AttemptEnd) -> AttemptEnd {
+        let end = self.end.unwrap_or(end);
         if self.is_preempted() && self.state == TaskState::Killed {
             self.reason = Some(Reason::ContainerPreempted);
             self.message = "preempted by a more important job".to_owned();
@@ -77,7 +77,8 @@ impl Attempt {
         end
     }
 
-    fn judge(&self, circumstances: EndCircumstances<'_>) -> AttemptEnd {
+    /// Decides why an attempt has ended.
+    pub(in crate::core) fn judge(&self, circumstances: EndCircumstances<'_>) -> AttemptEnd {
         let at = circumstances.now;
         let reported = self.reported_cause(circumstances);
         let Some(stop) = self.stop else {
@@ -92,7 +93,7 @@ impl Attempt {
             EndCause::Stopped(_) => false,
         };
         let cause = if is_overtaken { reported } else { EndCause::Stopped(stop.cause) };
-        AttemptEnd { at, cause, is_failed_launch: false }
+        AttemptEnd { at, cause, is_failed_launch: is_overtaken && self.is_failed_launch(cause, at) }
     }
 
     /// Reports whether the exit status 0 of a stopped task means that its work is done.
@@ -124,7 +125,7 @@ impl Attempt {
             Some(Reason::MaxCompletionTimeReached) => TaskEnd::TimeLimit,
             Some(Reason::ContainerLimitationMemory) => TaskEnd::MemoryLimit,
             _ if noted.is_some() => TaskEnd::UnexcusedFault,
-            _ if self.has_launch_error(&verdict) => TaskEnd::LaunchError,
+            _ if verdict.state == TaskState::Error || self.has_launch_error(&verdict) => TaskEnd::LaunchError,
             _ if verdict.state == TaskState::Finished => TaskEnd::Exited,
             _ if is_killed && self.healthy == Some(false) => TaskEnd::FailedCheck,
             // An agent that shuts down gives no reason for its kills. An executor also kills after a failed sidecar.
@@ -152,9 +153,9 @@ impl Attempt {
             return of_host;
         }
         let is_excused = if current.lease.is_some() {
-            may_launch_again && self.has_never_run()
+            self.has_never_run() && may_launch_again()
         } else {
-            may_launch_again || noted.is_some()
+            noted.is_some() || may_launch_again()
         };
         is_excused.then_some(noted.unwrap_or(ClusterFault::Launch))
     }
@@ -225,6 +226,9 @@ impl MemberEnd {
         let state = match end.effect() {
             EndEffect::Success => RowState::Completed,
             EndEffect::Failure(state) => state,
+            // A stopped task can still reach a limit during its grace period.
+            _ if verdict.reason == Some(Reason::MaxCompletionTimeReached) => RowState::Timeout,
+            _ if verdict.reason == Some(Reason::ContainerLimitationMemory) => RowState::OutOfMemory,
             EndEffect::Preemption => RowState::Preempted,
             EndEffect::Cancellation | EndEffect::Requeue if has_exited(verdict.state) => RowState::Cancelled,
             EndEffect::Cancellation | EndEffect::Requeue | EndEffect::Loss | EndEffect::Excused => {

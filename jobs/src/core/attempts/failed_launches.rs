@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::{JobId, JobKind};
+use api::job_file::JobId;
 use libactor::Time;
 use protocol::AgentId;
 
@@ -83,7 +83,7 @@ impl LaunchFaults {
     ) -> bool {
         let Some(trouble) = self.troubles.get(&current.spec.name) else { return true };
         let is_patient = current.lease.is_none() && now < trouble.since + LAUNCH_PATIENCE;
-        if is_patient || current.spec.kind() == JobKind::Service {
+        if is_patient {
             return true;
         }
         let max_tried = if current.lease.is_some() { TRIED_AGENTS_ATTACHED } else { TRIED_AGENTS };

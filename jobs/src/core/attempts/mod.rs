@@ -5,13 +5,14 @@
 //!       └──► StopRequest ──► kill ──────────┘
 //! ```
 //!
-//! `Attempt::close` is the only function that writes an end. It depends on nothing but its arguments.
+//! `Attempt::close` is the only function that writes an end. `Attempt::judge` decides it from its arguments alone.
 //!
 //! | module | content |
 //! |---|---|
 //! | `status`, `pods` | the updates of the main container, and of sidecars |
 //! | `ends` | the cause of an end |
 //! | `retries` | the counts and delays that follow from an end |
+//! | `tally` | the results of a batch job's elements |
 //! | `failed_launches`, `quarantine` | the evidence whether a job or an agent is at fault |
 
 mod ends;
@@ -20,6 +21,7 @@ mod pods;
 mod quarantine;
 mod retries;
 mod status;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +31,6 @@ use api::job_file::JobId;
 use protocol::AgentId;
 
 pub(super) use ends::EndCircumstances;
-pub(super) use pods::DecidingEnd;
 pub(super) use retries::instance_key;
 pub(super) use status::{has_ended, has_exited, is_repeated_later, message_of};
 

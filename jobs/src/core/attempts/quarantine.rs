@@ -1,4 +1,4 @@
-//! The quarantine of agents on which launches keep failing.
+//! The quarantine of agents on which launches keep failing. `flows/faults.rs` applies these transitions.
 //!
 //! ```text
 //!   usable ── enough evidence ──► in quarantine ── time is over ──► on probation ── a task starts ──► usable

@@ -76,7 +76,7 @@ impl JobRecord {
         }
         let retry = retries.entry(key).or_default();
         retry.excused = retry.excused.saturating_add((end.effect() == EndEffect::Excused).into());
-        let has_run = task.started_at.is_some();
+        let has_run = task.started_at.is_some() || task.element.pending_failure.is_some();
         retry.restarts = retry.restarts.saturating_add((has_run && !end.is_failure()).into());
         if has_room && end.is_trouble() {
             retry.agents.retain(|id| *id != task.agent_id);
@@ -120,7 +120,12 @@ impl JobRecord {
 
     /// Sets the delays after the end of a task, and returns whether the task runs again. One that was lost with its
     /// agent uses up no retry, unless the job is attached: its client may have passed on the output already.
-    pub(in crate::core) fn plan_rerun(&mut self, version: &JobVersion, member: &MemberEnd) -> bool {
+    pub(in crate::core) fn plan_rerun(
+        &mut self,
+        version: &JobVersion,
+        member: &MemberEnd,
+        now: Time,
+    ) -> bool {
         let end = member.end;
         let mut is_final = match end.effect() {
             EndEffect::Requeue => return true,
@@ -138,7 +143,7 @@ impl JobRecord {
             let retry = self.retries.entry(retry_key(spec, member.position)).or_default();
             retry.failures = retry.failures.saturating_add(1);
             retry.delay = spec.restart.delay_after(retry.delay).max(end.min_delay());
-            retry.at = end.at + retry.delay;
+            retry.at = now + retry.delay;
             let may_retry = if spec.retry_on.is_empty() {
                 end.cause != EndCause::Task(TaskEnd::TimeLimit)
             } else {
@@ -147,9 +152,9 @@ impl JobRecord {
             is_final = !may_retry || retry.failures > spec.retries;
         }
         if end.is_failed_launch && !is_final {
-            self.extend_pause(end.at);
+            self.extend_pause(now);
         } else if !end.is_failed_launch && spec.members() == 1 {
-            self.shorten_pause(end.at);
+            self.shorten_pause(now);
         }
         !is_final
     }

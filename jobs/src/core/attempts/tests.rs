@@ -1,5 +1,6 @@
 //! Tests of ends and retries on single records.
 
+use api::jobs::RowState;
 use libactor::Time;
 use protocol::{Reason, TaskState};
 
@@ -10,13 +11,13 @@ use crate::core::store::{
 };
 
 fn close(task: &mut Attempt, current: &JobVersion) -> AttemptEnd {
-    task.close(EndCircumstances {
+    task.close(task.judge(EndCircumstances {
         spec: &current.spec,
         current,
         excused: 0,
-        may_launch_again: true,
+        may_launch_again: &|| true,
         now: Time::default(),
-    })
+    }))
 }
 
 #[test]
@@ -53,7 +54,41 @@ fn only_failures_use_retries() {
     let reruns = [TaskState::Failed, TaskState::Gone, TaskState::Failed].map(|state| {
         let mut task = Attempt { state, ..Attempt::sample(&version) };
         let end = close(&mut task, &version);
-        job.plan_rerun(&version, &MemberEnd::new(&task, end, &task.verdict(&version.spec), 0))
+        job.plan_rerun(&version, &MemberEnd::new(&task, end, &task.verdict(&version.spec), 0), end.at)
     });
     assert_eq!(reruns, [true, true, false]);
+}
+
+#[test]
+fn task_that_the_master_rejects_has_a_launch_error() {
+    let version = JobVersion::sample("type='batch'");
+    let mut task = Attempt { state: TaskState::Error, ..Attempt::sample(&version) };
+    assert_eq!(close(&mut task, &version).cause, Task(TaskEnd::LaunchError));
+}
+
+#[test]
+fn limit_that_a_stopped_task_exceeds_decides_its_row() {
+    let version = JobVersion::sample("type='batch'");
+    let stop = Some(StopRequest { cause: StopCause::Kill, kill_at: Time::default() });
+    let reason = Some(Reason::ContainerLimitationMemory);
+    let mut task = Attempt { stop, state: TaskState::Failed, reason, ..Attempt::sample(&version) };
+    let end = close(&mut task, &version);
+    assert_eq!(
+        MemberEnd::new(&task, end, &task.verdict(&version.spec), 0).result.state,
+        RowState::OutOfMemory
+    );
+}
+
+#[test]
+fn delay_of_a_retry_ignores_the_clock_that_has_recorded_the_failure() {
+    let version = JobVersion::sample("type='batch';retries=1");
+    let mut task = Attempt { state: TaskState::Failed, ..Attempt::sample(&version) };
+    let end = AttemptEnd { at: Time::from_nanos(1 << 60), ..close(&mut task, &version) };
+    let mut job = JobRecord::default();
+    assert!(job.plan_rerun(
+        &version,
+        &MemberEnd::new(&task, end, &task.verdict(&version.spec), 0),
+        Time::default()
+    ));
+    assert!(job.retry_times().all(|at| at < end.at));
 }

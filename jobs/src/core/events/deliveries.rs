@@ -170,7 +170,7 @@ impl EventWriter<'_> {
         }
     }
 
-    pub(crate) fn end_delivery_pause(&mut self, key: &ReceiverKey) {
+    pub(in crate::core) fn end_delivery_pause(&mut self, key: &ReceiverKey) {
         self.log.deliveries.stages.remove(key);
         if self.notices.waiting_for(key).next().is_some() {
             self.log.deliveries.push(key);
@@ -178,7 +178,7 @@ impl EventWriter<'_> {
     }
 
     /// Starts as many deliveries as the limits permit. They leave the machine when their events are durable.
-    pub(crate) fn start_deliveries(&mut self) -> Vec<Notification> {
+    pub(in crate::core) fn start_deliveries(&mut self) -> Vec<Notification> {
         let mut started = Vec::new();
         if !std::mem::take(&mut self.log.deliveries.has_changed) {
             return started;
@@ -214,7 +214,11 @@ impl EventWriter<'_> {
         started
     }
 
-    pub(crate) fn finish_delivery(&mut self, key: &ReceiverKey, result: Result<(), DeliveryFailure>) {
+    pub(in crate::core) fn finish_delivery(
+        &mut self,
+        key: &ReceiverKey,
+        result: Result<(), DeliveryFailure>,
+    ) {
         let Some(&DeliveryStage::Sending { last, dropped }) = self.log.deliveries.stages.get(key) else {
             return;
         };

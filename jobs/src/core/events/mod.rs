@@ -66,7 +66,7 @@ pub(super) struct EventConditions {
 }
 
 /// The log with its three tables, for one change.
-pub(super) struct EventWriter<'a> {
+pub(crate) struct EventWriter<'a> {
     log: &'a mut EventLog,
     events: &'a mut Table<EventId, LoggedEvent>,
     receivers: &'a mut Table<ReceiverKey, ReceiverRecord>,

@@ -63,7 +63,7 @@ impl DeliveryAbilities {
 }
 
 impl EventWriter<'_> {
-    pub(crate) fn set_notify_rule(
+    pub(in crate::core) fn set_notify_rule(
         &mut self,
         name: &str,
         rule: NotifyRule,
@@ -91,6 +91,7 @@ impl EventWriter<'_> {
         Ok(())
     }
 
+    /// Sends an event to an existing receiver alone.
     pub(crate) fn test_receiver(&mut self, key: &ReceiverKey) {
         let message = format!("test of the notification rule {key}");
         let event = self.new_event(EventKind::Info, key.team.clone(), &message);
@@ -106,14 +107,14 @@ impl EventWriter<'_> {
     }
 
     /// Removes the receivers of some teams, so that a later team of the same name does not inherit them.
-    pub(crate) fn remove_receivers_of(&mut self, is_removed: impl Fn(&TeamName) -> bool) {
+    pub(in crate::core) fn remove_receivers_of(&mut self, is_removed: impl Fn(&TeamName) -> bool) {
         for key in self.receivers.keys_where(|receiver| is_removed(&receiver.owner.team)) {
             self.remove_receiver(&key);
         }
     }
 
     /// Removes the receivers of dissolved teams, and those that no job has used for long.
-    pub(crate) fn sweep_receivers(&mut self, is_dissolved: impl Fn(&TeamName) -> bool) {
+    pub(in crate::core) fn sweep_receivers(&mut self, is_dissolved: impl Fn(&TeamName) -> bool) {
         self.remove_receivers_of(is_dissolved);
         for key in self.receivers.keys_where(|receiver| receiver.used_at + 2 * NOTICE_LIFETIME <= self.now) {
             if !key.is_team_rule() && self.log.deliveries.is_idle(&key) {

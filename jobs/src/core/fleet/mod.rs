@@ -106,7 +106,7 @@ enum IndexChange {
 }
 
 impl<K: Ord> AgentIndex<K> {
-    fn apply(&mut self, change: IndexChange, key: K, id: &AgentId) {
+    pub(super) fn apply(&mut self, change: IndexChange, key: K, id: &AgentId) {
         if change == IndexChange::Add {
             self.0.entry(key).or_default().insert(id.clone());
         } else if let Some(agents) = self.0.get_mut(&key) {
@@ -277,7 +277,7 @@ impl Fleet {
         }
     }
 
-    fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
+    pub(super) fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
         self.index_description(id, IndexChange::Remove);
         self.index_bookings(id, IndexChange::Remove);
         let host = self.hosts.remove(id)?;
@@ -440,6 +440,10 @@ impl Fleet {
     /// Returns the number of agents that can get tasks.
     pub(super) fn usable_agents(&self) -> usize {
         self.usable
+    }
+
+    pub(super) fn is_connected(&self, id: &AgentId) -> bool {
+        self.agent(id).is_some_and(|agent| agent.connected)
     }
 }
 

@@ -7,21 +7,8 @@ use api::job_file::{JobId, Schedule};
 use libactor::Time;
 
 use crate::core::Jobs;
-use crate::core::store::Attempt;
-use crate::limits::{
-    CLOCK_CHECK_INTERVAL, CLOCK_PROBATION, CLOCK_TOLERANCE, MAX_EARLY_RUN, MIN_LAUNCH_DELAY,
-};
+use crate::limits::{CLOCK_CHECK_INTERVAL, CLOCK_PROBATION, CLOCK_TOLERANCE, MAX_EARLY_RUN};
 use crate::time::{format_time, next_run};
-
-/// Returns the times of a task that decisions depend on, and that cannot be in the future.
-fn past_times(task: &mut Attempt) -> impl Iterator<Item = &mut Time> {
-    let optional = [&mut task.started_at, &mut task.ready_since, &mut task.unreachable_since];
-    optional
-        .into_iter()
-        .flatten()
-        .chain([&mut task.launched_at])
-        .chain(task.end.as_mut().map(|end| &mut end.at))
-}
 
 /// Returns whether the next time of a schedule was computed by a clock that was ahead of `now` by more than
 /// `tolerance`.
@@ -52,7 +39,9 @@ impl Jobs {
         let now = self.now;
         // The time of day that the clock would show if it had not been set.
         let unchanged = (previous + reading.since(previous)).time_of_day();
-        self.move_delays(|time| now + time.since(unchanged) - unchanged.since(time));
+        let convert = |time: Time| now + time.since(unchanged) - unchanged.since(time);
+        self.tables.move_delays(convert);
+        self.queue.move_times(convert);
         self.check_stored_times(CLOCK_TOLERANCE);
         self.rebuild_queue();
         // Each alarm does what is due, and sets itself again.
@@ -71,30 +60,8 @@ impl Jobs {
     }
 
     /// Returns whether old history may be removed. A clock that is far ahead would remove all of it.
-    pub(in crate::core) fn trusts_clock(&self) -> bool {
+    pub(super) fn trusts_clock(&self) -> bool {
         self.now >= self.clock_trusted_from
-    }
-
-    /// Converts the starts and ends of delays to the new time of day, so that the delays keep their lengths.
-    fn move_delays(&mut self, convert: impl Fn(Time) -> Time) {
-        for job in self.tables.jobs.edit_all_in_memory() {
-            for retry in job.retries.values_mut().chain(job.pause.as_deref_mut()) {
-                retry.at = convert(retry.at);
-            }
-            job.lease_ends_at = job.lease_ends_at.map(&convert);
-            if let Some(rollout) = &mut job.rollout {
-                rollout.progress_at = convert(rollout.progress_at);
-            }
-        }
-        for task in self.tables.tasks.edit_all_in_memory() {
-            if let Some(stop) = &mut task.stop {
-                stop.kill_at = convert(stop.kill_at);
-            }
-            for time in [&mut task.ready_since, &mut task.unreachable_since] {
-                *time = time.map(&convert);
-            }
-        }
-        self.queue.move_times(convert);
     }
 
     /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most
@@ -102,24 +69,7 @@ impl Jobs {
     pub(in crate::core) fn check_stored_times(&mut self, tolerance: Duration) {
         let now = self.now;
         self.clock_trusted_from = now + self.history.min(CLOCK_PROBATION);
-        let correct = |time: &mut Time| {
-            if *time > now + CLOCK_TOLERANCE {
-                *time = now;
-            }
-        };
-        for job in self.tables.jobs.edit_all_in_memory() {
-            job.ended_at
-                .iter_mut()
-                .chain(&mut job.queued_at)
-                .chain([&mut job.submitted_at])
-                .for_each(correct);
-            for retry in job.retries.values_mut().chain(job.pause.as_deref_mut()) {
-                retry.at = retry.at.min(now + retry.delay.max(MIN_LAUNCH_DELAY));
-            }
-        }
-        let tasks = self.tables.tasks.edit_all_in_memory().chain(self.tables.ended.edit_all_in_memory());
-        tasks.flat_map(past_times).for_each(correct);
-        self.tables.volumes.edit_all_in_memory().flat_map(|claim| &mut claim.released_at).for_each(correct);
+        self.tables.correct_future_times(now);
         for name in self.tables.jobs.keys_where(|job| job.timetable.next.is_some()) {
             self.work_on(&name, |jobs| jobs.check_timetable(&name, tolerance));
         }
@@ -137,10 +87,8 @@ impl Jobs {
         } else if !is_too_late(schedule, next, origin, self.now, tolerance) {
             if is_too_late(schedule, next, origin, self.now, CLOCK_TOLERANCE) {
                 let cause = "the clock of the previous leader was ahead of this one's";
-                self.record_event(
-                    name,
-                    format!("waits until {planned}, so that no run is repeated: {cause}"),
-                );
+                let event = format!("waits until {planned}, so that no run is repeated: {cause}");
+                self.record_event(name, event);
             }
             return;
         }

@@ -1,7 +1,6 @@
 //! Turns the changes of jobs and agents into events.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
@@ -10,19 +9,17 @@ use protocol::{AgentId, Owner, TeamName};
 
 use crate::core::Jobs;
 use crate::core::answers::Refusal;
-use crate::core::events::{EventConditions, EventWriter, TeamActivity};
-use crate::core::store::{
-    Attempt, EventId, JobVersion, LoggedEvent, ReceiverKey, RecordedEvent, responsible_team,
-};
-use crate::limits::{MAX_EVENTS, MAX_LOGGED_BATCH_FAILURES, MAX_MESSAGE_CHARS, MAX_STORED_BYTES};
+use crate::core::events::TeamActivity;
+use crate::core::store::{Attempt, EventId, JobVersion, RecordedEvent, responsible_team};
+use crate::limits::{MAX_EVENTS, MAX_LOGGED_BATCH_FAILURES, MAX_MESSAGE_CHARS};
 
 impl Jobs {
-    pub(in crate::core) fn record_event(&mut self, name: &JobId, message: String) {
+    pub(super) fn record_event(&mut self, name: &JobId, message: String) {
         self.record_event_as(name, EventKind::Info, &message);
     }
 
     /// Adds an event to the history of a job, and to the log of the cluster.
-    pub(in crate::core) fn record_event_as(&mut self, name: &JobId, kind: EventKind, message: &str) {
+    pub(super) fn record_event_as(&mut self, name: &JobId, kind: EventKind, message: &str) {
         self.publish(name, kind, message);
         tracing::info!(job = name.as_str(), "job {message}");
         let events = &mut self.tables.jobs.edit(name).events;
@@ -45,7 +42,7 @@ impl Jobs {
     }
 
     /// Logs an event of an existing job, and notifies those who have asked for it.
-    pub(in crate::core) fn publish(&mut self, name: &JobId, kind: EventKind, message: &str) {
+    pub(super) fn publish(&mut self, name: &JobId, kind: EventKind, message: &str) {
         let version = self.current(name).clone();
         self.event_writer().publish_for(&version, kind, message);
     }
@@ -57,15 +54,9 @@ impl Jobs {
             return;
         }
         self.tables.jobs.edit(name).tally.has_started = true;
-        let waited = self.time_in_queue(name);
+        let waited = self.job(name).time_in_queue();
         self.publish(name, EventKind::Started, &format!("started after {}s in the queue", waited.as_secs()));
         self.events.count_start(responsible_team(name, version.principal.as_deref()), waited);
-    }
-
-    /// Returns the time since a job has entered the queue.
-    pub(crate) fn time_in_queue(&self, name: &JobId) -> Duration {
-        let job = &self.tables.jobs[name];
-        self.now.since(job.submitted_at.max(job.queued_at.unwrap_or_default()))
     }
 
     /// Counts a task that has failed or could not start, and logs it.
@@ -82,20 +73,6 @@ impl Jobs {
             message += "; 'meseta status' shows further failed tasks";
         }
         self.publish(name, EventKind::TaskFailed, &message);
-    }
-
-    /// Returns the events that wait for a receiver, the oldest first.
-    pub(crate) fn notices(&self, key: &ReceiverKey) -> impl Iterator<Item = &LoggedEvent> {
-        self.tables.notices.waiting_for(key)
-    }
-
-    pub(in crate::core) fn event_writer(&mut self) -> EventWriter<'_> {
-        let conditions = EventConditions {
-            now: self.now,
-            trusts_clock: self.trusts_clock(),
-            is_store_full: self.stored_bytes > MAX_STORED_BYTES,
-        };
-        self.events.writer(&mut self.tables, &mut self.timers, &mut self.random, conditions)
     }
 
     /// Logs an event that all teams see. `message` follows the name of the agent.
@@ -116,14 +93,5 @@ impl Jobs {
     pub fn set_notify_rule(&mut self, name: &str, rule: NotifyRule, owner: Owner) -> Result<(), Refusal> {
         self.delivery_abilities.check(&rule.to, &owner)?;
         self.event_writer().set_notify_rule(name, rule, owner)
-    }
-
-    /// Sends an event to an existing receiver alone.
-    pub(crate) fn test_receiver(&mut self, key: &ReceiverKey) {
-        self.event_writer().test_receiver(key);
-    }
-
-    pub(crate) fn remove_receiver(&mut self, key: &ReceiverKey) {
-        self.event_writer().remove_receiver(key);
     }
 }

@@ -9,28 +9,6 @@ use crate::core::alarms::Alarm;
 use crate::core::store::{Attempt, Quarantine};
 
 impl Jobs {
-    /// Records the error of a launch, if an ended task has one. Returns whether another launch may succeed.
-    pub(super) fn weigh_launch_error(&mut self, name: &JobId, task: &Attempt) -> bool {
-        let verdict = task.verdict(&self.find_version(name, task.version).unwrap_or(self.current(name)).spec);
-        if task.is_stopping() || !task.has_launch_error(&verdict) {
-            return false;
-        }
-        self.faults.note_failed_launch(self.now, name, task, &verdict);
-        self.faults.may_launch_again(self.current(name), self.now, |tried| {
-            self.queue_view().fits_without(name, tried)
-        })
-    }
-
-    /// Returns the agents that get no tasks at present.
-    pub fn quarantines(&self) -> impl Iterator<Item = (&AgentId, &Quarantine)> {
-        self.tables.quarantines.iter().filter(|(_, quarantine)| !quarantine.is_probation)
-    }
-
-    /// Returns the number of registered agents in quarantine.
-    pub(super) fn quarantined_agents(&self) -> usize {
-        self.quarantines().filter(|(id, _)| self.agent(id).is_some()).count()
-    }
-
     /// Lets an agent get tasks again, and discards the evidence against it.
     pub fn lift_quarantine(&mut self, id: &AgentId) {
         self.faults.clear_suspicion(id);
@@ -60,11 +38,12 @@ impl Jobs {
     }
 
     /// Removes old observations, and repeats the decisions that depend on the set of agents.
-    pub(in crate::core) fn sweep_faults(&mut self) {
-        self.stale.extend(self.faults.troubled_jobs().chain(self.replacements.lost.keys()).cloned());
+    pub(super) fn sweep_faults(&mut self) {
+        self.stale
+            .extend(self.faults.troubled_jobs().chain(self.replacements.jobs_with_lost_tasks()).cloned());
         self.faults.expire_troubles(self.now);
         self.faults.expire_suspicions(&mut self.tables.quarantines, self.now);
-        self.sweep_absent_agents();
+        self.edit_volumes(|volumes| volumes.sweep_absent_agents());
     }
 
     /// Records that a task runs, and puts the agents in quarantine against which that is enough evidence.
@@ -79,9 +58,10 @@ impl Jobs {
         for (id, failed) in self.faults.take_evidence(name, task) {
             let version = self.tables.version(name, task.version);
             let quarantine = self.faults.suspect(&self.tables.quarantines, self.now, &id, version, failed);
+            let excluded = self.tables.quarantines().filter(|(id, _)| self.agent(id).is_some()).count();
             // If most agents seem broken, the cause is more likely in the jobs.
             if let Some(quarantine) = quarantine
-                && self.quarantined_agents() + 1 < self.fleet.usable_agents()
+                && excluded + 1 < self.fleet.usable_agents()
             {
                 self.start_quarantine(&id, quarantine);
             }
@@ -101,7 +81,7 @@ impl Jobs {
 
     /// Keeps a batch job off the agents on which its launches keep failing, as long as it can run on others. A broken
     /// agent is often the only one with room.
-    pub(in crate::core) fn bar_agents(&mut self, name: &JobId) {
+    pub(super) fn bar_agents(&mut self, name: &JobId) {
         if !self.is_active(name) {
             return self.faults.remove_job(name);
         }

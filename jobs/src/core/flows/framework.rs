@@ -68,7 +68,7 @@ impl Jobs {
             }
             Callback::AgentLost(agent_id) => {
                 self.publish_about_agent(&agent_id, EventKind::AgentLost, "is unreachable, or was removed");
-                let probes = self.agent_probes(Some(&agent_id));
+                let probes = self.volume_view().agent_probes(Some(&agent_id));
                 if !probes.is_empty() {
                     self.subscription.add_probes(probes);
                     self.reconcile();
@@ -83,7 +83,8 @@ impl Jobs {
             }
             Callback::Update(status) => self.status_update(status, out),
             Callback::Message { executor_id, agent_id, data } => {
-                let _focus = self.task(&executor_id.as_str().into()).map(|(name, _)| self.focus.on(name));
+                let _focus =
+                    self.tables.task(&executor_id.as_str().into()).map(|(name, _)| self.focus.on(name));
                 if executor_id.as_str() == protocol::directory::DIRECTORY_EXECUTOR {
                     self.network.record_receipt(&agent_id, &data);
                 } else if let Ok(receipt) = serde_json::from_slice(&data) {
@@ -145,28 +146,31 @@ impl Jobs {
     }
 
     /// Removes the framework if nothing needs it. Otherwise drops its unused roles, and repairs lost messages.
-    pub(in crate::core) fn sweep_framework(&mut self) {
+    pub(super) fn sweep_framework(&mut self) {
         // After a recovery, the framework may have tasks without records.
-        if self.subscription.is_connected() && !self.needs_framework() && self.recovery.last.is_none() {
+        if self.subscription.is_connected()
+            && !self.needs_framework()
+            && self.recovery.last_recovery().is_none()
+        {
             self.remove_framework();
         }
         if self.trusts_clock() {
             self.queue_editor().forget_old_shares();
         }
         self.queue.sweep_queue(self.now);
-        self.sweep_address_followers();
+        self.stale.extend(self.configuration.take_all_followers());
         self.subscription.reconsider_roles();
-        if self.queue_len() > 0 {
+        if self.queue.queue_len() > 0 {
             self.subscription.repeat_description();
         }
         self.reconcile_all();
     }
 
     /// Asks for the state of all tasks, in case a message was lost.
-    pub(in crate::core) fn reconcile_all(&mut self) {
+    pub(super) fn reconcile_all(&mut self) {
         self.search_thawed_tasks();
         self.subscription.restart_reconciliation(&self.tables);
-        self.subscription.add_probes(self.agent_probes(None));
+        self.subscription.add_probes(self.volume_view().agent_probes(None));
         let stopping = self.tables.tasks.iter().filter(|(_, task)| task.is_stopping());
         self.stale.extend(stopping.map(|(key, _)| key.job.clone()));
         self.reconcile();
@@ -182,7 +186,7 @@ impl Jobs {
             let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
             uses.insert(new(&claim.reserver.role, owner, false));
         }
-        for volume in self.volumes.orders.keys() {
+        for volume in self.volumes.ordered() {
             let team = self.policy.directory.team_of_role(&volume.role);
             uses.insert(new(&volume.role, Owner { team, submitter: None }, false));
         }
@@ -211,7 +215,7 @@ impl Jobs {
     }
 
     /// Chooses the roles of the framework. Returns whether they have changed.
-    fn choose_roles(&mut self) -> bool {
+    pub(in crate::core) fn choose_roles(&mut self) -> bool {
         let has_changed = self.subscription.choose_roles(self.role_uses());
         if has_changed {
             self.queue.request_pass();

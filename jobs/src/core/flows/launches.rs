@@ -1,9 +1,7 @@
 //! Direct launches, and the conflicts with which the master refuses them.
 
-use std::collections::BTreeMap;
-
 use api::allocation::AllocatedNode;
-use api::job_file::{ALL_AGENTS, JobId, JobKind, JobSpec};
+use api::job_file::{ALL_AGENTS, JobKind};
 use protocol::messages::Call;
 use protocol::planning::{DirectOffer, LaunchConflict};
 use protocol::recovery::{TaskOrigin, Work};
@@ -14,21 +12,13 @@ use crate::core::focus::PanicSite;
 use crate::core::inputs::address_bytes;
 use crate::core::placement::{Fit, Placement};
 use crate::core::store::{
-    Attempt, ClusterFault, JobVersion, Reserver, StopCause, TaskKey, VersionKey, VolumeClaim, VolumeKey,
-    retry_key,
+    Attempt, ClusterFault, JobVersion, Reserver, StopCause, TaskKey, VolumeClaim, VolumeKey, retry_key,
 };
 use crate::core::volumes::named_keys;
 use crate::core::{Jobs, Output};
-use crate::launch::{TaskContext, fingerprint, whole_units};
-use crate::limits::MAX_LISTED_PEERS;
+use crate::launch::{TaskContext, whole_units};
 
 impl Jobs {
-    /// Estimates the size of the launch of one instance, which is never zero. Each container repeats parts of the job.
-    pub(super) fn launch_bytes(&self, version: &JobVersion) -> u64 {
-        let stored = self.tables.versions.bytes_of(&VersionKey::new(&version.spec.name, version.number));
-        stored.max(1) * (1 + version.spec.sidecars.len() as u64) + self.environment_bytes(version)
-    }
-
     /// Describes a member of a gang for the other members.
     fn allocated_node(&self, version: &JobVersion, member: &Placement) -> AllocatedNode {
         let agent = &self.fleet.visit(&member.agent_id).capacity;
@@ -44,8 +34,8 @@ impl Jobs {
     }
 
     /// Records one task or all members of a gang, and sends them to the master in one call. Returns the size of the
-    /// addresses for their templates in bytes, which [`Self::launch_bytes`] omits.
-    pub(in crate::core) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
+    /// addresses for their templates in bytes, which `Tables::launch_bytes` omits.
+    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
         self.panic_if_planted(&version.spec.name, PanicSite::Launch);
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
@@ -56,25 +46,27 @@ impl Jobs {
         for placement in placements {
             offer_ids
                 .push(DirectOffer { agent_id: placement.agent_id.clone(), role: version.spec.role() }.id());
-            operations.extend(self.claim_named_volumes(version, &placement.agent_id));
+            operations.extend(
+                self.edit_volumes(|volumes| volumes.claim_named_volumes(version, &placement.agent_id)),
+            );
             operations.extend(self.add_task(version, placement, peers.as_deref()));
         }
         let files = operations.iter().flat_map(Operation::tasks).filter_map(|task| task.files.as_deref());
         let bytes: usize = files.map(address_bytes).sum();
-        self.issue_credentials(version, &mut operations);
+        self.issuer.issue_credentials(&mut self.tables, version, &mut operations);
         if version.spec.disk().is_some() {
-            self.defer_launch(&version.spec.name, offer_ids, operations);
+            self.edit_volumes(|volumes| volumes.defer_launch(&version.spec.name, offer_ids, operations));
         } else {
             self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters: Filters::default() }));
         }
         self.publish_start(version);
-        self.wake_task_followers(&version.spec.name);
+        self.stale.extend(self.dependents.take_task_followers(&version.spec.name));
         self.stale.insert(version.spec.name.clone());
         bytes as u64
     }
 
     /// Records and books a new task. Returns its operations.
-    fn add_task(
+    pub(in crate::core) fn add_task(
         &mut self,
         version: &JobVersion,
         placement: Placement,
@@ -124,14 +116,12 @@ impl Jobs {
             special_resources: is_special.then(|| parts.iter().sum::<Resources>()),
             ..Attempt::new(task_id.into(), framework_id, agent_id, version)
         };
-
         if let Some(partition) =
             self.sites().partition_on(&version.spec, &agent.info).filter(|name| *name != ALL_AGENTS)
         {
             task.element.partition = Some(partition.to_owned());
         }
         operations.push(self.launch_of(version, &key, &task, peers, parts));
-
         self.tables.add_task(key.clone(), task);
         self.book_task(&key);
         self.touch_task(&key);
@@ -151,11 +141,11 @@ impl Jobs {
         let name = &key.job;
         let retry = self.tables.jobs[name].retries.get(&retry_key(&version.spec, task.position));
         let attempt = retry.map_or(0, |retry| retry.failures);
-        let restarts = self.restart_count(name, task.position);
+        let restarts = self.job(name).restart_count(task.position);
         let origin = Some(self.origin(version, key, task));
-        let inherited = self.environment_of(version);
-        let files = self.files_on(&version.spec, &task.agent_id);
-        let bound_peers = self.bound_peers(name);
+        let inherited = self.tables.environment_of(version);
+        let files = self.templates().files_on(&version.spec, &task.agent_id);
+        let bound_peers = self.volume_view().bound_peers(name);
         let lent = self
             .volume_view()
             .borrow_on(&version.spec, &task.agent_id)
@@ -176,25 +166,6 @@ impl Jobs {
         .operation(parts)
     }
 
-    /// Returns the addresses of the agents that have the volumes of a service's first instances, by index.
-    fn bound_peers(&self, name: &JobId) -> BTreeMap<u32, String> {
-        let spec = &self.current(name).spec;
-        let mut addresses = BTreeMap::new();
-        if spec.kind() != JobKind::Service || !spec.has_data() {
-            return addresses;
-        }
-        for index in 0..spec.size().min(MAX_LISTED_PEERS) {
-            let Some(claim) = self.tables.volumes.get(&VolumeKey::of_instance(name, index)) else { continue };
-            let ip = if let Some(agent) = self.agent(&claim.agent_id) {
-                Some(ip_of(&agent.address))
-            } else {
-                self.tasks(name).find(|task| task.agent_id == claim.agent_id).map(|task| task.ip.clone())
-            };
-            addresses.insert(index, ip.unwrap_or_else(|| claim.host.clone()));
-        }
-        addresses
-    }
-
     fn origin(&mut self, version: &JobVersion, key: &TaskKey, task: &Attempt) -> TaskOrigin {
         let job = &self.tables.jobs[&key.job];
         let mut work = Work {
@@ -205,26 +176,28 @@ impl Jobs {
             fingerprint: self.last_work.fingerprint,
             submitted_at: protocol::UnixTime(job.submitted_at.as_nanos()),
             is_service: version.spec.kind() == JobKind::Service,
-            epoch: self.recovery.epoch,
+            epoch: self.recovery.epoch(),
         };
         if work != self.last_work {
-            work.fingerprint = self.submitted_fingerprint(&version.spec);
+            work.fingerprint = self.tables.submitted_fingerprint(&version.spec);
             self.last_work = work.clone();
         }
         TaskOrigin { work, position: task.position, serial: key.serial, ports: task.ports.clone() }
     }
 
-    /// Returns a task to the queue after the master has refused it. That is neither an attempt nor a failure.
+    /// Returns a task to the queue after the master has refused it. That is no failure, and only an attached job
+    /// retains the attempt.
     pub(super) fn undo_launch(&mut self, key: &TaskKey, conflict: LaunchConflict, message: String) {
         let Some(task) = self.tables.remove_task(key) else { return };
         let name = &key.job;
-        let version = self.version(name, task.version).clone();
-
+        let version = self.tables.version(name, task.version).clone();
         self.queue_editor().unbook(&BookingKey::Task(key.clone()));
         self.retire_member(key, &task);
-        self.release_missing_volume(&VolumeKey::of_instance(name, task.position));
+        self.edit_volumes(|volumes| {
+            volumes.release_missing_volume(&VolumeKey::of_instance(name, task.position))
+        });
         for volume in named_keys(&version.spec) {
-            self.release_missing_volume(&volume);
+            self.edit_volumes(|volumes| volumes.release_missing_volume(&volume));
         }
         self.stale.insert(name.clone());
         self.queue_editor().pause_launches(&version, &task.agent_id, conflict, message.clone());
@@ -233,24 +206,12 @@ impl Jobs {
             let mut task = Attempt { state: TaskState::Dropped, message, ..task };
             task.final_report.get_or_insert_default().fault = Some(ClusterFault::Refusal);
             self.close_attempt(name, &mut task);
-            self.archive(key, task);
-        }
-    }
-
-    /// Returns the fingerprint of a job. That of a run omits its chosen size, because a recovery compares it with
-    /// the schedule.
-    pub(super) fn submitted_fingerprint(&self, spec: &JobSpec) -> u64 {
-        let schedule = spec.name.parent().and_then(|parent| self.find_current(&parent));
-        match schedule.filter(|schedule| schedule.is_size_open) {
-            Some(schedule) => {
-                fingerprint(&JobSpec { resources: schedule.spec.resources.clone(), ..spec.clone() })
-            }
-            None => fingerprint(spec),
+            self.tables.archive(self.now, key, task);
         }
     }
 
     /// Stops a task for a more important job. The members of a gang stop together.
-    pub(in crate::core) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
+    pub(super) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
         let task = &self.tables.tasks[victim];
         if task.is_stopping() {
             return;

@@ -1,12 +1,46 @@
-//! The methods of [`Jobs`](super::Jobs) that pass values between the parts. Each file serves one part, or one kind of input.
+//! The methods of [`Jobs`](super::Jobs): the changes that concern several parts, with the rules that join these parts.
+//!
+//! | trigger | modules |
+//! |---|---|
+//! | a request of a user | `submissions`, `changes`, `adjustments`, `elements`, `leases`, `deployments`, `teams` |
+//! | a job needs a review | `review`, then `rollouts`, `runs`, `stops`, `lost_tasks`, `shortages` |
+//! | a pass of the queue | `queue`, `launches`, `volumes` |
+//! | a message of the master or an agent | `framework`, `updates`, `results`, `faults`, `idleness`, `inputs`, `routing` |
+//! | the time | `clock`, `history` |
+//! | a restore or a panic | `recovery`, `settlement`, `panics` |
+//!
+//! All of them use `views` to reach a part, `records` to count revisions, and `events` to inform users.
 
+mod adjustments;
+mod changes;
 mod clock;
+mod deployments;
+mod elements;
 mod events;
 mod faults;
 mod framework;
+mod history;
+mod idleness;
+mod inputs;
 mod launches;
+mod leases;
+mod lost_tasks;
+mod panics;
 mod queue;
 mod records;
+mod recovery;
+mod results;
+mod review;
+mod rollouts;
 mod routing;
+mod runs;
+mod settlement;
+mod shortages;
+mod stops;
+mod submissions;
+mod teams;
 mod updates;
+mod views;
 mod volumes;
+
+pub use deployments::DeploymentStage;

@@ -1,26 +1,19 @@
 //! Passes demands, tasks and agents to the queue, and asks it the questions of users.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_file::{JobId, JobSpec};
-use api::jobs::{JobPlan, NodeList, QueueEntry, QueuePlace, TaskSpread, TimelinePage};
+use api::job_file::JobId;
 use api::scaling::AgentDemand;
 use libactor::Time;
+use protocol::AgentId;
 use protocol::planning::{Capacity, ClusterUpdate};
-use protocol::{AgentId, Owner};
 
-use crate::core::admission::Submission;
 use crate::core::alarms::Alarm;
-use crate::core::answers::Refusal;
 use crate::core::fleet::Standing;
 use crate::core::focus::PanicSite;
-use crate::core::placement::{Placement, Sites};
-use crate::core::queue::{
-    BookingTerms, PassHost, PassRunner, QueueEditor, QueueInputs, QueueView, ShareBalance, ShareSettings,
-    UnfitAgent,
-};
+use crate::core::placement::Placement;
+use crate::core::queue::{BookingTerms, PassHost, PassRunner, QueueEditor, QueueView, ShareSettings};
 use crate::core::store::{JobVersion, TaskKey, VersionKey, Wanted};
 use crate::core::{Jobs, Output};
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
@@ -35,7 +28,7 @@ impl PassHost for Jobs {
     }
 
     fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
-        self.launch_bytes(version) * placements.len() as u64 + self.launch(version, placements)
+        self.tables.launch_bytes(version) * placements.len() as u64 + self.launch(version, placements)
     }
 
     fn preempt_task(&mut self, victim: &TaskKey, by: &Standing) {
@@ -44,24 +37,6 @@ impl PassHost for Jobs {
 }
 
 impl Jobs {
-    pub(in crate::core) fn queue_view(&self) -> QueueView<'_> {
-        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
-        let inputs =
-            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
-        self.queue.view(&self.fleet, &self.tables, inputs)
-    }
-
-    pub(in crate::core) fn queue_editor(&mut self) -> QueueEditor<'_> {
-        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
-        let inputs =
-            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
-        self.queue.editor(&mut self.fleet, &mut self.tables, inputs)
-    }
-
-    pub(in crate::core) fn sites(&self) -> Sites<'_> {
-        self.queue_view().sites
-    }
-
     /// Returns an agent that is registered.
     pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
         self.fleet.agent(id)
@@ -73,9 +48,9 @@ impl Jobs {
     }
 
     /// Completes the size of a batch job that was submitted before its first suitable agent.
-    pub(in crate::core) fn settle_size(&mut self, name: &JobId) {
+    pub(super) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
-        if !current.is_size_open || self.tables.tasks.has_any(name) {
+        if !current.is_size_open || !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
         let version = self.sites().with_fair_size(JobVersion::clone(current));
@@ -118,7 +93,7 @@ impl Jobs {
         }
     }
 
-    pub(in crate::core) fn update_cluster(&mut self, mut update: ClusterUpdate) {
+    pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
         if let Some(version) = update.masters_protocol {
             self.masters_protocol = version;
         }
@@ -136,43 +111,18 @@ impl Jobs {
             self.rebuild_queue();
         }
         self.subscription.retry_omitted_roles();
-        self.destroy_released_volumes();
-        self.send_volume_orders();
+        if self.recovery().hold().is_none() {
+            let retention = self.trusts_clock().then_some(self.history);
+            self.edit_volumes(|volumes| volumes.destroy_released_volumes(retention));
+        }
+        self.edit_volumes(|volumes| volumes.send_volume_orders());
     }
 
     /// Books the tasks of a job again, after its class or its time limit may have changed.
-    pub(in crate::core) fn rebook_job(&mut self, name: &JobId) {
+    pub(super) fn rebook_job(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of(name) {
             self.book_task(&key);
         }
-    }
-
-    fn planned_size(&self, version: &JobVersion) -> u32 {
-        if version.spec.every_agent {
-            return self.sites().matching_agents(&version.spec).len() as u32;
-        }
-        self.inherited_size(version).unwrap_or_else(|| version.spec.size())
-    }
-
-    /// Returns what a submission would change, where its tasks would run once the replaced ones have ended, and when
-    /// it would start.
-    ///
-    /// # Errors
-    /// The submission would be refused.
-    pub fn plan(&self, submission: Submission) -> Result<JobPlan, Refusal> {
-        Ok(self.plan_together(self.check_submissions(vec![submission])?).remove(0))
-    }
-
-    /// Returns the plans of admitted versions. Each one gets the resources that the earlier ones leave.
-    pub(in crate::core) fn plan_together(&self, versions: Vec<JobVersion>) -> Vec<JobPlan> {
-        let view = self.queue_view();
-        let mut free = BTreeMap::new();
-        let plan = |version: JobVersion| {
-            let size = self.planned_size(&version);
-            let unmet = self.explain_unmet_dependency(&version.spec);
-            view.plan_version(&Arc::new(version), size, unmet, &mut free)
-        };
-        versions.into_iter().map(plan).collect()
     }
 
     /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
@@ -195,14 +145,14 @@ impl Jobs {
     }
 
     /// Replaces the tasks for which a job waits.
-    pub(in crate::core) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
+    pub(super) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
         if let Some(role) = self.queue_editor().replace_demand(name, wanted) {
             self.subscription.want_role(&role);
         }
     }
 
     /// Books an active task, in place of its previous booking.
-    pub(in crate::core) fn book_task(&mut self, key: &TaskKey) {
+    pub(super) fn book_task(&mut self, key: &TaskKey) {
         let _focus = self.focus.on(&key.job);
         if self.tables.is_marked(&key.job) {
             // Other jobs find the task through its booking, so it needs one even if the rest of this step panics.
@@ -210,8 +160,8 @@ impl Jobs {
         }
         self.panic_if_planted(&key.job, PanicSite::Book);
         let terms = BookingTerms {
-            is_lost: self.is_lost(&key.job, &self.tables.tasks[key]),
-            is_protected: self.tables.is_frozen(&key.job) || self.recovery_blocker(&key.job).is_some(),
+            is_lost: self.job(&key.job).is_lost(&self.tables.tasks[key]),
+            is_protected: self.tables.is_frozen(&key.job) || self.recovery().blocker(&key.job).is_some(),
         };
         self.queue_editor().book_with(key, terms);
     }
@@ -225,7 +175,7 @@ impl Jobs {
         }
     }
 
-    pub(in crate::core) fn update_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) {
+    pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) {
         let change = self.queue_editor().replace_agent(id, capacity);
         self.stale.extend(change.affected);
         if change.has_new_state {
@@ -235,54 +185,10 @@ impl Jobs {
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.now) || self.recovery_hold().is_some() {
+        if self.queue.awaits_agents(self.now) || self.recovery().hold().is_some() {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
         self.queue_view().demand_for_agents()
-    }
-
-    /// Returns a page of the agents, with the limits that the jobs of an owner have.
-    pub(crate) fn nodes(&self, offset: usize, owner: &Owner) -> NodeList {
-        let rules = self.allowance(&owner.team, owner.submitter.as_deref());
-        self.queue_view().node_list(offset, rules.default_time, rules.max_time)
-    }
-
-    /// Checks that a job could start if all agents were idle.
-    ///
-    /// # Errors
-    /// The cluster has agents, and the job is too large for them or for a limit, or its constraints exclude them.
-    pub fn require_fit(&self, submission: &Submission) -> Result<(), Refusal> {
-        self.queue_view().check_fit(self.next_version(submission.clone()))
-    }
-
-    /// Returns a submission with the fewest nodes on which its processes fit.
-    ///
-    /// # Errors
-    /// The numbers contradict each other, or the processes fit on no number of nodes.
-    pub fn choose_nodes(&self, submission: &Submission, spread: TaskSpread) -> Result<Submission, Refusal> {
-        let JobSpec { resources, nodes, .. } =
-            self.queue_view().fewest_nodes(&self.next_version(submission.clone()), spread)?.spec;
-        Ok(Submission { spec: JobSpec { resources, nodes, ..submission.spec.clone() }, ..submission.clone() })
-    }
-
-    /// Reports whether tasks of a job wait for resources.
-    pub fn waits_for_resources(&self, name: &JobId) -> bool {
-        self.queue.waits_for_resources(name)
-    }
-
-    /// Returns the start of a job's wait for resources, or the time of its last launch during that wait.
-    pub(crate) fn waiting_since(&self, name: &JobId) -> Option<Time> {
-        self.queue.waiting_since(name)
-    }
-
-    /// Returns the number of jobs that wait for resources.
-    pub fn queue_len(&self) -> usize {
-        self.queue.queue_len()
-    }
-
-    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
-    pub fn reserved_start(&self, name: &JobId) -> Option<Time> {
-        self.queue.reserved_start(name)
     }
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
@@ -293,40 +199,5 @@ impl Jobs {
     /// Sets the partition of the batch jobs that name none. Call it before the first input.
     pub fn set_default_partition(&mut self, name: Option<String>) {
         self.queue.set_default_partition(name);
-    }
-
-    /// Explains why a job would not start even if the present agents were idle.
-    pub fn why_impossible(&self, name: &JobId) -> Option<String> {
-        self.queue_view().why_impossible(name)
-    }
-
-    /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.
-    pub fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'_>> {
-        self.queue_view().unfit_agents(name)
-    }
-
-    /// Returns the time at which the agents were last found to have no room for a waiting job.
-    pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
-        self.queue_view().last_unused_offer(name)
-    }
-
-    /// Returns the place of a job that waits for resources.
-    pub fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
-        self.queue_view().queue_place(name)
-    }
-
-    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
-    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
-        self.queue_view().queue(skip, count)
-    }
-
-    /// Returns the balances of all teams and members that have used the cluster.
-    pub(crate) fn share_balances(&self) -> impl Iterator<Item = ShareBalance<'_>> {
-        self.queue_view().share_balances()
-    }
-
-    /// Returns the present and planned work of at most `count` agents, after the first `skip` agents.
-    pub fn timeline(&self, skip: usize, count: usize) -> TimelinePage {
-        self.queue_view().timeline(skip, count)
     }
 }

@@ -1,18 +1,18 @@
 //! Passes jobs and agents to the network and to the ingress, and their messages back.
 
 use api::ingress::{IngressReport, RouteAddress};
-use api::job_file::{IngressSpec, JobId};
+use api::job_file::JobId;
 use api::jobs::ServiceReach;
 
 use crate::core::answers::Refusal;
-use crate::core::routing::{CertificateNeeds, ClusterRange, IngressView};
+use crate::core::routing::{CertificateNeeds, ClusterRange};
 use crate::core::store::{Attempt, TaskKey};
 use crate::core::{Jobs, Output};
 
 impl Jobs {
     /// Brings the directory up to date, and sends it. After a restore, the agents have a newer one than the records.
     pub(in crate::core) fn advance_network(&mut self) {
-        if self.recovery_hold().is_some() {
+        if self.recovery().hold().is_some() {
             return;
         }
         if self.network.update_directory(&mut self.tables, &self.fleet, &mut self.timers, self.now) {
@@ -22,10 +22,6 @@ impl Jobs {
             let calls = self.network.send_directory(&self.tables, &self.fleet, &mut self.timers, self.now);
             self.held.extend(calls.into_iter().map(Output::Call));
         }
-    }
-
-    pub(super) fn ingress_view(&self) -> IngressView<'_> {
-        self.ingress.view(&self.tables, self.now, self.reading)
     }
 
     /// Records the report of a copy.
@@ -39,7 +35,7 @@ impl Jobs {
 
     /// Returns the addresses of an existing job at the ingress, without those whose state cannot be known.
     pub fn addresses(&self, job: &JobId) -> Vec<RouteAddress> {
-        self.ingress_view().addresses_of(job, self.is_asleep(job))
+        self.ingress_view().addresses_of(job)
     }
 
     /// Returns the certificates for all routes.
@@ -56,12 +52,12 @@ impl Jobs {
     /// Reports whether the kill of a stopping instance must wait for its requests and streams. It never waits if
     /// no other instance serves, because that would prolong an outage.
     /// A service that goes to sleep is the exception: a request may have reached its last instance meanwhile.
-    pub(in crate::core) fn finishes_streams(&mut self, key: &TaskKey) -> bool {
+    pub(super) fn finishes_streams(&mut self, key: &TaskKey) -> bool {
         let task = &self.tables.tasks[key];
         let may_wait = task.ready_since.is_some()
             && !task.is_preempted()
             && self.ingress_view().is_used_by_ingress(task)
-            && (self.tasks(&key.job).any(Attempt::is_serving) || self.may_sleep(&key.job));
+            && (self.tasks(&key.job).any(Attempt::is_serving) || self.job(&key.job).may_sleep());
         if !may_wait {
             return false;
         }
@@ -70,9 +66,7 @@ impl Jobs {
             return false;
         }
         // The wait is no fault of the new version.
-        if let Some(rollout) = &mut self.tables.jobs.edit_in_memory(&key.job).rollout {
-            rollout.progress_at = self.now;
-        }
+        self.tables.jobs.edit_in_memory(&key.job).restart_deadline(self.now);
         true
     }
 
@@ -89,15 +83,5 @@ impl Jobs {
     /// Records that a load balancer runs whose login does not allow reports.
     pub(crate) fn ingress_report_refused(&mut self) {
         self.ingress.ingress_report_refused(self.reading);
-    }
-
-    /// Returns the settings of the ingress, unless its job is missing or stopped.
-    pub(crate) fn ingress_settings(&self) -> Option<&IngressSpec> {
-        self.ingress_view().ingress_settings()
-    }
-
-    /// Returns the last report of each copy that still runs.
-    pub(crate) fn ingress_reports(&self) -> impl Iterator<Item = &IngressReport> {
-        self.ingress_view().ingress_reports()
     }
 }

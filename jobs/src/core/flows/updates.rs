@@ -1,14 +1,18 @@
 //! Status updates of tasks.
 
+use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
 use protocol::{TaskId, TaskState, TaskStatus};
 
-use crate::core::attempts::{EndCircumstances, has_ended, has_exited, is_repeated_later, message_of};
+use crate::core::attempts::{
+    EndCircumstances, has_ended, has_exited, instance_key, is_repeated_later, message_of,
+};
 use crate::core::focus::PanicSite;
-use crate::core::store::{Attempt, AttemptEnd, EndCause, EndEffect, MemberEnd, TaskKey, VolumeKey};
-use crate::core::volumes::named_keys;
+use crate::core::store::{
+    Attempt, AttemptEnd, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey, VolumeKey,
+};
 use crate::core::{JobEvent, Jobs, Output};
 use crate::launch::SIDECAR_SEPARATOR;
 
@@ -42,7 +46,7 @@ impl Jobs {
                 None => self.update_task(&key, &status),
             }
         } else {
-            self.read_probe(&status);
+            self.edit_volumes(|volumes| volumes.read_probe(&status));
             self.update_unknown_task(&status);
         }
         // The end is not stored, so the agent must repeat it until the job is no longer frozen.
@@ -64,7 +68,7 @@ impl Jobs {
     /// Kills a task that has no record, such as one that was replaced while it was unreachable.
     fn update_unknown_task(&mut self, status: &TaskStatus) {
         if has_ended(status.state) {
-            self.note_end_of_stray(status);
+            self.recovery.note_end_of_stray(status);
             if let Some(task) = self.tables.abandoned.remove(&status.task_id) {
                 // The task may have kept its network disk from this agent.
                 if !self.tables.disks.is_empty() {
@@ -73,7 +77,9 @@ impl Jobs {
                 self.count_late_result(task, status);
             }
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing)
-            && self.may_kill_unknown(&status.task_id)
+            && self
+                .recovery()
+                .may_kill_unknown(&status.task_id, self.catalog.with_task(status.task_id.as_str()))
         {
             // The task may belong to a newer scheduler. A write fails in that case, and the kill is never
             // sent.
@@ -100,7 +106,7 @@ impl Jobs {
         {
             self.note_start(&key.job, &old);
         }
-        let version = self.version(&key.job, old.version).clone();
+        let version = self.tables.version(&key.job, old.version).clone();
         // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
         let is_batch = version.spec.kind() == JobKind::Batch;
         let applied = if is_batch { self.current(&key.job).clone() } else { version.clone() };
@@ -132,57 +138,51 @@ impl Jobs {
             self.touch_task(key);
         }
         if status.state == TaskState::Running {
-            self.note_used_volumes(key);
-        }
-    }
-
-    /// Records that the volumes of a running task may have data.
-    pub(in crate::core) fn note_used_volumes(&mut self, key: &TaskKey) {
-        let task = &self.tables.tasks[key];
-        let named = named_keys(&self.version(&key.job, task.version).spec);
-        for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
-            if self.tables.volumes.get(&volume).is_some_and(|claim| !claim.created) {
-                self.tables.volumes.edit(&volume).created = true;
-            }
+            self.tables.note_used_volumes(key);
         }
     }
 
     /// Removes an active task together with its key and its booking, through which other code finds its record.
-    pub(in crate::core) fn remove_task(&mut self, key: &TaskKey) -> Option<Attempt> {
+    pub(super) fn remove_task(&mut self, key: &TaskKey) -> Option<Attempt> {
         let task = self.tables.remove_task(key)?;
-
         self.queue_editor().unbook_task(key);
         Some(task)
     }
 
     /// Records the end of a task that has left the table of active tasks.
-    pub(in crate::core) fn close_attempt(&mut self, name: &JobId, task: &mut Attempt) -> AttemptEnd {
-        let may_launch_again = !self.tables.is_marked(name) && self.weigh_launch_error(name, task);
-        let excused =
-            self.work_on(name, |jobs| jobs.tables.retry_of(name, task.position).map(|retry| retry.excused));
+    pub(super) fn close_attempt(&mut self, name: &JobId, task: &mut Attempt) -> AttemptEnd {
+        let judged = self.work_on(name, |jobs| {
+            jobs.panic_if_planted(name, PanicSite::End);
+            let now = jobs.now;
+            let current = jobs.tables.current(name);
+            let spec = &jobs.tables.find_version(name, task.version).unwrap_or(current).spec;
+            let verdict = task.verdict(spec);
+            if !task.is_stopping() && task.has_launch_error(&verdict) {
+                jobs.faults.note_failed_launch(now, name, task, &verdict);
+            }
+            let fits_without = |tried| jobs.queue_view().fits_without(name, tried);
+            let may_launch_again = &|| jobs.faults.may_launch_again(current, now, fits_without);
+            let excused = jobs.tables.retry_of(name, task.position).map_or(0, |retry| retry.excused);
+            task.judge(EndCircumstances { spec, current, excused, may_launch_again, now })
+        });
         task.revision = self.revisions.advance();
-        let current = self.current(name);
-        task.close(EndCircumstances {
-            spec: &self.find_version(name, task.version).unwrap_or(current).spec,
-            current,
-            excused: excused.flatten().unwrap_or(0),
-            may_launch_again,
-            now: self.now,
-        })
+        // A user must be able to stop a job that was marked because of a panic in that step.
+        let cause = EndCause::Stopped(StopCause::JobStopped);
+        task.close(judged.unwrap_or(AttemptEnd { at: self.now, cause, is_failed_launch: false }))
     }
 
     /// Moves a task into the history, and counts its end unless its job is marked.
-    pub(in crate::core) fn end_task(&mut self, key: &TaskKey) {
+    pub(super) fn end_task(&mut self, key: &TaskKey) {
         let name = &key.job;
         let _focus = self.focus.on(name);
         let Some(mut task) = self.remove_task(key) else { return };
-        let version = self.version(name, task.version).clone();
+        let version = self.tables.version(name, task.version).clone();
         let end = self.close_attempt(name, &mut task);
         if self.tables.is_marked(name) || version.spec.has_named_volumes() {
             // Other jobs may have waited for the volumes of this task.
             self.reconsider_agents();
         }
-        self.work_on(name, |jobs| jobs.archive(key, task.clone()));
+        self.work_on(name, |jobs| jobs.tables.archive(jobs.now, key, task.clone()));
         if !self.tables.is_marked(name) {
             self.count_end(key, &mut task, end);
         }
@@ -194,14 +194,13 @@ impl Jobs {
     /// Applies the end of a task to the volumes, the retries and the results of its job.
     fn count_end(&mut self, key: &TaskKey, task: &mut Attempt, end: AttemptEnd) {
         let name = &key.job;
-        self.panic_if_planted(name, PanicSite::End);
         if task.state == TaskState::GoneByOperator {
             let volume = VolumeKey::of_instance(name, task.position);
-            self.report_lost_volume(&volume);
+            self.edit_volumes(|volumes| volumes.report_lost_volume(&volume));
             self.tables.volumes.remove(&volume);
         }
-        let verdict = task.verdict(&self.version(name, task.version).spec);
-        self.count_late_member(name, task, &verdict);
+        let verdict = task.verdict(&self.tables.version(name, task.version).spec);
+        self.tables.count_late_member(name, task, &verdict);
         if !self.is_active(name) {
             return;
         }
@@ -212,9 +211,9 @@ impl Jobs {
             task.element.pending_failure.is_some() && matches!(end.cause, EndCause::Cluster(_));
         if (!task.is_stopping() || replaces_failure) && end.effect() != EndEffect::Success {
             self.tables.jobs.edit(name).note_attempt(&current.spec, task, end);
-        }
-        if end.is_trouble() {
-            self.publish_failure(name, task, &verdict.message);
+            if end.is_trouble() {
+                self.publish_failure(name, task, &verdict.message);
+            }
         }
         if self.current(name).spec.kind() == JobKind::Service {
             if end.is_failure() || end.is_failed_launch {
@@ -227,7 +226,7 @@ impl Jobs {
         }
     }
 
-    pub(in crate::core) fn update_sidecar(&mut self, key: &TaskKey, name: &str, status: &TaskStatus) {
+    pub(super) fn update_sidecar(&mut self, key: &TaskKey, name: &str, status: &TaskStatus) {
         if is_repeated_later(status) {
             return;
         }
@@ -250,5 +249,27 @@ impl Jobs {
             self.tables.tasks.persist(key);
         }
         self.touch_task(key);
+    }
+
+    /// Counts the end of a service's task against its limit. Faults of the cluster do not count.
+    fn apply_restart_limit(&mut self, name: &JobId, task: &Attempt, end: AttemptEnd) {
+        let policy = self.current(name).spec.restart.clone();
+        let has_finished = end.effect() == EndEffect::Success;
+        let is_counted = end.uses_restart() && policy.attempts.is_some();
+        if !has_finished && !is_counted {
+            return;
+        }
+        let retries = &mut self.tables.jobs.edit(name).retries;
+        let retry = retries.entry(instance_key(task.template, task.position)).or_default();
+        match retry.count_against_limit(&policy, task, end) {
+            Some(InstanceEnd::Finished) => {
+                self.record_event(name, format!("{} has finished, and is not restarted", task.id))
+            }
+            Some(InstanceEnd::Exhausted) => {
+                let event = format!("instance {} has used up its restarts: {}", task.position, task.message);
+                self.record_event_as(name, EventKind::TaskFailed, &event);
+            }
+            None => {}
+        }
     }
 }

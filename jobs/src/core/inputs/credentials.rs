@@ -6,8 +6,7 @@ use protocol::Operation;
 use protocol::job_access::{KEY_VARIABLE, MASTERS_VARIABLE, TOKEN_VARIABLE};
 use protocol::secret::{SecretText, SecretVariable};
 
-use crate::core::Jobs;
-use crate::core::store::JobVersion;
+use crate::core::store::{JobVersion, Tables};
 
 /// The facts with which commands inside a job reach the masters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +34,39 @@ impl CredentialIssuer {
         let secret = self.secret.as_ref().map_or("", Token::secret);
         Token::derive(secret.as_bytes(), &self.issued.to_string())
     }
+
+    /// Adds a common key and separate tokens to the launches of one run. The hashes of the tokens become part of
+    /// the new task records, so they need no write of their own.
+    pub(in crate::core) fn issue_credentials(
+        &mut self,
+        tables: &mut Tables,
+        version: &JobVersion,
+        operations: &mut [Operation],
+    ) {
+        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
+            return;
+        }
+        let key = self.derive();
+        for operation in operations {
+            let (Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. }) = operation else {
+                continue;
+            };
+            let task = &mut tasks[0];
+            let command = task.command.as_mut().expect("the task of a job must have a command");
+            command.secrets.push(secret_variable(KEY_VARIABLE, key.secret()));
+            command.environment.0.push((MASTERS_VARIABLE.to_owned(), self.contact.masters.clone()));
+            if !self.contact.accepts_tokens {
+                continue;
+            }
+            let mut token = self.derive();
+            if let Some(authority) = &self.contact.authority {
+                token = token.with_fingerprint(authority.clone());
+            }
+            command.secrets.push(secret_variable(TOKEN_VARIABLE, &token.to_string()));
+            let record = tables.tasks.edit(&tables.task_keys()[&task.task_id].clone());
+            record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
+        }
+    }
 }
 
 fn secret_variable(name: &str, value: &str) -> SecretVariable {
@@ -55,41 +87,4 @@ pub(crate) fn is_plain_script(spec: &JobSpec) -> bool {
         && spec.volumes.is_empty()
         && spec.fetch.is_empty()
         && spec.ports.is_empty()
-}
-
-impl Jobs {
-    /// Adds a common key and separate tokens to the launches of one run. The hashes of the tokens become part of
-    /// the new task records, so they need no write of their own.
-    pub(in crate::core) fn issue_credentials(&mut self, version: &JobVersion, operations: &mut [Operation]) {
-        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
-            return;
-        }
-        let key = self.issuer.derive();
-        for operation in operations {
-            let (Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. }) = operation else {
-                continue;
-            };
-            let task = &mut tasks[0];
-            let command = task.command.as_mut().expect("the task of a job must have a command");
-            command.secrets.push(secret_variable(KEY_VARIABLE, key.secret()));
-            command.environment.0.push((MASTERS_VARIABLE.to_owned(), self.issuer.contact.masters.clone()));
-            if !self.issuer.contact.accepts_tokens {
-                continue;
-            }
-            let mut token = self.issuer.derive();
-            if let Some(authority) = &self.issuer.contact.authority {
-                token = token.with_fingerprint(authority.clone());
-            }
-            command.secrets.push(secret_variable(TOKEN_VARIABLE, &token.to_string()));
-            let record = self.tables.tasks.edit(&self.tables.task_keys()[&task.task_id].clone());
-            record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
-        }
-    }
-
-    /// Reports whether the tokens of a job may submit further jobs. Such a job can already change the files in its
-    /// submitter's home directory, which all later jobs of that person execute.
-    pub(crate) fn may_submit_jobs(&self, version: &JobVersion) -> bool {
-        let account = version.principal.as_deref().and_then(|name| self.policy.directory.account(name));
-        account == Some(version.spec.user.as_str()) && is_plain_script(&version.spec)
-    }
 }

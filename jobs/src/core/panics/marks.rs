@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use api::events::EventKind;
 use api::job_file::JobId;
 use api::jobs::WaitReason;
 use libactor::Time;
 use libactor::panics::ContainedPanic;
 
-use crate::core::Jobs;
 use crate::core::answers::Wait;
 use crate::core::focus::JobFocus;
 use crate::core::store::{Impairment, JobVersion, PanicMark, RecordChange, StoredRecord, Tables};
@@ -67,19 +65,10 @@ impl Tables {
             }
         }
     }
-}
 
-impl Jobs {
-    /// Describes a panic of this machine. It relies on no invariant, because the panic may have broken them.
-    pub(crate) fn describe_panic(&self, panic: &ContainedPanic, now: Time) -> SchedulerPanic {
-        let panic = SchedulerPanic::new(panic, &self.focus, now);
-        let newest = panic.job.as_ref().and_then(|name| self.tables.versions.of(name).next_back());
-        SchedulerPanic { version: newest.map(|(_, version)| version.clone()), ..panic }
-    }
-
-    pub(super) fn explain_mark(&self, name: &JobId) -> Option<Wait> {
-        let mark = self.tables.panics.get(name)?;
-        let effect = if self.tables.is_frozen(name) {
+    pub(in crate::core) fn explain_mark(&self, name: &JobId) -> Option<Wait> {
+        let mark = self.panics.get(name)?;
+        let effect = if self.is_frozen(name) {
             "Its tasks continue, but none is started or replaced. Submit the job again, stop it, or remove it"
         } else {
             "Submit the job again, or remove it"
@@ -87,32 +76,5 @@ impl Jobs {
         let message =
             format!("set aside after an internal error of the scheduler: {}. {effect}", mark.message);
         Some(Wait::new(WaitReason::Unreadable, message))
-    }
-
-    pub(super) fn report_mark(&mut self, name: &JobId) {
-        if let Some(wait) = self.explain_mark(name)
-            && !self.tables.panics[name].is_reported
-        {
-            self.tables.panics.edit(name).is_reported = true;
-            self.work_on(name, |jobs| {
-                jobs.publish(name, EventKind::Degraded, &format!("was {}", wait.message))
-            });
-        }
-    }
-
-    pub(super) fn remove_mark(&mut self, name: &JobId) {
-        let is_reported = self.tables.panics.get(name).is_some_and(|mark| mark.is_reported);
-        // The end of a reported shortage publishes the recovery itself.
-        if is_reported && !self.is_degraded(name) {
-            self.work_on(name, |jobs| jobs.publish(name, EventKind::Recovered, "is no longer set aside"));
-        }
-        if self.tables.panics.remove(name).is_some() {
-            self.reconcile_job(name);
-        }
-    }
-
-    /// Returns a number that changes when a request edits a record, or causes an output or an order.
-    pub(crate) fn edits(&self) -> u64 {
-        self.tables.edits() + (self.held.outputs().len() + self.volumes.orders.len()) as u64
     }
 }

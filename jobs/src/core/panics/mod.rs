@@ -7,7 +7,6 @@
 mod frozen;
 mod marks;
 mod refusals;
-mod upkeep;
 
 pub(crate) use marks::SchedulerPanic;
 pub(crate) use refusals::RecentPanics;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use libactor::Time;
 
 use super::marks::SchedulerPanic;
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
 use crate::core::store::{JobVersion, RecordChange, Tables};
 use crate::limits::{MAX_RECENT_PANICS, PANIC_MEMORY};
@@ -58,12 +57,14 @@ impl RecentPanics {
     fn find(&self, version: &JobVersion, now: Time) -> Option<&RecentPanic> {
         self.0.iter().find(|panic| now < panic.at + PANIC_MEMORY && panic.version.spec == version.spec)
     }
-}
 
-impl Jobs {
     /// Rejects the repetition of a submission that has caused a panic.
-    pub(in crate::core) fn check_recent_panics(&self, version: &JobVersion) -> Result<(), Refusal> {
-        let Some(panic) = self.recent_panics.find(version, self.now) else { return Ok(()) };
+    pub(in crate::core) fn check_recent_panics(
+        &self,
+        now: Time,
+        version: &JobVersion,
+    ) -> Result<(), Refusal> {
+        let Some(panic) = self.find(version, now) else { return Ok(()) };
         Err(Refusal::Conflict(format!(
             "the job '{}' was not stored, because it has caused an internal error of the scheduler: {}",
             version.spec.name, panic.message

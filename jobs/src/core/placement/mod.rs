@@ -51,7 +51,7 @@ pub(super) struct Sites<'v> {
 pub(super) type Roster = BTreeMap<u32, AgentPost>;
 
 /// The place of a service on one agent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct AgentPost {
     pub(super) agent_id: AgentId,
     /// The task at the time of the last review.

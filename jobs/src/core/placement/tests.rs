@@ -1,5 +1,7 @@
 //! Tests of single placements without a queue.
 
+use access::{AccessPolicy, Acls};
+
 use super::{Placer, Sites};
 use crate::core::fleet::{Fleet, Obstacle};
 use crate::core::store::{JobVersion, Tables};
@@ -13,7 +15,7 @@ fn placer_returns_the_first_obstacle() {
     let sites = Sites {
         tables,
         fleet,
-        volumes: VolumeView::new(tables, fleet, &disks),
+        volumes: VolumeView { tables, fleet, disks: &disks, policy: &AccessPolicy::mesos(Acls::default()) },
         network: &Default::default(),
         faults: &Default::default(),
         rosters: &Default::default(),

@@ -37,7 +37,7 @@ fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
 }
 
 impl QueueView<'_> {
-    pub(crate) fn demand_for_agents(&self) -> AgentDemand {
+    pub(in crate::core) fn demand_for_agents(&self) -> AgentDemand {
         let mut groups: Vec<&WaitingGroup> = self.queue.groups.values().collect();
         groups.sort_by_key(|group| group.by_rank.first().map(|rank| rank.queued_at));
         let mut awaited: BTreeSet<AgentId> =

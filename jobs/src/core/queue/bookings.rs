@@ -78,7 +78,7 @@ impl<'v> QueueView<'v> {
     }
 
     /// Returns the grace for the kill of a task, if a preemption gives it another one than its own.
-    pub(crate) fn grace_of_victim(&self, key: &TaskKey) -> Option<Duration> {
+    pub(in crate::core) fn grace_of_victim(&self, key: &TaskKey) -> Option<Duration> {
         let task = self.tables.tasks.get(key).filter(|task| task.is_preempted())?;
         let spec = &self.tables.version(&key.job, task.version).spec;
         let booking = self.queue.bookings.get(&BookingKey::Task(key.clone()))?;

@@ -14,7 +14,6 @@ use super::waiting::Demand;
 use crate::core::answers::Wait;
 use crate::core::fleet::{Host, HostOrder, Obstacle, UNKNOWN};
 use crate::core::placement::Placer;
-use crate::core::store::Wanted;
 use crate::limits::MAX_EXPLAINED_AGENTS;
 use crate::time::{format_briefly, from_seconds};
 
@@ -43,8 +42,7 @@ fn port_remedy(obstacles: &BTreeMap<Obstacle, Vec<&Resources>>) -> Option<String
 impl<'a> HostSearch<'a> {
     /// Returns an agent in quarantine on which the task would fit.
     fn quarantined_host(self) -> Option<&'a Host> {
-        let active = self.view.tables.quarantines.iter().filter(|(_, quarantine)| !quarantine.is_probation);
-        let mut hosts = active.filter_map(|(id, _)| self.fleet().get(id));
+        let mut hosts = self.view.tables.quarantines().filter_map(|(id, _)| self.fleet().get(id));
         hosts.find(|host| self.placer.fit(&self.view.sites, host, &host.total, self.position).is_ok())
     }
 
@@ -89,7 +87,7 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Returns the most lasting reason why the task does not start.
-    pub(super) fn explain(self) -> Wait {
+    pub(crate) fn explain(self) -> Wait {
         let plan = &self.view.queue.plan;
         let is_borrowing = plan.borrowed.values().any(|borrower| *borrower == self.demand.group)
             && self
@@ -244,10 +242,8 @@ impl<'a> HostSearch<'a> {
             return Some(Wait::new(WaitReason::Limit, message));
         }
         let pause = queue.paused_groups.get(group)?;
-        Some(Wait::new(
-            WaitReason::Limit,
-            format!("waits because the master has refused it: {}", pause.message),
-        ))
+        let message = format!("waits because the master has refused it: {}", pause.message);
+        Some(Wait::new(WaitReason::Limit, message))
     }
 
     /// Explains why suitable agents do not take the task now.
@@ -374,7 +370,7 @@ impl<'v> QueueView<'v> {
         wait
     }
 
-    pub(crate) fn explain_demand(&self, name: &JobId) -> Option<Wait> {
+    pub(in crate::core) fn explain_demand(&self, name: &JobId) -> Option<Wait> {
         let demand = self.queue.demands.get(name)?;
         if let Some(wait) = self.explain_subscription(&demand.standing().role) {
             return Some(wait);
@@ -384,10 +380,10 @@ impl<'v> QueueView<'v> {
         Some(self.with_place(wait, demand, || self.queue_place(name).unwrap_or_default()))
     }
 
-    pub(crate) fn why_impossible(&self, name: &JobId) -> Option<String> {
+    /// Explains why a job would not start even if the present agents were idle.
+    pub fn why_impossible(&self, name: &JobId) -> Option<String> {
         let version = self.tables.current(name);
-        let wanted = Wanted::one(version.clone());
-        let demand = self.new_demand(wanted, &version.spec);
+        let demand = self.demand_of(version);
         let wait =
             HostSearch::new(self, &demand, &Placer::new(&self.sites, version, [])).explain_impossible();
         let message =
@@ -396,10 +392,9 @@ impl<'v> QueueView<'v> {
     }
 
     /// Reports whether a job could start if all usable agents besides these were idle.
-    pub(crate) fn fits_without(&self, name: &JobId, barred: Vec<AgentId>) -> bool {
+    pub(in crate::core) fn fits_without(&self, name: &JobId, barred: Vec<AgentId>) -> bool {
         let version = self.tables.current(name);
-        let wanted = Wanted::one(version.clone());
-        let demand = self.new_demand(wanted, &version.spec);
+        let demand = self.demand_of(version);
         let mut placer = Placer::new(&self.sites, version, []);
         placer.barred = barred;
         // The placer admits a barred agent if that has the job's volumes.
@@ -407,7 +402,8 @@ impl<'v> QueueView<'v> {
         placer.choose_members(hosts.filter(|host| !placer.barred.contains(&host.id))).is_some()
     }
 
-    pub(crate) fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'v>> {
+    /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.
+    pub fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'v>> {
         let Some(demand) = self.queue.demands.get(name) else { return Vec::new() };
         let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
         let mut unfit = Vec::new();
@@ -419,7 +415,8 @@ impl<'v> QueueView<'v> {
         unfit
     }
 
-    pub(crate) fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
+    /// Returns the time at which the agents were last found to have no room for a waiting job.
+    pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
         self.queue.waiting_since(name).map(|since| since.max(self.queue.next_pass_at.min(self.now)))
     }
 }

@@ -47,14 +47,14 @@ fn spread_over_nodes(version: &JobVersion, spread: TaskSpread, nodes: u32) -> Re
 
 impl JobQueue {
     /// Reports whether agents may be missing only because this scheduler has just taken over.
-    pub(crate) fn awaits_agents(&self, now: Time) -> bool {
+    pub(in crate::core) fn awaits_agents(&self, now: Time) -> bool {
         self.is_successor && now < self.recovers_until
     }
 }
 
 impl QueueView<'_> {
-    fn demand_of(&self, version: &JobVersion) -> Demand {
-        let version = Arc::new(version.clone());
+    /// Returns the demand for one task of a version.
+    pub(super) fn demand_of(&self, version: &Arc<JobVersion>) -> Demand {
         self.new_demand(Wanted::one(version.clone()), &version.spec)
     }
 
@@ -79,9 +79,9 @@ impl QueueView<'_> {
     }
 
     /// Checks that a job could start if all agents were idle, including the drained ones.
-    pub(crate) fn check_fit(&self, version: JobVersion) -> Result<(), Refusal> {
+    pub(in crate::core) fn check_fit(&self, version: JobVersion) -> Result<(), Refusal> {
         self.check_partitions(&version.spec)?;
-        let demand = self.demand_of(&version);
+        let demand = self.demand_of(&Arc::new(version));
         let fleet = self.fleet;
         if fleet.usable_agents() == 0
             || self.queue.awaits_agents(self.now)
@@ -94,7 +94,7 @@ impl QueueView<'_> {
 
     /// Returns a version with the fewest nodes on which its processes fit. It counts on drained agents only if the
     /// others do not suffice.
-    pub(crate) fn fewest_nodes(
+    pub(in crate::core) fn fewest_nodes(
         &self,
         version: &JobVersion,
         spread: TaskSpread,
@@ -115,7 +115,7 @@ impl QueueView<'_> {
         if fewest == most {
             return Ok(widest);
         }
-        let demand = self.demand_of(&widest);
+        let demand = self.demand_of(&Arc::new(widest.clone()));
         let placer = Placer::new(&self.sites, demand.version(), []);
         let is_admitted = |host: &&Host| {
             placer.check_constraints(host).is_ok()
@@ -136,7 +136,7 @@ impl QueueView<'_> {
                 }
                 examined += hosts.len();
                 let candidate = spread_over_nodes(version, spread, *nodes)?;
-                if self.fits_on(&self.demand_of(&candidate), hosts.into_iter()) {
+                if self.fits_on(&self.demand_of(&Arc::new(candidate.clone())), hosts.into_iter()) {
                     return Ok(candidate);
                 }
             }

@@ -303,7 +303,7 @@ impl Forecast {
 
 impl JobQueue {
     /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
-    pub(crate) fn expire_forecast(&mut self, now: Time) {
+    pub(in crate::core) fn expire_forecast(&mut self, now: Time) {
         if self.has_stale_forecast && self.forecast.get().is_none_or(|forecast| forecast.expires_at <= now) {
             self.forecast.take();
             self.has_stale_forecast = false;
@@ -328,12 +328,13 @@ impl QueueView<'_> {
         }
     }
 
-    pub(crate) fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
+    /// Returns the place of a job that waits for resources.
+    pub fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
         self.queue.waits_for_resources(name).then(|| self.place_in(self.forecast(), name))
     }
 
     /// Returns the reason of a job that waits for resources, without a further inspection of the agents.
-    pub(crate) fn reason_in_queue(&self, name: &JobId) -> Option<WaitReason> {
+    pub(in crate::core) fn reason_in_queue(&self, name: &JobId) -> Option<WaitReason> {
         self.queue
             .waits_for_resources(name)
             .then(|| self.forecast().starts.get(name).map_or(WaitReason::Resources, |start| start.reason))
@@ -350,7 +351,8 @@ impl QueueView<'_> {
         self.queue.demands.get(self.forecast().order.get(position.checked_sub(2)?)?)
     }
 
-    pub(crate) fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
+    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
+    pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
         let forecast = self.forecast();
         let demands =
             forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));

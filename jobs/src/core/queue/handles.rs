@@ -31,11 +31,11 @@ pub(in crate::core) struct QueueInputs<'v> {
 
 /// Answers questions about waiting jobs. It can change nothing.
 #[derive(Clone, Copy)]
-pub(in crate::core) struct QueueView<'v> {
+pub struct QueueView<'v> {
     pub(super) queue: &'v JobQueue,
     pub(super) fleet: &'v Fleet,
     pub(super) tables: &'v Tables,
-    pub(crate) sites: Sites<'v>,
+    pub(in crate::core) sites: Sites<'v>,
     pub(super) now: Time,
     pub(super) policy: &'v AccessPolicy,
     pub(super) focus: &'v JobFocus,
@@ -51,21 +51,21 @@ pub(in crate::core) struct QueueEditor<'v> {
 }
 
 impl JobQueue {
-    pub(crate) fn view<'v>(
+    pub(in crate::core) fn view<'v>(
         &'v self,
         fleet: &'v Fleet,
         tables: &'v Tables,
         inputs: QueueInputs<'v>,
     ) -> QueueView<'v> {
         let QueueInputs { now, policy, focus, subscription, faults, network, disks, rosters } = inputs;
-        let volumes = VolumeView::new(tables, fleet, disks);
+        let volumes = VolumeView { tables, fleet, disks, policy };
         let default_partition = self.default_partition.as_slice();
         let sites =
             Sites { tables, fleet, volumes, network, faults, rosters, default_partition, salt: self.salt };
         QueueView { queue: self, fleet, tables, sites, now, policy, focus, subscription }
     }
 
-    pub(crate) fn editor<'v>(
+    pub(in crate::core) fn editor<'v>(
         &'v mut self,
         fleet: &'v mut Fleet,
         tables: &'v mut Tables,

@@ -46,7 +46,8 @@ use protocol::{AgentId, Owner, Resources, Role};
 
 pub(super) use bookings::{BookingTerms, KeptPlace};
 pub use causes::UnfitAgent;
-pub(super) use handles::{QueueEditor, QueueInputs, QueueView};
+pub use handles::QueueView;
+pub(super) use handles::{QueueEditor, QueueInputs};
 pub(super) use pass::{PassHost, PassRunner};
 pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
@@ -60,7 +61,7 @@ use waiting::{Demand, GroupKey, WaitingGroup};
 
 /// The state of the queue that a new leader derives from the records and from the master.
 #[derive(Debug, Default)]
-pub(super) struct JobQueue {
+pub struct JobQueue {
     settings: ShareSettings,
     roles: RolePolicy,
     /// The resources of other frameworks in the roles with a quota.

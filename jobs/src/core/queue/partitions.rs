@@ -14,7 +14,7 @@ use crate::core::fleet::Host;
 use crate::usage::raised_to;
 
 impl Host {
-    fn state(&self) -> NodeState {
+    pub(crate) fn state(&self) -> NodeState {
         let is_idle = self.free_load == self.total_load;
         if !self.capacity.connected {
             NodeState::Down
@@ -68,7 +68,7 @@ impl Host {
 }
 
 impl JobQueue {
-    pub(crate) fn set_default_partition(&mut self, name: Option<String>) {
+    pub(in crate::core) fn set_default_partition(&mut self, name: Option<String>) {
         self.default_partition = name;
     }
 }
@@ -85,7 +85,7 @@ impl QueueView<'_> {
     }
 
     /// Refuses a partition without agents, unless the job has named it before.
-    pub(crate) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
+    pub(in crate::core) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let previous = self.tables.find_current(&spec.name).map_or(&[][..], |old| &old.spec.queue.partitions);
         let is_unknown =
             |name: &&String| !previous.contains(name) && !self.partition_names().any(|known| known == **name);
@@ -99,7 +99,7 @@ impl QueueView<'_> {
     }
 
     /// Returns a page of the agents, with the limits that the jobs of an owner have.
-    pub(crate) fn node_list(
+    pub(in crate::core) fn node_list(
         &self,
         offset: usize,
         default_time: Option<Duration>,

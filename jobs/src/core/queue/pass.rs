@@ -86,7 +86,7 @@ impl<'a> Waiter<'a> {
 }
 
 impl JobQueue {
-    pub(crate) fn next_pass(&self, now: Time) -> Option<Time> {
+    pub(in crate::core) fn next_pass(&self, now: Time) -> Option<Time> {
         self.pass_due.filter(|time| *time > now)
     }
 }
@@ -176,13 +176,13 @@ pub(in crate::core) trait PassHost {
 }
 
 /// Runs one pass.
-pub(in crate::core) struct PassRunner<'h> {
-    host: &'h mut dyn PassHost,
+pub(in crate::core) struct PassRunner<'h, H> {
+    host: &'h mut H,
     now: Time,
 }
 
-impl<'h> PassRunner<'h> {
-    pub(crate) fn new(host: &'h mut dyn PassHost) -> Self {
+impl<'h, H: PassHost> PassRunner<'h, H> {
+    pub(crate) fn new(host: &'h mut H) -> Self {
         Self { now: host.view().now, host }
     }
 

@@ -139,7 +139,7 @@ impl<'a> DryRun<'a> {
         None
     }
 
-    fn explain(&self, search: HostSearch<'_>) -> Wait {
+    pub(in crate::core) fn explain(&self, search: HostSearch<'_>) -> Wait {
         let of_host = |host: &Host| {
             let busy = search.explain_busy(host, self.free.get(&host.id).unwrap_or(&host.free));
             busy.or_else(|| {
@@ -153,7 +153,7 @@ impl<'a> DryRun<'a> {
 
 impl QueueView<'_> {
     /// Plans `size` tasks of a version on the resources that earlier plans have left. `unmet` is its open dependency.
-    pub(crate) fn plan_version<'a>(
+    pub(in crate::core) fn plan_version<'a>(
         &'a self,
         version: &Arc<JobVersion>,
         size: u32,
@@ -204,7 +204,7 @@ impl QueueView<'_> {
     }
 
     /// Returns an old task of a service without which a waiting one could start, if the waiting one cannot otherwise.
-    pub(crate) fn blocker<'a>(
+    pub(in crate::core) fn blocker<'a>(
         &self,
         name: &JobId,
         old: impl Iterator<Item = &'a TaskKey>,

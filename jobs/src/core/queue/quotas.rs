@@ -15,7 +15,6 @@ use super::handles::QueueView;
 use super::waiting::GroupKey;
 use crate::core::answers::Wait;
 use crate::core::fleet::{Booking, BookingKey, LimitScope, Standing};
-use crate::core::store::Wanted;
 
 /// The thing that a limit counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,7 +122,7 @@ impl Consumption {
         }
     }
 
-    pub(super) fn remove(&mut self, booking: &Booking) {
+    pub(crate) fn remove(&mut self, booking: &Booking) {
         for scope in &booking.standing.scopes {
             let Some(used) = self.0.get_mut(scope) else { continue };
             used.all -= &booking.size;
@@ -221,10 +220,9 @@ impl QueueView<'_> {
     }
 
     /// Returns the number of further instances that the limits of a service's role, team and user allow.
-    pub(crate) fn starts_within_limits(&self, name: &JobId) -> u32 {
+    pub(in crate::core) fn starts_within_limits(&self, name: &JobId) -> u32 {
         let version = self.tables.current(name);
-        let wanted = Wanted::one(version.clone());
-        let limits = self.allowances(&self.new_demand(wanted, &version.spec).group);
+        let limits = self.allowances(&self.demand_of(version).group);
         let starts =
             limits.iter().filter(|limit| !limit.is_headroom()).map(|limit| limit.available() / limit.needed);
         starts.min().and_then(|starts| starts.try_into().ok()).unwrap_or(u32::MAX)
@@ -268,7 +266,7 @@ impl QueueView<'_> {
     }
 
     /// Reports whether the master accepts a role. The roles of teams need not be listed.
-    pub(crate) fn is_permitted(&self, role: &Role) -> bool {
+    pub(in crate::core) fn is_permitted(&self, role: &Role) -> bool {
         let listed = &self.queue.roles.listed;
         let is_listed = listed.is_empty() || role.is_default() || listed.contains(role);
         let has_team =

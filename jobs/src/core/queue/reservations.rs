@@ -104,7 +104,7 @@ impl QueuePlan {
     }
 
     /// Removes the reservation of a job from the plan of an earlier pass, in which agents are no longer looked up.
-    pub(super) fn forget(&mut self, job: &JobId) {
+    pub(crate) fn forget(&mut self, job: &JobId) {
         self.by_agent.clear();
         self.reservations.retain(|reservation| reservation.job != *job);
     }
@@ -332,6 +332,8 @@ impl<'a> HostSearch<'a> {
 }
 
 impl JobQueue {
+    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
+    #[cfg(test)]
     pub(crate) fn reserved_start(&self, name: &JobId) -> Option<Time> {
         self.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
     }

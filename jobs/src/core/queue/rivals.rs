@@ -36,7 +36,7 @@ impl Rivalry {
 }
 
 impl JobQueue {
-    pub(crate) fn receive_offers(&mut self, now: Time, offers: Vec<Offer>) {
+    pub(in crate::core) fn receive_offers(&mut self, now: Time, offers: Vec<Offer>) {
         for offer in offers {
             if let Some(pause) = self.paused_agents.get_mut(&offer.agent_id) {
                 pause.until = pause.until.min(now + crate::limits::MIN_CONFLICT_PAUSE);
@@ -47,7 +47,7 @@ impl JobQueue {
     }
 
     /// Returns the offers that a pass has had the chance to use. The master ignores those that a launch has used up.
-    pub(crate) fn decline_offers(&mut self) -> Option<Call> {
+    pub(in crate::core) fn decline_offers(&mut self) -> Option<Call> {
         if self.needs_pass || self.rivalry.seen_offers.is_empty() {
             return None;
         }
@@ -56,13 +56,13 @@ impl JobQueue {
     }
 
     /// Forgets the offers and reservations at the master, which drops them with each subscription.
-    pub(crate) fn reset_rivalry(&mut self) {
+    pub(in crate::core) fn reset_rivalry(&mut self) {
         self.rivalry = Rivalry { has_rivals: self.rivalry.has_rivals, ..Rivalry::default() };
         self.needs_pass = true;
     }
 
     /// Returns the roles that need turns.
-    pub(crate) fn contested_roles(&self) -> BTreeSet<Role> {
+    pub(in crate::core) fn contested_roles(&self) -> BTreeSet<Role> {
         if self.rivalry.has_rivals { self.plan.hungry_roles.clone() } else { BTreeSet::new() }
     }
 }

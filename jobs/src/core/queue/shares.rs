@@ -129,6 +129,7 @@ pub(crate) struct ShareBalance<'a> {
 }
 
 impl<'v> QueueView<'v> {
+    /// Returns the balances of all teams and members that have used the cluster.
     pub(crate) fn share_balances(self) -> impl Iterator<Item = ShareBalance<'v>> {
         self.tables.shares.iter().filter_map(move |(key, record)| {
             let (kind, rest) = key.0.split_once(':')?;

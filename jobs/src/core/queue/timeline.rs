@@ -83,7 +83,8 @@ impl QueueView<'_> {
         })
     }
 
-    pub(crate) fn timeline(&self, skip: usize, count: usize) -> TimelinePage {
+    /// Returns the present and planned work of at most `count` agents, after the first `skip` agents.
+    pub fn timeline(&self, skip: usize, count: usize) -> TimelinePage {
         let mut hosts: Vec<&Host> = self.fleet.all().collect();
         hosts.sort_by_cached_key(|&host| {
             let name = &host.info().hostname;

@@ -153,19 +153,22 @@ impl Demand {
 }
 
 impl JobQueue {
-    pub(crate) fn waits_for_resources(&self, name: &JobId) -> bool {
+    /// Reports whether tasks of a job wait for resources.
+    pub fn waits_for_resources(&self, name: &JobId) -> bool {
         self.demands.contains_key(name)
     }
 
+    /// Returns the start of a job's wait for resources, or the time of its last launch during that wait.
     pub(crate) fn waiting_since(&self, name: &JobId) -> Option<Time> {
         self.demands.get(name).map(|demand| demand.since)
     }
 
-    pub(crate) fn waiting_jobs(&self) -> Vec<JobId> {
+    pub(in crate::core) fn waiting_jobs(&self) -> Vec<JobId> {
         self.demands.keys().cloned().collect()
     }
 
-    pub(crate) fn queue_len(&self) -> usize {
+    /// Returns the number of jobs that wait for resources.
+    pub fn queue_len(&self) -> usize {
         self.demands.len()
     }
 }
@@ -198,7 +201,7 @@ impl QueueView<'_> {
     }
 
     /// Returns the standing of the tasks of a version. Their class is that of the job's current version.
-    pub(crate) fn standing(&self, version: &JobVersion, class: JobClass) -> Arc<Standing> {
+    pub(in crate::core) fn standing(&self, version: &JobVersion, class: JobClass) -> Arc<Standing> {
         let policy = &self.queue.roles;
         let role = version.spec.role();
         let owner = version.owner();

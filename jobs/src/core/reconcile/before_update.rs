@@ -2,138 +2,88 @@
 //! success is the last condition for the release of the version. The service records the run in the same write that
 //! creates it, so a failover does not repeat it.
 
-use std::num::NonZeroU64;
+use api::job_file::JobId;
 
-use api::job_file::{BeforeUpdate, JobId};
-use api::jobs::WaitReason;
+use super::JobView;
+use super::plan::{Plan, PlanStep, RolloutFailure};
+use crate::core::store::JobResult;
 
-use crate::core::Jobs;
-use crate::core::admission::Submission;
-use crate::core::answers::{Refusal, Wait};
-use crate::core::store::{JobResult, JobVersion};
-
-impl Jobs {
-    /// Starts or follows the task before an update. Returns whether the instances of the current version may start.
-    pub(super) fn prepare_update(&mut self, name: &JobId) -> bool {
-        let version = self.current(name).clone();
-        let job = &self.tables.jobs[name];
-        let Some(task) = version.spec.before_update.as_deref().filter(|_| !self.continues_rollback(name))
-        else {
-            return true;
+impl JobView<'_> {
+    /// Starts or follows the task before an update, and releases the version after its success.
+    pub(super) fn plan_preparation(&self) -> Plan {
+        let Some(task) = self.spec.before_update.as_deref().filter(|_| !self.continues_rollback()) else {
+            return Plan::from_iter([PlanStep::Release]);
         };
-        if job.is_overdue() {
-            return false;
+        if self.record.is_overdue() {
+            return Plan::default();
         }
-        let Some(run) = self.preparing_run(name) else {
-            if let Err(refusal) = self.start_preparation(&version, task) {
-                self.fail_rollout(name, &format!("its task before the update cannot start: {refusal}"));
-            }
-            return false;
+        let Some(run) = self.preparing_run() else {
+            // Two migrations never run at once. The end of the earlier one causes another review.
+            let may_start = self.tables.active_runs(self.name).is_empty();
+            return Plan::from_iter(
+                may_start.then(|| PlanStep::StartPreparation(task.job_for(self.spec).into())),
+            );
         };
-        if let Some(problem) = self.problem_of_preparation(name, &run) {
-            self.stop_runs(name);
-            self.fail_rollout(name, &format!("its task before the update {problem}"));
-            return false;
+        if let Some(failure) = self.problem_of_preparation(&run) {
+            return Plan::from_iter([PlanStep::FailRollout(failure)]);
         }
-        if self.is_active(&run) {
-            return false;
+        if self.tables.is_active(&run) {
+            return Plan::default();
         }
         // The instances run the build that has prepared them.
-        let digests = self.current(&run).digests.clone();
-        if version.digests.by_name.len() < digests.by_name.len() {
-            self.store_digests(&version, &digests);
-        }
-        true
+        let digests = &self.tables.current(&run).digests;
+        let has_more = self.version.digests.by_name.len() < digests.by_name.len();
+        let adoption = has_more.then(|| PlanStep::AdoptDigests(digests.clone()));
+        adoption.into_iter().chain([PlanStep::Release]).collect()
     }
 
     /// Reports whether a service has returned to an older description, and has only been restarted since. Its
     /// migration would reject the newer database, and so no new secret could reach the service.
-    fn continues_rollback(&self, name: &JobId) -> bool {
-        let mut first = self.current(name);
+    fn continues_rollback(&self) -> bool {
+        let mut first = self.version;
         if first.spec.force_pull && first.digests.by_name.is_empty() {
             // The restart may bring a newer build.
             return false;
         }
         let fields = first.spec.task_fields();
-        for (_, earlier) in self.tables.versions.of(name).rev() {
+        for (_, earlier) in self.tables.versions.of(self.name).rev() {
             if earlier.spec.task_fields() != fields {
-                return first.template < earlier.template
-                    && self.tables.jobs[name].stable >= Some(first.number);
+                return first.template < earlier.template && self.record.stable >= Some(first.number);
             }
             first = earlier;
         }
         false
     }
 
-    fn preparing_run(&self, name: &JobId) -> Option<JobId> {
-        self.tables.jobs[name].preparing_run.map(|number| name.run(number.get()))
+    fn preparing_run(&self) -> Option<JobId> {
+        self.record.preparing_run.map(|number| self.name.run(number.get()))
     }
 
-    /// Stops the run for a replaced version if it has not started. A migration is not interrupted halfway.
-    pub(super) fn stop_obsolete_preparation(&mut self, name: &JobId) {
-        for run in self.active_runs(name) {
-            let is_obsolete = self.preparing_run(name).as_ref() != Some(&run);
-            if is_obsolete && self.is_active(&run) && !self.tables.tasks.has_any(&run) {
-                self.stop(&run);
-            }
-        }
-    }
-
-    fn start_preparation(&mut self, version: &JobVersion, task: &BeforeUpdate) -> Result<(), Refusal> {
-        let name = &version.spec.name;
-        // Two migrations never run at once. The end of the earlier one causes another review.
-        if !self.active_runs(name).is_empty() {
-            return Ok(());
-        }
-        let run = name.run(version.number);
-        let mut spec = task.job_for(&version.spec);
-        spec.name = run.clone();
-        let next = self.next_version(Submission { spec, ..Submission::from(version) });
-        self.install(vec![JobVersion { digests: version.digests.clone(), ..next }])?;
-        let job = self.tables.jobs.edit(name);
-        job.preparing_run = NonZeroU64::new(version.number);
-        if let Some(rollout) = &mut job.rollout {
-            rollout.progress_at = self.now;
-        }
-        let owner = job.owner.clone();
-        self.tables.jobs.edit(&run).owner = owner;
-        self.record_event(name, format!("runs {run} before version {}", version.number));
-        self.trim_runs(name);
-        Ok(())
-    }
-
-    /// Returns the end of a sentence about a run that will not succeed.
-    fn problem_of_preparation(&self, name: &JobId, run: &JobId) -> Option<String> {
-        let Some(record) = self.tables.jobs.get(run) else { return Some("was removed".to_owned()) };
+    /// Returns the reason why a run will not succeed.
+    fn problem_of_preparation(&self, run: &JobId) -> Option<RolloutFailure> {
+        let failure = |problem: &str| Some(RolloutFailure::Preparation(problem.to_owned()));
+        let Some(record) = self.tables.jobs.get(run) else { return failure("was removed") };
         match record.result() {
             Some(JobResult::Succeeded) => None,
-            Some(JobResult::Stopped) => Some("was stopped".to_owned()),
+            Some(JobResult::Stopped) => failure("was stopped"),
             Some(JobResult::Failed) => {
-                Some(format!("failed ({}); 'meseta logs {run}' shows its output", record.result_reason()))
+                failure(&format!("failed ({}); 'meseta logs {run}' shows its output", record.result_reason()))
             }
             None => {
-                let deadline = &self.current(name).spec.update.deadline;
-                let is_late = self.tables.jobs[name].rollout.as_ref()?.progress_at + deadline.0 <= self.now;
+                let is_late =
+                    self.record.rollout.as_ref()?.progress_at + self.spec.update.deadline.0 <= self.now;
                 (is_late && !self.tables.tasks.has_any(run))
-                    .then(|| format!("did not start in {deadline}: it {}", self.explain(run)))
+                    .then(|| RolloutFailure::LatePreparation(run.clone()))
             }
         }
     }
 
-    pub(super) fn explain_preparation(&self, name: &JobId) -> Option<Wait> {
-        let job = &self.tables.jobs[name];
-        if job.released || self.current(name).spec.before_update.is_none() {
-            return None;
-        }
-        if let Some(failure) = &job.rollout.as_ref()?.failure {
-            return Some(Wait::new(
-                WaitReason::Promotion,
-                format!("{failure}; submit the job again to retry"),
-            ));
-        }
-        let run = self.active_runs(name).pop()?;
-        let cause =
-            self.why_waiting(&run).map(|wait| format!(", which {}", wait.message)).unwrap_or_default();
-        Some(Wait::new(WaitReason::Dependency, format!("waits for {run}, its task before the update{cause}")))
+    /// Returns the runs for replaced versions that have not started. A migration is not interrupted halfway.
+    pub(super) fn obsolete_preparations(&self) -> impl Iterator<Item = JobId> {
+        self.tables.active_runs(self.name).into_iter().filter(|run| {
+            self.preparing_run().as_ref() != Some(run)
+                && self.tables.is_active(run)
+                && !self.tables.tasks.has_any(run)
+        })
     }
 }

@@ -5,9 +5,10 @@ use api::jobs::{RowState, WaitReason};
 use libactor::Time;
 use protocol::Ranges;
 
-use crate::core::Jobs;
+use super::JobView;
+use super::plan::{AwaitedChange, Plan, PlanStep};
 use crate::core::answers::Wait;
-use crate::core::store::{ElementResult, JobResult, StopCause, elements_of, free_positions};
+use crate::core::store::{ElementResult, JobRecord, JobResult, Tables, elements_of, free_positions};
 use crate::limits::MAX_FOLLOWED_TASKS;
 use crate::time::format_briefly;
 
@@ -60,14 +61,34 @@ struct Counterparts {
     failed: Ranges,
 }
 
-impl Jobs {
+fn wait_for(dependency: &Dependency) -> PlanStep {
+    let other = dependency.job.clone();
+    PlanStep::Await(if dependency.follows_tasks() {
+        AwaitedChange::Task(other)
+    } else {
+        AwaitedChange::Result(other)
+    })
+}
+
+impl JobRecord {
+    /// Lets the job enter the queue, where it ages from now on.
+    pub(in crate::core) fn release(&mut self, spec: &JobSpec, now: Time) {
+        self.released = true;
+        if has_conditions(spec) {
+            self.queued_at = Some(now);
+        }
+        self.restart_deadline(now);
+    }
+}
+
+impl Tables {
     /// Reports whether a dependency lets its job enter the queue, or never will. Returns `None` while that is open.
-    pub(super) fn is_met(&self, dependency: &Dependency) -> Option<bool> {
-        let Some(job) = self.tables.jobs.get(&dependency.job) else { return Some(false) };
+    fn is_met(&self, dependency: &Dependency) -> Option<bool> {
+        let Some(job) = self.jobs.get(&dependency.job) else { return Some(false) };
         let has_succeeded = match &dependency.scope {
             DependencyScope::SameIndex => return Some(true),
             DependencyScope::Start => {
-                return (self.tables.has_started(&dependency.job) || !job.is_active()).then_some(true);
+                return (self.has_started(&dependency.job) || !job.is_active()).then_some(true);
             }
             DependencyScope::Indices(indices) => self.have_succeeded(&dependency.job, indices)?,
             DependencyScope::End if job.ended_at.is_some() => job.result() == Some(JobResult::Succeeded),
@@ -81,11 +102,11 @@ impl Jobs {
 
     /// Reports whether all array tasks with some indices have succeeded. Returns `None` until all have ended.
     fn have_succeeded(&self, name: &JobId, indices: &Ranges) -> Option<bool> {
-        let job = &self.tables.jobs[name];
+        let job = &self.jobs[name];
         let spec = &self.current(name).spec;
         let Some(array) = &spec.array else { return Some(false) };
         let elements = array.elements_with(indices);
-        let has_open = !elements.intersection(&self.tables.open_elements(name)).is_empty();
+        let has_open = !elements.intersection(&self.open_elements(name)).is_empty();
         if (has_open && job.is_active())
             || !elements.intersection(&elements_of(spec, self.tasks(name))).is_empty()
         {
@@ -100,152 +121,105 @@ impl Jobs {
             return Counterparts { failed: free_positions(spec.elements(), []), ..Counterparts::default() };
         };
         let index = |element: u64| u64::from(array.index(element as u32));
-        let open = self
-            .tables
-            .open_elements(other)
-            .iter()
-            .map(|(first, last)| (index(first), index(last)))
-            .collect();
+        let open =
+            self.open_elements(other).iter().map(|(first, last)| (index(first), index(last))).collect();
         let mut unfinished = own.elements_with(&open);
-        let mut failed = own.elements_with(&self.tables.jobs[other].tally.failed_indices);
+        let mut failed = own.elements_with(&self.jobs[other].tally.failed_indices);
         if !self.is_active(other) {
             failed.add(&std::mem::take(&mut unfinished));
         }
         Counterparts { unfinished, failed }
     }
 
-    /// Cancels the elements whose counterparts have failed. Returns those whose counterparts have not ended.
-    pub(super) fn follow_same_indices(&mut self, name: &JobId) -> Ranges {
-        let version = self.current(name).clone();
-        let mut blocked = Ranges::default();
-        for dependency in same_indices(&version.spec) {
-            let Counterparts { unfinished, mut failed } = self.counterparts(&version.spec, &dependency.job);
-            failed.subtract(&elements_of(&version.spec, self.tasks(name)));
-            let message = format!("the task with the same index in '{}' has not succeeded", dependency.job);
-            let result = ElementResult {
-                waiting: Some(WaitReason::Dependency),
-                ..ElementResult::new(RowState::Cancelled, &message)
-            };
-            self.cancel_elements(
-                name,
-                &failed.intersection(&self.tables.open_elements(name)),
-                &result,
-                StopCause::JobEnded,
-            );
-            if !unfinished.is_empty() {
-                self.await_dependency(name, dependency);
-            }
-            blocked.add(&unfinished);
-        }
-        blocked
-    }
-
-    fn await_dependency(&mut self, name: &JobId, dependency: &Dependency) {
-        let waiting =
-            if dependency.follows_tasks() { &mut self.task_followers } else { &mut self.dependents };
-        waiting.entry(dependency.job.clone()).or_default().insert(name.clone());
-    }
-
-    /// Returns the unfinished job with the same user and title that a singleton waits for.
-    fn earlier_namesake(&self, name: &JobId) -> Option<&JobId> {
-        self.current(name).spec.queue.singleton.then(|| self.catalog.earlier_namesake(name))?
-    }
-
-    /// Checks the conditions of a job. Returns whether it may launch tasks.
-    pub(in crate::core) fn release(&mut self, name: &JobId) -> bool {
-        if self.tables.jobs[name].released {
-            return true;
-        }
-        // The stable tasks have met their conditions. A sibling that has failed since must not block their return.
-        if self.tables.jobs[name].stable.is_some() && self.tables.fallback(name).is_none() {
-            self.tables.jobs.edit(name).released = true;
-            return true;
-        }
-        let version = self.current(name).clone();
-        let mut is_released = begin_of(&version.spec) <= Some(self.now);
-        if let Some(earlier) = self.earlier_namesake(name).cloned() {
-            self.dependents.entry(earlier).or_default().insert(name.clone());
-            is_released = false;
-        }
-        let is_update = self.tables.jobs[name].stable.is_some();
-        for dependency in &version.spec.after {
-            match self.is_met(dependency) {
-                Some(true) => continue,
-                // The update of a service does not wait for a job that has left the history.
-                Some(false) if is_update && !self.tables.jobs.contains_key(&dependency.job) => continue,
-                Some(false) if version.spec.kind() == JobKind::Batch => {
-                    self.decide(
-                        name,
-                        JobResult::Failed,
-                        format!("the dependency '{dependency}' can never be met"),
-                    );
-                }
-                Some(false) | None => self.await_dependency(name, dependency),
-            }
-            is_released = false;
-        }
-        let is_released = is_released && self.prepare_update(name);
-        if is_released {
-            let job = self.tables.jobs.edit(name);
-            job.released = true;
-            if has_conditions(&version.spec) {
-                job.queued_at = Some(self.now);
-            }
-            if let Some(rollout) = &mut job.rollout {
-                rollout.progress_at = self.now;
-            }
-        }
-        is_released
-    }
-
-    pub(in crate::core) fn wake_dependents(&mut self, name: &JobId) {
-        self.stale.extend(self.dependents.remove(name).unwrap_or_default());
-        self.wake_task_followers(name);
-    }
-
-    pub(in crate::core) fn wake_task_followers(&mut self, name: &JobId) {
-        self.stale.extend(self.task_followers.remove(name).unwrap_or_default());
-    }
-
-    /// Returns the dependencies for which tasks of a job still wait.
-    pub(super) fn unmet_dependencies<'a>(
-        &'a self,
-        name: &JobId,
-    ) -> impl Iterator<Item = &'a Dependency> + use<'a> {
-        let is_released = self.tables.jobs[name].released;
-        let spec = &self.current(name).spec;
-        spec.after.iter().map(|written| &**written).filter(move |dependency| {
-            if dependency.scope == DependencyScope::SameIndex {
-                !self.counterparts(spec, &dependency.job).unfinished.is_empty()
-            } else {
-                !is_released && self.is_met(dependency) != Some(true)
-            }
-        })
-    }
-
-    pub(super) fn explain_dependencies(&self, name: &JobId) -> Option<Wait> {
-        if self.tables.jobs[name].released {
-            let other =
-                &self.unmet_dependencies(name).next().filter(|_| !self.waits_for_resources(name))?.job;
-            return Some(Wait::new(
-                WaitReason::Dependency,
-                format!("waits for the tasks with the same indices in '{other}'"),
-            ));
-        }
-        self.explain_unmet_dependency(&self.current(name).spec).or_else(|| {
-            let number = self.current(self.earlier_namesake(name)?).job_number;
-            Some(Wait::new(
-                WaitReason::Dependency,
-                format!("waits for job {number}, which has the same title"),
-            ))
-        })
-    }
-
-    pub(in crate::core) fn explain_unmet_dependency(&self, spec: &JobSpec) -> Option<Wait> {
-        if let Some(begin) = begin_of(spec).filter(|begin| *begin > self.now) {
+    pub(in crate::core) fn explain_unmet_dependency(&self, now: Time, spec: &JobSpec) -> Option<Wait> {
+        if let Some(begin) = begin_of(spec).filter(|begin| *begin > now) {
             return Some(Wait::new(WaitReason::BeginTime, format!("waits until {}", format_briefly(begin))));
         }
         let dependency = spec.after.iter().find(|after| self.is_met(after) != Some(true))?;
         Some(Wait::new(WaitReason::Dependency, format!("waits for the dependency '{dependency}'")))
+    }
+}
+
+impl JobView<'_> {
+    /// Checks the conditions of a job. `namesake` is the last earlier unfinished job with the same user and title.
+    pub(in crate::core) fn plan_release(&self, namesake: Option<&JobId>) -> Plan {
+        let mut plan = Plan::default();
+        if self.record.released {
+            return plan;
+        }
+        let is_update = self.record.stable.is_some();
+        // The stable tasks have met their conditions. A sibling that has failed since must not block their return.
+        if is_update && self.fallback().is_none() {
+            return Plan::from_iter([PlanStep::Resume]);
+        }
+        if let Some(earlier) = namesake.filter(|_| self.spec.queue.singleton) {
+            plan.steps.push(PlanStep::Await(AwaitedChange::Result(earlier.clone())));
+        }
+        for dependency in &self.spec.after {
+            match self.tables.is_met(dependency) {
+                Some(true) => {}
+                // The update of a service does not wait for a job that has left the history.
+                Some(false) if is_update && !self.tables.jobs.contains_key(&dependency.job) => {}
+                Some(false) if self.spec.kind() == JobKind::Batch => {
+                    plan.steps
+                        .push(PlanStep::fail(format!("the dependency '{dependency}' can never be met")));
+                }
+                Some(false) | None => plan.steps.push(wait_for(dependency)),
+            }
+        }
+        let are_met = plan.steps.is_empty() && begin_of(self.spec) <= Some(self.now);
+        if are_met { self.plan_preparation() } else { plan }
+    }
+
+    /// Cancels the elements whose counterparts have failed. Returns the open elements that wait for no counterpart.
+    pub(super) fn follow_same_indices(&self, plan: &mut Plan) -> Ranges {
+        let mut open = self.tables.open_elements(self.name);
+        let mut blocked = Ranges::default();
+        for dependency in same_indices(self.spec) {
+            let Counterparts { unfinished, failed } = self.tables.counterparts(self.spec, &dependency.job);
+            let mut failed = failed.intersection(&open);
+            failed.subtract(&elements_of(self.spec, self.attempts()));
+            if !failed.is_empty() {
+                let message =
+                    format!("the task with the same index in '{}' has not succeeded", dependency.job);
+                let result = ElementResult {
+                    waiting: Some(WaitReason::Dependency),
+                    ..ElementResult::new(RowState::Cancelled, &message)
+                };
+                open.subtract(&failed);
+                plan.steps.push(PlanStep::CancelElements(failed, result));
+            }
+            if !unfinished.is_empty() {
+                plan.steps.push(wait_for(dependency));
+            }
+            blocked.add(&unfinished);
+        }
+        open.subtract(&blocked);
+        open
+    }
+
+    /// Returns the dependencies for which tasks of a job still wait.
+    pub(in crate::core) fn unmet_dependencies(&self) -> impl Iterator<Item = &Dependency> {
+        let is_released = self.record.released;
+        self.spec.after.iter().map(|written| &**written).filter(move |dependency| {
+            if dependency.scope == DependencyScope::SameIndex {
+                !self.tables.counterparts(self.spec, &dependency.job).unfinished.is_empty()
+            } else {
+                !is_released && self.tables.is_met(dependency) != Some(true)
+            }
+        })
+    }
+
+    pub(in crate::core) fn explain_dependencies(&self, namesake: Option<&JobId>) -> Option<Wait> {
+        if self.record.released {
+            let other = &self.unmet_dependencies().next().filter(|_| self.waiting_since.is_none())?.job;
+            let message = format!("waits for the tasks with the same indices in '{other}'");
+            return Some(Wait::new(WaitReason::Dependency, message));
+        }
+        self.tables.explain_unmet_dependency(self.now, self.spec).or_else(|| {
+            let number = self.tables.current(namesake.filter(|_| self.spec.queue.singleton)?).job_number;
+            let message = format!("waits for job {number}, which has the same title");
+            Some(Wait::new(WaitReason::Dependency, message))
+        })
     }
 }

@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::job_file::JobId;
 use api::jobs::WaitReason;
 
-use super::service::RolloutProgress;
-use crate::core::Jobs;
+use super::JobView;
+use super::plan::{Plan, PlanStep};
+use super::rollout::RolloutProgress;
 use crate::core::answers::Wait;
+use crate::core::attempts::instance_key;
 use crate::core::placement::{AgentPost, Roster};
-use crate::core::store::{Attempt, InstanceEnd, JobVersion, StopCause, TaskKey, Wanted};
-use crate::limits::ROOM_DELAY;
+use crate::core::store::{Attempt, InstanceEnd, JobVersion, StopCause, Wanted};
 
 /// The meaning of a post for an update.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,33 +31,29 @@ enum PostState {
     Skipped,
 }
 
-impl Jobs {
+impl JobView<'_> {
     /// Returns the version for new tasks: the stable one while an update waits or has failed.
-    fn version_for_posts(&self, name: &JobId) -> &Arc<JobVersion> {
-        let job = &self.tables.jobs[name];
-        self.tables
-            .fallback(name)
-            .filter(|_| job.is_overdue() || !job.released)
-            .unwrap_or_else(|| self.current(name))
+    fn version_for_posts(&self) -> &Arc<JobVersion> {
+        self.fallback().filter(|_| self.record.is_overdue() || !self.record.released).unwrap_or(self.version)
     }
 
     /// Derives the posts of a job again. An agent retains its position, which carries its record of failures.
-    pub(super) fn update_roster(&mut self, name: &JobId) {
-        let previous = self.rosters.remove(name).unwrap_or_default();
-        if !self.current(name).spec.every_agent || !self.is_active(name) {
-            return;
+    pub(in crate::core) fn plan_roster(&self) -> Plan {
+        if !self.spec.every_agent || !self.record.is_active() {
+            return Plan::from_iter(self.roster.map(|_| PlanStep::SetRoster(None)));
         }
-        let version = self.version_for_posts(name).clone();
-        let mut open = self.sites().matching_agents(&version.spec);
-        let mut roster = self.filled_posts(name);
-        for task in self.tasks(name) {
+        let version = self.version_for_posts();
+        let mut plan = Plan::default();
+        let mut open = self.sites.matching_agents(&version.spec);
+        let mut roster = self.filled_posts(&mut plan);
+        for task in self.attempts() {
             open.remove(&task.agent_id);
         }
         let mut remembered = Roster::new();
-        for (position, agent_id) in self.last_agents(name, version.template) {
+        for (position, agent_id) in self.last_agents(version.template) {
             remembered.insert(position, AgentPost { agent_id, task: None, was_filled: true });
         }
-        remembered.extend(previous);
+        remembered.extend(self.roster.cloned().unwrap_or_default());
         for (position, post) in &remembered {
             if !roster.contains_key(position) && open.remove(&post.agent_id) {
                 roster.insert(*position, AgentPost { task: None, ..post.clone() });
@@ -65,27 +61,29 @@ impl Jobs {
         }
         let mut position = 0;
         for agent_id in open {
-            while roster.contains_key(&position)
-                || (self.queue.awaits_agents(self.now) && remembered.contains_key(&position))
+            while roster.contains_key(&position) || (self.awaits_agents && remembered.contains_key(&position))
             {
                 position += 1;
             }
-            self.forget_failures(name, version.template, position);
+            let key = instance_key(version.template, position);
+            plan.steps
+                .extend(self.record.retries.contains_key(&key).then_some(PlanStep::ForgetFailures(key)));
             roster.insert(position, AgentPost { agent_id, task: None, was_filled: false });
         }
-        self.rosters.insert(name.clone(), roster);
+        plan.steps.push(PlanStep::SetRoster(Some(roster)));
+        plan
     }
 
     /// Returns the posts that have a task. Stops the duplicates that a recovery may have adopted.
-    fn filled_posts(&mut self, name: &JobId) -> Roster {
+    fn filled_posts(&self, plan: &mut Plan) -> Roster {
         let mut roster = Roster::new();
         let mut agents = BTreeSet::new();
-        for key in self.tables.tasks.keys_of(name) {
-            let task = &self.tables.tasks[&key];
+        for (key, task) in self.tables.tasks.of(self.name) {
             if roster.contains_key(&task.position) || !agents.insert(task.agent_id.clone()) {
-                self.stop_task(&key, StopCause::Duplicate);
+                plan.steps.push(PlanStep::Stop(key.clone(), StopCause::Duplicate));
             } else {
-                let post = AgentPost { agent_id: task.agent_id.clone(), task: Some(key), was_filled: true };
+                let post =
+                    AgentPost { agent_id: task.agent_id.clone(), task: Some(key.clone()), was_filled: true };
                 roster.insert(task.position, post);
             }
         }
@@ -93,14 +91,14 @@ impl Jobs {
     }
 
     fn state_of_task(&self, version: &JobVersion, task: &Attempt) -> PostState {
-        let is_connected = self.agent(&task.agent_id).is_some_and(|agent| agent.connected);
+        let is_connected = self.sites.fleet.is_connected(&task.agent_id);
         if task.is_stopping() || !task.confirmed || !is_connected {
             PostState::Changing
-        } else if !self.sites().meets_constraints(&version.spec, &task.agent_id) {
+        } else if !self.sites.meets_constraints(&version.spec, &task.agent_id) {
             PostState::Surplus
         } else if task.template == version.template && self.is_settled(&version.spec, task) {
             PostState::Settled
-        } else if !self.fleet.accepts_tasks(&task.agent_id) {
+        } else if !self.sites.fleet.accepts_tasks(&task.agent_id) {
             PostState::Skipped
         } else if task.template == version.template {
             PostState::Changing
@@ -110,10 +108,10 @@ impl Jobs {
     }
 
     /// Returns the state of each post, in the order of the roster.
-    fn post_states(&self, name: &JobId, version: &JobVersion) -> Vec<PostState> {
-        let finished = self.ended_positions(name, version.template, InstanceEnd::Finished);
-        let lacks_room = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
-        let states = self.rosters[name].iter().map(|(position, post)| match &post.task {
+    fn post_states(&self, version: &JobVersion) -> Vec<PostState> {
+        let finished = self.ended_positions(version.template, InstanceEnd::Finished);
+        let lacks_room = self.lacks_room();
+        let states = self.roster.into_iter().flatten().map(|(position, post)| match &post.task {
             Some(key) => self.state_of_task(version, &self.tables.tasks[key]),
             None if finished.contains(position) => PostState::Settled,
             None if lacks_room && !post.was_filled => PostState::Skipped,
@@ -122,25 +120,25 @@ impl Jobs {
         states.collect()
     }
 
-    pub(super) fn progress_of_posts(&self, name: &JobId) -> RolloutProgress {
-        let mut states = self.post_states(name, self.current(name));
+    pub(super) fn progress_of_posts(&self) -> RolloutProgress {
+        let mut states = self.post_states(self.version);
         states.retain(|state| *state != PostState::Skipped);
         let settled = states.iter().filter(|state| **state == PostState::Settled).count();
         RolloutProgress { settled, goal: states.len(), is_complete: settled > 0 && settled == states.len() }
     }
 
-    /// Returns the tasks that make way for a version now.
-    fn tasks_to_replace(&self, name: &JobId, version: &JobVersion) -> Vec<TaskKey> {
-        let states = self.post_states(name, version);
+    /// Stops the tasks that make way for a version now.
+    fn plan_replacements(&self, version: &JobVersion) -> Plan {
+        let states = self.post_states(version);
         let changing = states.iter().filter(|state| **state == PostState::Changing).count();
         let min_ready = version.spec.update.min_healthy.as_ref().map(|min| min.at_least(states.len()));
         let at_once = min_ready.map_or(1, |min| states.len().saturating_sub(min).max(1));
         let mut allowed = at_once.saturating_sub(changing);
-        let is_updating = version.template == self.current(name).template;
+        let is_updating = version.template == self.version.template;
         // A mistake in the constraints must not end all tasks.
         let has_proven_itself = changing == 0 && states.contains(&PostState::Settled);
-        let mut replaced = Vec::new();
-        for (post, state) in self.rosters[name].values().zip(&states) {
+        let mut plan = Plan::default();
+        for ((_, post), state) in self.roster.into_iter().flatten().zip(&states) {
             let Some(key) = &post.task else { continue };
             let task = &self.tables.tasks[key];
             let is_replaced = match state {
@@ -150,43 +148,31 @@ impl Jobs {
             };
             if is_replaced {
                 allowed = allowed.saturating_sub(1);
-                replaced.push(key.clone());
+                let cause = if *state == PostState::Surplus { StopCause::Surplus } else { StopCause::Update };
+                plan.steps.push(PlanStep::Stop(key.clone(), cause));
             }
         }
-        replaced
+        plan
     }
 
-    pub(super) fn review_posts(&mut self, name: &JobId) -> Option<Wanted> {
-        if !self.tables.jobs[name].released && self.tables.fallback(name).is_none() {
-            return None;
+    pub(super) fn plan_posts(&self, roster: &Roster) -> Plan {
+        if !self.record.released && self.fallback().is_none() {
+            return Plan::default();
         }
-        let version = self.version_for_posts(name).clone();
-        for key in self.tasks_to_replace(name, &version) {
-            self.stop_instance(&key);
-        }
-        let idle = self.idle_positions(name, version.template);
-        let vacant = self.rosters[name]
-            .iter()
-            .filter(|(position, post)| post.task.is_none() && !idle.contains(position));
+        let version = self.version_for_posts().clone();
+        let mut plan = self.plan_replacements(&version);
+        let idle = self.idle_positions(version.template);
+        let vacant = roster.iter().filter(|(position, post)| post.task.is_none() && !idle.contains(position));
         let positions: protocol::Ranges =
             vacant.map(|(position, _)| (u64::from(*position), u64::from(*position))).collect();
-        Some(Wanted { count: positions.count() as usize, positions, version })
+        plan.wanted = Some(Wanted { count: positions.count() as usize, positions, version });
+        plan
     }
 
-    pub(super) fn explain_posts(&self, name: &JobId) -> Option<Wait> {
-        let spec = &self.current(name).spec;
-        let mut posts = self.rosters.get(name)?.values();
-        let has_agent = posts.any(|post| self.sites().meets_constraints(spec, &post.agent_id));
+    pub(in crate::core) fn explain_posts(&self) -> Option<Wait> {
+        let mut posts = self.roster?.values();
+        let has_agent = posts.any(|post| self.sites.meets_constraints(self.spec, &post.agent_id));
         (!has_agent)
             .then(|| Wait::new(WaitReason::NoAgents, "waits for an active agent that meets its constraints"))
-    }
-
-    pub(in crate::core) fn check_posts(&self) {
-        for name in self.rosters.keys() {
-            let mut agents = BTreeSet::new();
-            for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.stale.contains(name)) {
-                assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);
-            }
-        }
     }
 }

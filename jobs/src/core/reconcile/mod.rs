@@ -1,34 +1,125 @@
-//! The decisions about the tasks that a job should have.
+//! Decides which attempts a job should have. The queue and the placement decide separately when and where they run.
+//!
+//! ```text
+//!   StateSnapshot ──► JobView: one job and its attempts ──► plan_* ──► Plan: steps, and the attempts to start
+//! ```
+//!
+//! Each `plan_*` function is pure: a [`JobView`] consists of shared references and the time. `flows/review.rs` applies
+//! the plans in the order of this table, and takes a new view after each, because a plan can end or roll back its job.
+//!
+//! | module | function | decision |
+//! |---|---|---|
+//! | `timing` | `plan_lease` | whether an attached job has lost its client |
+//! | `every_agent` | `plan_roster` | the agents that a service on every agent must cover |
+//! | `dependencies`, `before_update` | `plan_release` | whether the current version may start |
+//! | `rollout` | `plan_rollout` | the progress of an update, and the end of a service |
+//! | `service`, `every_agent` | `plan_service` | the instances to stop and to start |
+//! | `batch` | `plan_batch` | the elements to start or to cancel, and the result |
+//! | `scheduled` | `plan_schedule` | the runs to start, to queue or to skip |
+//!
+//! `restarts`, `lost_tasks` and `idleness` classify attempts for these decisions. `explain` and `rows`
+//! describe a job to users. `memory` has the findings that outlast a review.
 
 mod batch;
 mod before_update;
 mod dependencies;
-mod elements;
 mod every_agent;
 mod explain;
 mod idleness;
-mod leases;
 mod lost_tasks;
-mod recovery;
+mod memory;
+mod plan;
 mod restarts;
-mod review;
+mod rollout;
 mod rows;
 mod scheduled;
 mod service;
-mod shortages;
+#[cfg(test)]
+pub(super) mod tests;
+mod timing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec};
+use libactor::Time;
 
 pub(super) use dependencies::{has_conditions, problem_with_tasks, same_indices};
-pub(super) use recovery::RecoveryMemory;
+pub(super) use memory::{Dependents, Replacements};
+pub(super) use plan::{Plan, PlanStep, RolloutFailure};
 
-/// The tasks that the last reviews have found to need replacements.
-#[derive(Debug, Default)]
-pub(super) struct Replacements {
-    /// The positions of lost tasks that wait for a replacement or for their agent.
-    pub(super) lost: BTreeMap<JobId, BTreeSet<u32>>,
-    /// Services with instances on draining agents.
-    moving: BTreeSet<JobId>,
+use super::placement::{Roster, Sites};
+use super::queue::JobQueue;
+use super::store::{Attempt, JobRecord, JobVersion, Tables};
+use crate::limits::ROOM_DELAY;
+
+/// The state from which the view of any job can be taken.
+#[derive(Clone, Copy)]
+pub(super) struct StateSnapshot<'v> {
+    pub(super) sites: Sites<'v>,
+    pub(super) queue: &'v JobQueue,
+    pub(super) replacements: &'v Replacements,
+    pub(super) now: Time,
+}
+
+impl<'v> StateSnapshot<'v> {
+    /// Returns the view of an existing job.
+    pub(super) fn job(&self, name: &JobId) -> JobView<'v> {
+        let tables = self.sites.tables;
+        let (name, record) = tables.jobs.get_key_value(name).expect("a viewed job must exist");
+        let version = tables.version(name, record.version);
+        JobView {
+            name,
+            record,
+            version,
+            spec: &version.spec,
+            tables,
+            sites: self.sites,
+            roster: self.sites.rosters.get(name),
+            replacements: self.replacements,
+            waiting_since: self.queue.waiting_since(name),
+            awaits_agents: self.queue.awaits_agents(self.now),
+            now: self.now,
+        }
+    }
+}
+
+/// One job with its attempts, at one moment.
+#[derive(Clone, Copy)]
+pub struct JobView<'v> {
+    pub(super) name: &'v JobId,
+    pub(super) record: &'v JobRecord,
+    /// The current version.
+    pub(super) version: &'v Arc<JobVersion>,
+    pub(super) spec: &'v JobSpec,
+    pub(super) tables: &'v Tables,
+    sites: Sites<'v>,
+    /// Present for an active service that runs on every agent.
+    roster: Option<&'v Roster>,
+    replacements: &'v Replacements,
+    /// Present while tasks of the job wait for resources.
+    pub(super) waiting_since: Option<Time>,
+    /// Whether agents may still be looking for a new leader.
+    pub(super) awaits_agents: bool,
+    now: Time,
+}
+
+impl<'v> JobView<'v> {
+    /// Returns the attempts that have not ended, the oldest first.
+    pub(super) fn attempts(&self) -> impl Iterator<Item = &'v Attempt> + use<'v> {
+        self.tables.tasks(self.name)
+    }
+
+    pub(super) fn has_attempts(&self) -> bool {
+        self.tables.tasks.has_any(self.name)
+    }
+
+    /// Returns the last working version, if its tasks differ from those of the current one.
+    pub(super) fn fallback(&self) -> Option<&'v Arc<JobVersion>> {
+        self.tables.fallback(self.name)
+    }
+
+    /// Reports whether tasks have waited for resources for so long that the cluster probably has no room for them.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.waiting_since.is_some_and(|since| since + ROOM_DELAY <= self.now)
+    }
 }

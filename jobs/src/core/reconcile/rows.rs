@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::limits::{MAX_LIST_ITEMS, MAX_NOTE_BYTES};
-use api::job_file::{ALL_AGENTS, Dependency, DependencyScope, JobId, JobSpec};
+use api::job_file::limits::MAX_NOTE_BYTES;
+use api::job_file::{ALL_AGENTS, Dependency, DependencyScope, JobSpec};
 use api::jobs::{JobRow, JobSelector, RowState};
 use protocol::user::user_of;
 use protocol::{Ranges, Resource, Resources, Scalar, TaskState};
 
+use super::JobView;
 use super::dependencies::begin_of;
-use crate::core::Jobs;
-use crate::core::store::{Attempt, ElementNotes, ElementResult, each_position, elements_of, only};
+use crate::core::store::{Attempt, ElementNotes, ElementResult, each_position, only};
 use crate::limits::MAX_ROW_RANGES;
 use crate::usage::{end_of, seconds, size_of_instance};
 
@@ -51,26 +51,26 @@ impl ElementResult {
     }
 }
 
-impl Jobs {
+impl JobView<'_> {
     /// Returns the fields that all rows of a batch job have in common.
-    pub(crate) fn common_row(&self, name: &JobId) -> JobRow {
-        let version = self.current(name);
+    pub(crate) fn common_row(&self) -> JobRow {
+        let version = self.version;
         let spec = &version.spec;
-        let partitions = self.sites().partitions_of(spec);
+        let partitions = self.sites.partitions_of(spec);
         let directory = spec.cwd.as_ref().or(spec.queue.submit_dir.as_ref());
         JobRow {
             number: version.job_number,
             job_number: version.job_number,
             array_limit: spec.array.as_ref().and_then(|array| array.limit),
-            name: Some(name.clone()),
+            name: Some(self.name.clone()),
             title: Some(spec.title_or_name().to_owned()),
-            team: Some(name.team()),
+            team: Some(self.name.team()),
             submitter: version.principal.clone(),
             user: Some(user_of(None, &spec.user).to_owned()),
             class: spec.class(),
             priority: spec.priority,
             partition: if partitions.is_empty() { ALL_AGENTS.to_owned() } else { partitions.join(",") },
-            submitted_at: seconds(self.tables.jobs[name].submitted_at),
+            submitted_at: seconds(self.record.submitted_at),
             begin_at: begin_of(spec).map(seconds),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             nodes: spec.members(),
@@ -82,90 +82,55 @@ impl Jobs {
         }
     }
 
-    fn archive_rows(&mut self, name: &JobId, rows: Vec<JobRow>) {
-        // The leader that can read a frozen job sees the ends of its tasks again.
-        if self.current(name).job_number != 0 && !self.tables.is_frozen(name) {
-            self.tables.ended_rows.extend(rows);
-        }
-    }
-
-    /// Writes the row of an element whose last member has ended, if the element has a result.
-    pub(super) fn archive_element(&mut self, name: &JobId, last: &Attempt, notes: ElementNotes) {
-        let Some(result) = notes.result else { return };
+    /// Returns the row of an element whose last member has ended, if the element has a result.
+    pub(in crate::core) fn ended_row(&self, last: &Attempt, notes: ElementNotes) -> Option<JobRow> {
+        let result = notes.result?;
         let row = JobRow {
             ended_at: Some(seconds(end_of(last, self.now))),
             hosts: notes.hosts.into_values().collect(),
             used: notes.used,
-            ..with_task(&self.common_row(name), &self.current(name).spec, last)
+            ..with_task(&self.common_row(), self.spec, last)
         };
-        self.archive_rows(name, vec![result.apply_to(row)]);
+        Some(result.apply_to(row))
     }
 
-    /// Writes the rows of elements that end without an active task.
-    pub(super) fn archive_waiting(&mut self, name: &JobId, elements: &Ranges, result: &ElementResult) {
+    /// Returns the rows of elements that end without an active task.
+    pub(in crate::core) fn unstarted_rows(&self, elements: &Ranges, result: &ElementResult) -> Vec<JobRow> {
         if elements.is_empty() {
-            return;
+            return Vec::new();
         }
-        let row = JobRow { ended_at: Some(seconds(self.now)), ..self.common_row(name) };
-        let rows = self.waiting_rows(name, &result.clone().apply_to(row), elements.clone());
-        self.archive_rows(name, rows);
+        let row = JobRow { ended_at: Some(seconds(self.now)), ..self.common_row() };
+        self.waiting_rows(&result.clone().apply_to(row), elements.clone())
     }
 
     /// Returns a row for each element that has run before, and common ones for the others.
-    fn waiting_rows(&self, name: &JobId, row: &JobRow, mut elements: Ranges) -> Vec<JobRow> {
-        let spec = &self.current(name).spec;
-        let tried = self.tables.jobs[name].retries.keys().map(|element| (*element, *element)).collect();
+    pub(in crate::core) fn waiting_rows(&self, row: &JobRow, mut elements: Ranges) -> Vec<JobRow> {
+        let tried = self.record.retries.keys().map(|element| (*element, *element)).collect();
         let mut rows = Vec::new();
         for element in each_position(&elements.intersection(&tried)) {
-            let restarts = self.restart_count(name, element * spec.members());
-            rows.extend(spread_over(&JobRow { restarts, ..row.clone() }, spec, &only(element)));
+            let restarts = self.restart_count(element * self.spec.members());
+            rows.extend(spread_over(&JobRow { restarts, ..row.clone() }, self.spec, &only(element)));
         }
         elements.subtract(&tried);
-        rows.extend(spread_over(row, spec, &elements));
+        rows.extend(spread_over(row, self.spec, &elements));
         rows
     }
 
-    fn by_number(&self, dependency: &Dependency) -> String {
+    pub(in crate::core) fn by_number(&self, dependency: &Dependency) -> String {
         let mut other =
-            JobSelector::from(self.find_current(&dependency.job).map_or(0, |other| other.job_number));
+            JobSelector::from(self.tables.find_current(&dependency.job).map_or(0, |other| other.job_number));
         if let DependencyScope::Indices(indices) = &dependency.scope {
             other.indices = Some(indices.clone());
         }
         format!("{}:{other}", dependency.condition())
     }
 
-    /// Returns the rows of the elements in a selection that wait for a start.
-    pub(crate) fn pending_rows(&self, name: &JobId, common: &JobRow, selected: &Ranges) -> Vec<JobRow> {
-        let spec = &self.current(name).spec;
-        let mut elements = self.tables.open_elements(name).intersection(selected);
-        elements.subtract(&elements_of(spec, self.tasks(name)));
-        if elements.is_empty() || !self.is_active(name) {
-            return Vec::new();
-        }
-        let mut row = common.clone();
-        row.waiting =
-            self.queue_view().reason_in_queue(name).or_else(|| Some(self.why_waiting(name)?.reason));
-        row.queue = self.queue_place(name);
-        row.dependencies
-            .extend(self.unmet_dependencies(name).take(MAX_LIST_ITEMS).map(|one| self.by_number(one)));
-        if spec.queue.singleton && !self.tables.jobs[name].released {
-            row.dependencies.push("singleton".to_owned());
-        }
-        self.waiting_rows(name, &row, elements)
-    }
-
     /// Returns the rows of the first `limit` elements in a selection that have active tasks.
-    pub(crate) fn running_rows(
-        &self,
-        name: &JobId,
-        common: &JobRow,
-        selected: &Ranges,
-        limit: usize,
-    ) -> Vec<JobRow> {
-        let spec = &self.current(name).spec;
-        let tally = &self.tables.jobs[name].tally;
+    pub(crate) fn running_rows(&self, common: &JobRow, selected: &Ranges, limit: usize) -> Vec<JobRow> {
+        let spec = self.spec;
+        let tally = &self.record.tally;
         let mut elements: BTreeMap<u32, Vec<&Attempt>> = BTreeMap::new();
-        for task in self.tasks(name) {
+        for task in self.attempts() {
             // The late result of a lost task ends its element before its replacement has stopped.
             let is_archived = tally.has_result(task.position) && task.element.result.is_none();
             if !is_archived && selected.contains(&only(spec.element(task.position))) {
@@ -187,7 +152,7 @@ impl Jobs {
                     .element
                     .result
                     .as_ref()
-                    .map_or_else(|| self.restart_count(name, first.position), |result| result.restarts),
+                    .map_or_else(|| self.restart_count(first.position), |result| result.restarts),
                 ..with_task(common, spec, first)
             }
         };

@@ -1,21 +1,15 @@
-//! Services: the number of instances, rolling updates, canaries, rollbacks and drains.
-//!
-//! ```text
-//!   new version ──► canaries ── promoted ──► rolling ── all ready ──► stable
-//!                      └──────────┬─────────────┘
-//!                      no progress until the deadline ──► rollback, or paused with the stable version as a substitute
-//! ```
+//! Services: the instances to stop and to start for scaling, rolling updates, canaries and drains.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::events::EventKind;
-use api::job_file::{JobId, JobSpec, Rule};
+use api::job_file::{JobSpec, Rule};
 
-use crate::core::Jobs;
+use super::JobView;
+use super::plan::{Plan, PlanStep};
+use super::rollout::RolloutProgress;
 use crate::core::store::{Attempt, InstanceEnd, JobVersion, StopCause, TaskKey, Wanted, free_positions};
-use crate::limits::ROOM_DELAY;
 
 /// An entry of the table of tasks.
 type Keyed<'a> = (&'a TaskKey, &'a Attempt);
@@ -33,34 +27,6 @@ struct Census<'a> {
     leaving: usize,
 }
 
-/// The progress of an update.
-pub(in crate::core) struct RolloutProgress {
-    /// Number of new instances that have been ready for long enough.
-    pub(crate) settled: usize,
-    /// Number of such instances that the present stage of the update needs.
-    pub(crate) goal: usize,
-    pub(crate) is_complete: bool,
-}
-
-/// The next actions for a service.
-#[derive(Default)]
-struct Moves {
-    stop: Vec<TaskKey>,
-    start: Option<Start>,
-}
-
-/// Further instances of a version.
-struct Start {
-    version: Arc<JobVersion>,
-    count: usize,
-}
-
-impl Start {
-    fn new(version: &Arc<JobVersion>, count: usize) -> Self {
-        Self { version: version.clone(), count }
-    }
-}
-
 /// The limits within which an update replaces instances.
 struct Bounds {
     min_ready: usize,
@@ -69,6 +35,16 @@ struct Bounds {
 
 fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<TaskKey> {
     tasks.into_iter().map(|(key, _)| (*key).clone()).collect()
+}
+
+fn stops(tasks: Vec<TaskKey>, cause: StopCause) -> Vec<PlanStep> {
+    tasks.into_iter().map(|key| PlanStep::Stop(key, cause)).collect()
+}
+
+/// Stops instances while the stable version fills the service.
+fn stops_beside<'a>(stable: &JobVersion, tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<PlanStep> {
+    let cause = |template| if template == stable.template { StopCause::Surplus } else { StopCause::Update };
+    tasks.into_iter().map(|(key, task)| PlanStep::Stop((*key).clone(), cause(task.template))).collect()
 }
 
 impl Bounds {
@@ -82,89 +58,167 @@ impl Bounds {
     }
 }
 
-impl Jobs {
-    /// Returns the number of tasks that an existing job should have now.
-    pub fn size(&self, name: &JobId) -> u32 {
-        if let Some(roster) = self.rosters.get(name) {
+impl Census<'_> {
+    /// Counts moving instances as stopped. An unreachable one is lost from then on.
+    fn subtract_moved(&mut self, moved: &[TaskKey]) {
+        let moved: BTreeSet<&TaskKey> = moved.iter().collect();
+        let stopped = self.moving.iter().filter(|(key, _)| moved.contains(key));
+        self.leaving += stopped.filter(|(_, task)| task.unreachable_since.is_none()).count();
+        self.moving.retain(|(key, _)| !moved.contains(key));
+    }
+}
+
+impl JobView<'_> {
+    /// Plans the instances of a service.
+    pub(in crate::core) fn plan_service(&self) -> Plan {
+        let mut plan = match self.roster {
+            Some(roster) => self.plan_posts(roster),
+            None => self.plan_instances(),
+        };
+        plan.steps.extend(self.recovered_instances().into_iter().map(PlanStep::EndFailures));
+        plan
+    }
+
+    fn plan_instances(&self) -> Plan {
+        let mut steps = Vec::new();
+        let mut census = self.census();
+        if self.attempts().any(|task| self.must_move(task)) {
+            steps.push(PlanStep::NoteMove);
+            let moved = self.finish_moves(&census);
+            census.subtract_moved(&moved);
+            steps.extend(stops(moved, StopCause::Move));
+        }
+        let Plan { steps: further, wanted } = self.choose_moves(&census);
+        steps.extend(further);
+        Plan { steps, wanted }
+    }
+
+    fn choose_moves(&self, census: &Census<'_>) -> Plan {
+        let Some(stable) = self.fallback() else {
+            return if self.record.released { self.roll(census) } else { Plan::default() };
+        };
+        if self.record.is_overdue() || !self.record.released {
+            return self.hold(census, stable);
+        }
+        match self.canaries() {
+            Some(count) => self.try_canaries(census, stable, count),
+            None => self.roll(census),
+        }
+    }
+
+    /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
+    fn roll(&self, census: &Census<'_>) -> Plan {
+        let Census { new, old, moving, settled, leaving } = census;
+        let size = self.size() as usize;
+        let Bounds { min_ready, max_total } = Bounds::of(self.spec, size);
+        let misplaced =
+            new.iter().filter(|(_, task)| self.spec.is_stateful() && task.position >= self.size()).count();
+        let mut stop = stops(keys(&new[..new.len().saturating_sub(size).max(misplaced)]), StopCause::Surplus);
+        let mut available =
+            settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
+        stop.extend(stops(self.spare_instances(old, &mut available, min_ready), StopCause::Update));
+        if self.lacks_room()
+            && stop.is_empty()
+            && self.spec.update.min_healthy.is_none()
+            && *leaving == 0
+            && available == new.len() + old.len() + moving.len()
+            && available >= size
+        {
+            // A drain is not the owner's decision, so it never takes the only instance down.
+            let moving = moving.iter().filter(|_| size > 1);
+            stop.push(PlanStep::MakeRoom { old: keys(old), moving: keys(moving) });
+        }
+        // A move needs a further instance even if updates have no surge.
+        let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
+        let total = new.len() + old.len() + moving.len() + leaving;
+        // Finished instances have no tasks, but count among the idle ones.
+        let max_total = max_total + self.count_ended(InstanceEnd::Finished);
+        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
+        Plan { steps: stop, wanted: Some(self.wanted_instances(self.version, count)) }
+    }
+
+    /// Runs some new instances beside a full set of old ones.
+    fn try_canaries(&self, census: &Census<'_>, stable: &Arc<JobVersion>, count: usize) -> Plan {
+        let size = self.size() as usize;
+        // Canaries of a version that was never promoted go first.
+        let mut old = census.old.clone();
+        old.sort_by_key(|(_, task)| task.template == stable.template);
+        let start = if old.len() < size {
+            self.wanted_instances(stable, size - old.len())
+        } else {
+            self.wanted_instances(self.version, count.saturating_sub(census.new.len()))
+        };
+        Plan { steps: stops_beside(stable, &old[..old.len().saturating_sub(size)]), wanted: Some(start) }
+    }
+
+    /// Retains the new instances that serve, and fills up with the stable version.
+    fn hold(&self, census: &Census<'_>, stable: &Arc<JobVersion>) -> Plan {
+        let size = self.size() as usize;
+        let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
+            census.new.iter().partition(|(_, task)| task.is_serving());
+        kept.extend(&census.old);
+        kept.sort_by_key(|(_, task)| task.is_serving());
+        let stop = stops_beside(stable, broken.iter().chain(&kept[..kept.len().saturating_sub(size)]));
+        Plan { steps: stop, wanted: Some(self.wanted_instances(stable, size.saturating_sub(kept.len()))) }
+    }
+
+    fn wanted_instances(&self, version: &Arc<JobVersion>, count: usize) -> Wanted {
+        // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
+        let delayed = self.idle_positions(version.template);
+        let count = count.saturating_sub(delayed.len());
+        let holds_position = |task: &&Attempt| {
+            version.spec.is_exclusive() || (task.template == version.template && self.stays(task))
+        };
+        let size = self.size().min(if version.spec.single { 1 } else { u32::MAX });
+        let held = self.attempts().filter(holds_position).map(|task| task.position);
+        let positions = free_positions(size, held.chain(delayed));
+        Wanted { count: count.min(positions.count() as usize), positions, version: version.clone() }
+    }
+
+    pub(in crate::core) fn staying_instances(&self) -> u32 {
+        self.attempts().filter(|task| !task.is_stopping() && !self.is_lost(task)).count() as u32
+    }
+
+    /// Returns the number of tasks that the job should have now.
+    pub fn size(&self) -> u32 {
+        if let Some(roster) = self.roster {
             return roster.len() as u32;
         }
-        self.tables.jobs[name].scaled_to.unwrap_or_else(|| self.current(name).spec.size())
-    }
-
-    /// Returns the number of canaries of an update that has not been promoted.
-    pub(crate) fn canaries(&self, name: &JobId) -> Option<usize> {
-        let rollout = self.tables.jobs[name].rollout.as_ref()?;
-        let spec = &self.current(name).spec;
-        let count = spec.update.canaries.min(self.size(name)) as usize;
-        (count > 0 && !rollout.promoted && self.tables.fallback(name).is_some()).then_some(count)
-    }
-
-    /// Reports whether an update waits for a decision of the user.
-    pub(crate) fn is_paused(&self, name: &JobId) -> bool {
-        self.tables.jobs[name].rollout.as_ref().is_some_and(|rollout| {
-            (rollout.failure.is_some() && self.tables.fallback(name).is_some())
-                || self.canaries(name).is_some_and(|count| rollout.ready >= count)
-        })
-    }
-
-    /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts
-    /// shutdown delays too, because load balancers could not ask for changes.
-    pub(in crate::core) fn extend_deadlines(&mut self) {
-        for key in self.tables.tasks.keys_where(|task| task.is_stopping()) {
-            if !self.tables.is_marked(&key.job)
-                && let Some(stop) = self.tables.tasks.edit_in_memory(&key).stop.take()
-            {
-                let _focus = self.focus.on(&key.job);
-                self.stop_task(&key, stop.cause);
-            }
-        }
-        for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
-            rollout.progress_at = self.now;
-        }
+        self.record.scaled_to.unwrap_or_else(|| self.spec.size())
     }
 
     /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a
     /// failover.
     fn is_available(&self, task: &Attempt) -> bool {
-        task.is_serving() && task.confirmed && self.agent(&task.agent_id).is_some_and(|agent| agent.connected)
+        task.is_serving() && task.confirmed && self.sites.fleet.is_connected(&task.agent_id)
     }
 
     /// Reports whether a task has been ready for long enough to replace an old one.
-    pub(in crate::core) fn is_settled(&self, spec: &JobSpec, task: &Attempt) -> bool {
+    pub(super) fn is_settled(&self, spec: &JobSpec, task: &Attempt) -> bool {
         self.is_available(task)
             && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
     }
 
     /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
     /// while it runs, so its agent kills it.
-    pub(crate) fn must_move(&self, name: &JobId, task: &Attempt) -> bool {
-        self.agent(&task.agent_id).is_some_and(|agent| agent.draining)
-            && !self.current(name).spec.is_exclusive()
-            && !self.current(name).spec.is_bound()
-            && !self.current(name).spec.every_agent
-    }
-
-    /// Returns the services that have instances on draining agents.
-    pub(crate) fn moving_services(&self) -> impl Iterator<Item = &JobId> {
-        self.replacements.moving.iter()
+    pub(crate) fn must_move(&self, task: &Attempt) -> bool {
+        self.sites.fleet.agent(&task.agent_id).is_some_and(|agent| agent.draining)
+            && !self.spec.is_exclusive()
+            && !self.spec.is_bound()
+            && !self.spec.every_agent
     }
 
     /// Reports whether an instance needs no replacement of the same version.
-    pub(in crate::core) fn stays(&self, name: &JobId, task: &Attempt) -> bool {
-        !task.is_stopping() && !self.is_lost(name, task) && !self.must_move(name, task)
+    pub(super) fn stays(&self, task: &Attempt) -> bool {
+        !task.is_stopping() && !self.is_lost(task) && !self.must_move(task)
     }
 
     /// Returns the instances on draining agents that can stop: those that have ready replacements. Only if these find no
     /// room does the service shrink, as far as its update policy allows.
-    fn finish_moves(&self, name: &JobId, census: &Census<'_>) -> Vec<TaskKey> {
-        let spec = &self.current(name).spec;
-        let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
-        let needed = if is_blocked {
-            Bounds::of(spec, self.size(name) as usize).min_ready
-        } else {
-            self.size(name) as usize
-        };
-        let needed = needed.saturating_sub(self.count_ended(name, InstanceEnd::Exhausted));
+    fn finish_moves(&self, census: &Census<'_>) -> Vec<TaskKey> {
+        let size = self.size() as usize;
+        let needed = if self.lacks_room() { Bounds::of(self.spec, size).min_ready } else { size };
+        let needed = needed.saturating_sub(self.count_ended(InstanceEnd::Exhausted));
         let others = census.old.iter().chain(&census.moving);
         let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
         self.spare_instances(&census.moving, &mut available, needed)
@@ -190,26 +244,23 @@ impl Jobs {
         spare
     }
 
-    fn census(&self, name: &JobId) -> Census<'_> {
-        let JobVersion { spec, template, .. } = &**self.current(name);
-        let present = self.tables.tasks.of(name).filter(|(_, task)| !self.is_lost(name, task));
+    fn census(&self) -> Census<'_> {
+        let JobVersion { spec, template, .. } = &**self.version;
+        let present = self.tables.tasks.of(self.name).filter(|(_, task)| !self.is_lost(task));
         let (stopping, live): (Vec<_>, Vec<_>) = present.partition(|(_, task)| task.is_stopping());
-        let (moving, live): (Vec<_>, Vec<_>) =
-            live.into_iter().partition(|(_, task)| self.must_move(name, task));
+        let (moving, live): (Vec<_>, Vec<_>) = live.into_iter().partition(|(_, task)| self.must_move(task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
-        if !old.is_empty() || new.len() > self.size(name) as usize {
-            self.sort_for_stopping(spec, &mut new);
-            self.sort_for_stopping(spec, &mut old);
+        if !old.is_empty() || new.len() > self.size() as usize {
+            self.sort_for_stopping(&mut new);
+            self.sort_for_stopping(&mut old);
         }
-        let finished = self.count_ended(name, InstanceEnd::Finished);
+        let finished = self.count_ended(InstanceEnd::Finished);
         Census {
             settled: finished + new.iter().filter(|(_, task)| self.is_settled(spec, task)).count(),
             leaving: stopping
                 .iter()
-                .filter(|(_, task)| {
-                    spec.is_exclusive() || task.template != *template || self.must_move(name, task)
-                })
+                .filter(|(_, task)| spec.is_exclusive() || task.template != *template || self.must_move(task))
                 .count(),
             new,
             old,
@@ -219,18 +270,20 @@ impl Jobs {
 
     /// Orders tasks: those with surplus volumes, those that do not serve, those of the largest group, the
     /// highest positions.
-    fn sort_for_stopping(&self, spec: &JobSpec, tasks: &mut [Keyed<'_>]) {
+    fn sort_for_stopping(&self, tasks: &mut [Keyed<'_>]) {
+        let spec = self.spec;
         let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
         let mut sizes = BTreeMap::new();
         let mut ranks = BTreeMap::new();
         for (key, task) in tasks.iter() {
-            let group = spread.and_then(|constraint| constraint.value(&self.agent(&task.agent_id)?.info));
+            let group =
+                spread.and_then(|constraint| constraint.value(&self.sites.fleet.agent(&task.agent_id)?.info));
             let size = sizes.entry(group).or_insert(0_usize);
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Attempt| spec.is_stateful() && task.position >= self.size(&spec.name);
+        let is_surplus = |task: &Attempt| spec.is_stateful() && task.position >= self.size();
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
                 is_surplus(task),
@@ -242,211 +295,12 @@ impl Jobs {
         });
     }
 
-    pub(super) fn review_service(&mut self, name: &JobId) -> Option<Wanted> {
-        self.conclude_service(name);
-        if !self.is_active(name) {
-            return None;
-        }
-        self.stop_obsolete_preparation(name);
-        if self.tables.has_started(name) {
-            self.wake_task_followers(name);
-        }
-        self.track_rollout(name);
-        self.note_recoveries(name);
-        if self.rosters.contains_key(name) {
-            return self.review_posts(name);
-        }
-        if self.tasks(name).any(|task| self.must_move(name, task)) {
-            self.replacements.moving.insert(name.clone());
-            for key in self.finish_moves(name, &self.census(name)) {
-                self.stop_instance(&key);
-            }
-        }
-        let Moves { stop, start } = self.choose_moves(name);
-        for key in &stop {
-            self.stop_instance(key);
-        }
-        let Start { version, count } = start?;
-        // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
-        let delayed = self.idle_positions(name, version.template);
-        let count = count.saturating_sub(delayed.len());
-        let holds_position = |task: &&Attempt| {
-            version.spec.is_exclusive() || (task.template == version.template && self.stays(name, task))
-        };
-        let size = self.size(name).min(if version.spec.single { 1 } else { u32::MAX });
-        let positions = free_positions(
-            size,
-            self.tasks(name).filter(holds_position).map(|task| task.position).chain(delayed),
-        );
-        Some(Wanted { count: count.min(positions.count() as usize), positions, version })
-    }
-
-    /// Stops an instance that the review of its service has found to be dispensable.
-    pub(super) fn stop_instance(&mut self, key: &TaskKey) {
-        let name = &key.job;
-        let task = &self.tables.tasks[key];
-        let cause = if self.must_move(name, task) {
-            StopCause::Move
-        } else if task.template != self.current(name).template || self.tables.jobs[name].is_overdue() {
-            StopCause::Update
-        } else {
-            StopCause::Surplus
-        };
-        self.stop_task(key, cause);
-    }
-
-    fn choose_moves(&self, name: &JobId) -> Moves {
-        let job = &self.tables.jobs[name];
-        let census = self.census(name);
-        let Some(stable) = self.tables.fallback(name) else {
-            return if job.released { self.roll(name, &census) } else { Moves::default() };
-        };
-        if job.is_overdue() || !job.released {
-            return self.hold(name, &census, stable);
-        }
-        match self.canaries(name) {
-            Some(count) => self.try_canaries(name, &census, stable, count),
-            None => self.roll(name, &census),
-        }
-    }
-
-    /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
-    fn roll(&self, name: &JobId, census: &Census<'_>) -> Moves {
-        let Census { new, old, moving, settled, leaving } = census;
-        let version = self.current(name);
-        let spec = &version.spec;
-        let size = self.size(name) as usize;
-        let Bounds { min_ready, max_total } = Bounds::of(spec, size);
-        let misplaced =
-            new.iter().filter(|(_, task)| spec.is_stateful() && task.position >= self.size(name)).count();
-        let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
-        let mut available =
-            settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
-        stop.extend(self.spare_instances(old, &mut available, min_ready));
-        let is_blocked = self.waiting_since(name).is_some_and(|since| since + ROOM_DELAY <= self.now);
-        if is_blocked
-            && stop.is_empty()
-            && spec.update.min_healthy.is_none()
-            && *leaving == 0
-            && available == new.len() + old.len() + moving.len()
-            && available >= size
-        {
-            // A drain is not the owner's decision, so it never takes the only instance down.
-            let moving = moving.iter().filter(|_| size > 1);
-            stop.extend(self.queue_view().blocker(name, old.iter().chain(moving).map(|(key, _)| *key)));
-        }
-        // A move needs a further instance even if updates have no surge.
-        let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
-        let total = new.len() + old.len() + moving.len() + leaving;
-        // Finished instances have no tasks, but count among the idle ones.
-        let max_total = max_total + self.count_ended(name, InstanceEnd::Finished);
-        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
-        Moves { stop, start: Some(Start::new(version, count)) }
-    }
-
-    /// Runs some new instances beside a full set of old ones.
-    fn try_canaries(
-        &self,
-        name: &JobId,
-        census: &Census<'_>,
-        stable: &Arc<JobVersion>,
-        count: usize,
-    ) -> Moves {
-        let version = self.current(name);
-        let size = self.size(name) as usize;
-        // Canaries of a version that was never promoted go first.
-        let mut old = census.old.clone();
-        old.sort_by_key(|(_, task)| task.template == stable.template);
-        let start = if old.len() < size {
-            Start::new(stable, size - old.len())
-        } else {
-            Start::new(version, count.saturating_sub(census.new.len()))
-        };
-        Moves { stop: keys(&old[..old.len().saturating_sub(size)]), start: Some(start) }
-    }
-
-    /// Retains the new instances that serve, and fills up with the stable version.
-    fn hold(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
-        let size = self.size(name) as usize;
-        let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
-            census.new.iter().partition(|(_, task)| task.is_serving());
-        kept.extend(&census.old);
-        kept.sort_by_key(|(_, task)| task.is_serving());
-        let stop = keys(broken.iter().chain(&kept[..kept.len().saturating_sub(size)]));
-        Moves { stop, start: Some(Start::new(stable, size.saturating_sub(kept.len()))) }
-    }
-
-    fn progress_of_instances(&self, name: &JobId) -> RolloutProgress {
-        let settled = self.census(name).settled;
-        let size = self.size(name) as usize;
-        let tasks = self.tasks(name).count();
-        let are_all_settled = tasks + self.count_ended(name, InstanceEnd::Finished) == settled;
+    pub(super) fn progress_of_instances(&self) -> RolloutProgress {
+        let settled = self.census().settled;
+        let size = self.size() as usize;
+        let tasks = self.attempts().count();
+        let are_all_settled = tasks + self.count_ended(InstanceEnd::Finished) == settled;
         let is_complete = are_all_settled && settled >= size && tasks <= size;
-        RolloutProgress { settled, goal: self.canaries(name).unwrap_or(size), is_complete }
-    }
-
-    /// Records the progress of an update, and detects its end.
-    fn track_rollout(&mut self, name: &JobId) {
-        let job = &self.tables.jobs[name];
-        let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
-        let version = self.current(name).clone();
-        let RolloutProgress { settled, goal, is_complete } = if self.rosters.contains_key(name) {
-            self.progress_of_posts(name)
-        } else {
-            self.progress_of_instances(name)
-        };
-        if is_complete && !self.awaits_files(name) {
-            self.complete_rollout(name);
-            return;
-        }
-        // The deadline also starts again when an instance fails after the goal was reached.
-        if settled > rollout.ready || (rollout.ready >= goal && settled < goal) {
-            rollout.ready = settled;
-            rollout.progress_at = self.now;
-        }
-        rollout.promoted |= settled >= goal && version.spec.update.auto_promote;
-        let is_late = rollout.progress_at + version.spec.update.deadline.0 <= self.now;
-        let can_fail = rollout.failure.is_none();
-        if job.rollout.as_ref() != Some(&rollout) {
-            self.tables.jobs.edit(name).rollout = Some(rollout);
-        }
-        if can_fail && let Some(cause) = self.describe_exhaustion(name) {
-            self.fail_rollout(name, &cause);
-        } else if can_fail && settled < goal && is_late {
-            let deadline = &version.spec.update.deadline;
-            let cause =
-                format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name));
-            self.fail_rollout(name, &cause);
-        }
-    }
-
-    fn complete_rollout(&mut self, name: &JobId) {
-        let job = self.tables.jobs.edit(name);
-        if job.is_overdue() {
-            // The version has become ready after all. A failure that a rollback has left behind stays
-            // visible.
-            job.update_failure = None;
-        }
-        job.rollout = None;
-        job.stable = Some(job.version);
-        let event = format!("version {} is ready", job.version);
-        self.record_event_as(name, EventKind::Ready, &event);
-        self.wake_dependents(name);
-    }
-
-    /// Ends the update to the current version, and rolls it back if the service asks for that.
-    pub(super) fn fail_rollout(&mut self, name: &JobId, cause: &str) {
-        let version = self.current(name).clone();
-        let failure = format!("version {} failed: {cause}", version.number);
-        self.record_event_as(name, EventKind::UpdateFailed, &failure);
-        self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
-        if version.spec.update.auto_rollback
-            && self.tables.fallback(name).is_some()
-            && let Err(refusal) = self.roll_back(name, None)
-        {
-            self.record_event(name, format!("cannot roll back: {refusal}"));
-        }
-        self.tables.jobs.edit(name).update_failure = Some(failure);
-        self.stale.insert(name.clone());
+        RolloutProgress { settled, goal: self.canaries().unwrap_or(size), is_complete }
     }
 }

@@ -8,6 +8,7 @@ use api::jobs::{RowState, WaitReason};
 use api::usage::MeasuredUse;
 use libactor::Time;
 use protocol::idle::IdleReport;
+use protocol::messages::Call;
 use protocol::{AgentId, FrameworkId, Reason, Resources, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +53,8 @@ pub struct Attempt {
     /// Present once the scheduler stops the task. It is stored before the kill is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<StopRequest>,
-    /// Written once, when the attempt enters the history.
+    /// Written once, when the attempt enters the history. Only the late success of an abandoned attempt replaces
+    /// that entry of the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<AttemptEnd>,
     /// The exit status of the command, if it has one.
@@ -195,6 +197,15 @@ impl Attempt {
             token_hash: None,
             agent_returned_at: None,
             revision: 0,
+        }
+    }
+
+    /// Returns the call that sends a message to the executor of the task.
+    pub(in crate::core) fn message_to_executor(&self, data: impl Into<Vec<u8>>) -> Call {
+        Call::Message {
+            agent_id: self.agent_id.clone(),
+            executor_id: self.id.as_str().into(),
+            data: data.into().into(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The causes for which attempts end. A new cause needs a variant, its row in `rule`, and the place that detects it:
-//! a call of `stop_task`, or `attempts/ends.rs`. Retries, results, events and views follow from the row.
+//! a call of `stop_task`, or `attempts/ends.rs`. Retries, results, events and views follow from the row. Three
+//! functions in `attempts` make exceptions for single causes: `uses_restart`, `is_failed_launch` and `plan_rerun`.
 
 use api::jobs::RowState;
 use libactor::Time;
@@ -107,7 +108,7 @@ pub enum TaskEnd {
     TimeLimit,
     /// The task has exceeded its memory.
     MemoryLimit,
-    /// The agent could not start the task, and the job is the likely cause.
+    /// The master or the agent could not start the task, and the job is the likely cause.
     LaunchError,
     /// The task was killed on its agent, which has given no reason.
     Killed,

@@ -59,7 +59,7 @@ impl ReceiverKey {
         !self.name.starts_with(OF_JOBS)
     }
 
-    pub(in crate::core) fn notices(&self) -> RangeInclusive<NoticeKey> {
+    fn notices(&self) -> RangeInclusive<NoticeKey> {
         let key = |id| NoticeKey { receiver: self.clone(), event: EventId(id) };
         key(0)..=key(u64::MAX)
     }
@@ -181,10 +181,7 @@ impl Table<EventId, LoggedEvent> {
 
 impl Table<NoticeKey, LoggedEvent> {
     /// Returns the events that wait for a receiver, the oldest first.
-    pub(in crate::core) fn waiting_for(
-        &self,
-        key: &ReceiverKey,
-    ) -> impl Iterator<Item = &LoggedEvent> + use<'_> {
+    pub(crate) fn waiting_for(&self, key: &ReceiverKey) -> impl Iterator<Item = &LoggedEvent> + use<'_> {
         self.range(key.notices()).map(|(_, event)| event)
     }
 }

@@ -193,6 +193,13 @@ pub struct JobRecord {
 }
 
 impl JobRecord {
+    /// Gives an unfinished update its whole deadline again.
+    pub(in crate::core) fn restart_deadline(&mut self, now: Time) {
+        if let Some(rollout) = &mut self.rollout {
+            rollout.progress_at = now;
+        }
+    }
+
     /// Reports whether the job has no result yet.
     pub fn is_active(&self) -> bool {
         self.outcome.is_none()
@@ -220,7 +227,7 @@ impl JobRecord {
 }
 
 /// The result of a job with its reason. It is stored as a pair.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Outcome {
     /// The way in which the job ends.
     pub result: JobResult,
@@ -472,6 +479,6 @@ pub(crate) fn responsible_team(name: &JobId, principal: Option<&str>) -> TeamNam
 }
 
 /// Omits a field from the stored form. Each master has several copies of that form in memory.
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(in crate::core) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -150,8 +150,6 @@ impl TableLoader {
         self.substitute_jobs();
         self.substitute_versions();
         self.connect_tasks();
-        self.tables.task_keys =
-            self.tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect();
         for (key, record) in std::mem::take(&mut self.faulty) {
             self.impair(key.job(), record, Impairment::History);
         }

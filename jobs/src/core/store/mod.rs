@@ -9,12 +9,16 @@
 //! | `job`, `attempt`, `volumes`, `events`, `cluster` | the records |
 //! | `causes` | the causes for which attempts end, with their effects |
 //! | `queries`, `positions` | the questions that the records alone answer |
+//! | `digests`, `environments` | the builds of images and the variables that versions share |
+//! | `times` | the correction of records after a clock was wrong |
 //! | `gate`, `revisions` | the pending write, and the counter of changes for clients |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 
 mod attempt;
 mod causes;
 mod cluster;
+mod digests;
+mod environments;
 mod events;
 mod gate;
 mod job;
@@ -27,6 +31,7 @@ mod revisions;
 mod table;
 #[cfg(test)]
 mod tests;
+mod times;
 mod unreadable;
 mod volumes;
 

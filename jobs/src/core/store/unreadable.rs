@@ -82,7 +82,8 @@ impl Tables {
         self.unreadable.jobs.is_empty() && self.unreadable.others == 0
     }
 
-    pub(in crate::core) fn is_unreadable(&self, name: &JobId) -> bool {
+    /// Reports whether a job needs a record that cannot be read. It can only be stopped, replaced or removed then.
+    pub fn is_unreadable(&self, name: &JobId) -> bool {
         self.unreadable.impairment(name) > Some(Impairment::History)
     }
 

@@ -85,7 +85,7 @@ fn plan_counts_the_jobs_together() {
     cluster.run(1);
     let large = |name| submission(name, "service", "application='shop';command='x';resources.cpus=3");
     let submissions = ["shop/a", "shop/b", "shop/c"].map(large).to_vec();
-    let plan = cluster.jobs.at(cluster.now).plan_application(&id("shop"), submissions).unwrap();
+    let plan = cluster.jobs.at(cluster.now).admission().plan_application(&id("shop"), submissions).unwrap();
     assert_eq!(Vec::from_iter(plan.plans.iter().map(|job| job.fits)), [true, true, false]);
 }
 
@@ -103,7 +103,7 @@ fn failed_update_for_a_secret_is_tried_again() {
     cluster.pulls_hang = false;
     cluster.run(10);
     assert_eq!(up(&mut cluster, &[api]).unwrap(), [Updated]);
-    assert_eq!(cluster.jobs.inputs_warning(&id("shop/api")), None);
+    assert_eq!(cluster.jobs.job(&id("shop/api")).inputs_warning(), None);
     assert_eq!(up(&mut cluster, &[api]).unwrap(), [Unchanged]);
 }
 

@@ -15,7 +15,7 @@ fn start(agents: usize, lines: &str) -> ModelCluster {
 }
 
 fn size(cluster: &ModelCluster) -> u32 {
-    cluster.jobs.scaled_size(&id("web")).unwrap()
+    cluster.jobs.tables().scaled_size(&id("web")).unwrap()
 }
 
 #[track_caller]
@@ -202,7 +202,7 @@ fn sleeping_service_is_ready_for_others_and_wakes_for_a_request_or_an_update() {
     cluster.fail_over();
     cluster.submit("next", "batch", "command='exit 0';after=['web']", 5);
     assert_eq!(cluster.result("next"), Some(JobResult::Succeeded));
-    assert_eq!(cluster.jobs.state(&id("web")), JobState::Running);
+    assert_eq!(cluster.jobs.job(&id("web")).state(), JobState::Running);
     assert!(cluster.running.is_empty());
     serve(cluster, &["a"], &ServiceTraffic { waiting: 1, ..requests(0) }, 1);
     assert_eq!(cluster.census(command), "one");

@@ -70,7 +70,9 @@ fn failed_rotation_stays_visible_and_is_not_repeated() {
     cluster.run(100);
     assert_eq!(cluster.jobs.current(&id("web")).number, 3);
     assert!(cluster.jobs.tables.jobs["web"].update_failure.is_some());
-    assert!(cluster.jobs.inputs_warning(&id("web")).unwrap().contains("before the secret 'db' changed"));
+    assert!(
+        cluster.jobs.job(&id("web")).inputs_warning().unwrap().contains("before the secret 'db' changed")
+    );
 }
 
 #[test]
@@ -120,7 +122,7 @@ fn corrected_secret_resumes_a_paused_rotation() {
     );
     cluster.launch_failure = Some(CRASH);
     rotate(cluster, 2);
-    assert!(cluster.jobs.is_paused(&id("web")));
+    assert!(cluster.jobs.job(&id("web")).is_paused());
     cluster.launch_failure = None;
     rotate(cluster, 3);
     assert_eq!(cluster.jobs.tables.jobs["web"].stable, Some(3));
@@ -183,6 +185,7 @@ fn addresses_for_templates_are_collected_only_up_to_the_size_of_a_task() {
     cluster.submit("api", "service", &format!("command='x';ports=[{{name='{}'}}]", "p".repeat(50_000)), 30);
     assert!(cluster.messages.is_empty());
     assert!(cluster.jobs.tables.jobs["lb"].update_failure.as_ref().unwrap().contains("use service()"));
-    let files = cluster.jobs.files_on(&cluster.jobs.current(&id("lb")).spec, &"any".into()).unwrap();
+    let files =
+        cluster.jobs.templates().files_on(&cluster.jobs.current(&id("lb")).spec, &"any".into()).unwrap();
     assert_eq!(files.instances.values().flatten().count(), 21);
 }

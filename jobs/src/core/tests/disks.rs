@@ -87,7 +87,7 @@ impl Cloud {
         for task in self.cluster.running.values().map(|task| &task.info) {
             let has_disk = self.disks.get(&disk_of(task)) == Some(&Some(task.agent_id.to_string()));
             assert!(
-                has_disk || self.cluster.jobs.task(&task.task_id).is_none(),
+                has_disk || self.cluster.jobs.tables().task(&task.task_id).is_none(),
                 "{} lacks its disk",
                 task.task_id
             );
@@ -334,7 +334,12 @@ fn random_faults_cause_neither_a_second_writer_nor_a_leaked_disk() {
         cloud.cluster.agents.extend(away);
         cloud.cluster.report_running(cloud.cluster.running_ids());
         cloud.run(100);
-        assert_eq!(cloud.cluster.running.len(), 2, "seed {seed}: {}", cloud.cluster.jobs.explain(&id("db")));
+        assert_eq!(
+            cloud.cluster.running.len(),
+            2,
+            "seed {seed}: {}",
+            cloud.cluster.jobs.explainer().explain(&id("db"))
+        );
         cloud.cluster.jobs.remove(&id("db"));
         cloud.run(20);
         assert!(cloud.disks.is_empty() && cloud.cluster.jobs.tables.disks.is_empty(), "seed {seed}");

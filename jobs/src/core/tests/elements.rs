@@ -10,7 +10,7 @@ use crate::core::JobPart;
 
 impl ModelCluster {
     fn part(&self, selector: &str) -> JobPart {
-        self.jobs.find_number(&selector.parse().unwrap()).unwrap()
+        self.jobs.catalog().find_number(self.jobs.tables(), &selector.parse().unwrap()).unwrap()
     }
 
     fn stop_number(&mut self, selector: &str) {
@@ -53,14 +53,17 @@ fn numbers_are_not_reused_after_a_removal_and_a_failover() {
     cluster.submit("a", "batch", "command='x';priority=1", 1);
     assert_eq!(cluster.values_of("MESETA_JOB_NUMBER"), "2 3 4");
     assert_eq!(cluster.part("4"), id("a").into());
-    assert_eq!(cluster.jobs.find_number(&2.into()), None);
+    assert_eq!(cluster.jobs.catalog().find_number(cluster.jobs.tables(), &2.into()), None);
 }
 
 #[test]
 fn restored_cluster_skips_the_numbers_that_it_may_have_lost() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("a", "batch", "command='x'", 1);
-    cluster.jobs.recovery.epoch = protocol::recovery::Epoch(1);
+    cluster.jobs.recovery.follow(&protocol::recovery::RecoveryUpdate {
+        epoch: protocol::recovery::Epoch(1),
+        ..Default::default()
+    });
     cluster.submit("b", "batch", "command='x'", 0);
     cluster.submit("c", "batch", "command='x'", 0);
     assert_eq!(cluster.part("1000003"), id("c").into());
@@ -224,6 +227,10 @@ fn singletons_wait_for_their_namesakes_and_a_job_for_its_begin() {
 fn plan_places_all_tasks_of_an_array_with_one_node() {
     let cluster = &mut ModelCluster::new(1);
     cluster.run(1);
-    let plan = cluster.jobs.plan(super::submission("a", "batch", "command='x';array='1-3';nodes=1")).unwrap();
+    let plan = cluster
+        .jobs
+        .admission()
+        .plan(super::submission("a", "batch", "command='x';array='1-3';nodes=1"))
+        .unwrap();
     assert_eq!(plan.placements["a0"], 3);
 }

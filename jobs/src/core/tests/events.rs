@@ -116,12 +116,12 @@ fn hanging_receivers_of_one_team_delay_no_other_team() {
     let mut cluster = ModelCluster::new(0);
     for number in 0..10 {
         let key = cluster.add_rule(&format!("r{number}"), "slow");
-        cluster.jobs.test_receiver(&key);
+        cluster.jobs.event_writer().test_receiver(&key);
     }
     cluster.run(1);
     assert_eq!(std::mem::take(&mut cluster.sent).len(), TEAM_DELIVERIES);
     let key = cluster.add_rule("ops", "ml");
-    cluster.jobs.test_receiver(&key);
+    cluster.jobs.event_writer().test_receiver(&key);
     assert_eq!(cluster.received(2), [Info]);
 }
 
@@ -130,9 +130,9 @@ fn flood_is_bounded_and_announced_and_spares_other_teams() {
     let mut cluster = ModelCluster::new(0);
     let quiet = cluster.add_rule("ops", "quiet");
     let loud = cluster.add_rule("ops", "loud");
-    cluster.jobs.test_receiver(&quiet);
+    cluster.jobs.event_writer().test_receiver(&quiet);
     for _ in 0..MAX_LOGGED_EVENTS {
-        cluster.jobs.test_receiver(&loud);
+        cluster.jobs.event_writer().test_receiver(&loud);
     }
     cluster.run(1);
     cluster.fail_over();
@@ -148,9 +148,9 @@ fn flood_is_bounded_and_announced_and_spares_other_teams() {
 fn rejected_and_expired_events_are_given_up() {
     let mut cluster = ModelCluster::new(0);
     let key = cluster.add_rule("ops", "ml");
-    cluster.jobs.test_receiver(&key);
+    cluster.jobs.event_writer().test_receiver(&key);
     assert_eq!(cluster.answer(60, &failure(true)).len(), 3);
-    cluster.jobs.test_receiver(&key);
+    cluster.jobs.event_writer().test_receiver(&key);
     cluster.answer(60, &failure(false));
     assert_eq!(cluster.jobs.tables.receivers[&key].dropped, 1);
     cluster.now = cluster.now + crate::limits::NOTICE_LIFETIME;
@@ -200,8 +200,8 @@ fn team_with_too_many_jobs_costs_no_other_team_its_series() {
     let mut service = super::submission("web", "service", "command='serve';instances=0");
     for name in (0..MAX_METRIC_JOBS).map(|number| format!("web{number}")).chain(["web@ml".to_owned()]) {
         service.spec.name = name.into();
-        let version = cluster.jobs.next_version(service.clone());
-        cluster.jobs.install(vec![version]).unwrap();
+        let version = cluster.jobs.admission().next_version(service.clone());
+        cluster.jobs.install(cluster.jobs.admission().admit(vec![version]).unwrap());
     }
     let metrics = cluster.metrics();
     assert!(metrics.contains("meseta_team_omitted_jobs{team=\"default\"} 1\n"));
@@ -221,7 +221,7 @@ impl ModelCluster {
         let rule = NotifyRule { to: to.parse().unwrap(), on: [].into() };
         let owner = Owner { team: key.team.clone(), submitter: None };
         self.jobs.at(self.now).set_notify_rule(name, rule, owner).unwrap();
-        self.jobs.test_receiver(&key);
+        self.jobs.event_writer().test_receiver(&key);
         self.settle();
         key
     }
@@ -229,7 +229,7 @@ impl ModelCluster {
     /// Sends one event through a rule that is removed at once. Returns the number of mails.
     fn mail_through_fresh_rule(&mut self, number: usize, to: &str) -> usize {
         let key = self.mail(&format!("r{number}"), "ml", to);
-        self.jobs.remove_receiver(&key);
+        self.jobs.event_writer().remove_receiver(&key);
         self.inputs.push_back(Input::Delivered(key, Ok(())));
         self.settle();
         std::mem::take(&mut self.sent).len()
@@ -268,7 +268,7 @@ fn receivers_of_one_mailbox_take_turns() {
     let [busy, ..] = ["a", "b", "c"].map(|name| cluster.mail(name, "ml", "bob@example.com"));
     let mut order = Vec::new();
     for _ in 0..10 {
-        cluster.jobs.test_receiver(&busy);
+        cluster.jobs.event_writer().test_receiver(&busy);
         order.extend(cluster.answer(10, &Ok(())).into_iter().map(|one| one.receiver.name));
     }
     assert_eq!(order, ["a", "b", "c", "a"]);

@@ -19,7 +19,7 @@ fn with_broken_agent(agents: usize) -> ModelCluster {
 }
 
 fn quarantined(cluster: &ModelCluster) -> Vec<&str> {
-    cluster.jobs.quarantines().map(|(id, _)| id.as_str()).collect()
+    cluster.jobs.tables().quarantines().map(|(id, _)| id.as_str()).collect()
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn crashing_instance_is_failing_keeps_its_place_and_delays_no_other() {
     assert_eq!((cluster.census(command).as_str(), state(cluster)), ("web", JobState::Failing));
     cluster.run(60);
     assert_eq!((cluster.census(command).as_str(), state(cluster)), ("web web", JobState::Running));
-    assert!(cluster.jobs.waits_for_resources(&id("sim")));
+    assert!(cluster.jobs.queue().waits_for_resources(&id("sim")));
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn parts_are_packed_onto_one_device() {
 fn plan_counts_the_parts_that_fit_into_each_device() {
     let cluster = cluster_with(1, 0, 2);
     let lines = "command='x';array='1-5';resources={cpus=0.1,mem=32,gpus=0.4}";
-    assert_eq!(cluster.jobs.plan(submission("x", "batch", lines)).unwrap().placements["a0"], 4);
+    assert_eq!(cluster.jobs.admission().plan(submission("x", "batch", lines)).unwrap().placements["a0"], 4);
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn random_parts_and_types_all_run_and_never_exceed_a_device() {
                 job.result(),
                 Some(JobResult::Succeeded),
                 "seed {seed}: {}",
-                cluster.jobs.explain(name)
+                cluster.jobs.explainer().explain(name)
             );
         }
     }

@@ -39,9 +39,9 @@ fn report(cluster: &mut ModelCluster, tasks: usize, message: &str, seconds: u64)
 fn gang_is_stopped_after_a_warning_only_if_all_members_are_idle() {
     let cluster = &mut start("batch", "nodes=2;retries=3");
     report(cluster, 1, "idle 0 99000", 20);
-    assert_eq!(cluster.jobs.idle_warning(&id("a")), None);
+    assert_eq!(cluster.jobs.job(&id("a")).idle_warning(), None);
     report(cluster, 2, "idle 0 99000", 8);
-    assert!(cluster.jobs.idle_warning(&id("a")).unwrap().contains("within 10secs"));
+    assert!(cluster.jobs.job(&id("a")).idle_warning().unwrap().contains("within 10secs"));
     report(cluster, 2, "idle 0 99000", 20);
     assert_eq!(cluster.result("a"), Some(JobResult::Stopped));
     assert_eq!(cluster.launched.len(), 2);
@@ -60,12 +60,12 @@ fn work_and_failovers_start_the_notice_again() {
     let cluster = &mut start("batch", "");
     report(cluster, 1, "idle 0 99000", 8);
     report(cluster, 1, "idle 0 0", 1);
-    assert_eq!(cluster.jobs.idle_warning(&id("a")), None);
+    assert_eq!(cluster.jobs.job(&id("a")).idle_warning(), None);
     report(cluster, 1, "idle 0 99000", 8);
     cluster.fail_over();
     set_limits(cluster);
     report(cluster, 1, "idle 0 99000", 8);
-    assert!(cluster.jobs.idle_warning(&id("a")).is_some());
+    assert!(cluster.jobs.job(&id("a")).idle_warning().is_some());
 }
 
 #[test]

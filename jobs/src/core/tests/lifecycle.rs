@@ -26,7 +26,7 @@ fn service_follows_the_matching_agents() {
     assert_eq!(cluster.launched.len(), 3);
     cluster.partition("a0", |cluster| {
         cluster.run(5);
-        assert_eq!(cluster.jobs.size(&id("logs")), 2);
+        assert_eq!(cluster.jobs.job(&id("logs")).size(), 2);
         assert_eq!(cluster.launched.len(), 3);
     });
 }
@@ -40,7 +40,7 @@ fn agents_are_updated_in_place_one_at_a_time() {
     cluster.run(30);
     assert_eq!(cluster.census(command), "v2 v2 v2");
     assert_eq!(cluster.extremes(), (2, 3));
-    assert_eq!(cluster.jobs.state(&id("logs")), JobState::Running);
+    assert_eq!(cluster.jobs.job(&id("logs")).state(), JobState::Running);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn drained_agent_retains_its_task_and_is_updated_later() {
     cluster.draining.insert("a0".into());
     cluster.submit("logs", "service", &format!("command='v2';{SHIPPER}"), 20);
     assert_eq!(cluster.census(command), "v1 v2");
-    assert_eq!(cluster.jobs.state(&id("logs")), JobState::Running);
+    assert_eq!(cluster.jobs.job(&id("logs")).state(), JobState::Running);
     cluster.draining.clear();
     cluster.run(10);
     assert_eq!(cluster.census(command), "v2 v2");
@@ -167,7 +167,7 @@ fn only_failures_within_the_window_count_and_other_instances_continue() {
         cluster.run(pause);
         assert_eq!(cluster.running.len(), running);
     }
-    assert_eq!(cluster.jobs.state(&id("api")), JobState::Failing);
+    assert_eq!(cluster.jobs.job(&id("api")).state(), JobState::Failing);
     cluster.assert_explains("api", "allows no further start");
     cluster.submit("api", "service", lines, 5);
     assert_eq!(cluster.running.len(), 2);

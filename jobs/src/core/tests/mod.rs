@@ -16,6 +16,7 @@ mod elements;
 mod events;
 mod faults;
 mod framework;
+mod gangs;
 mod golden;
 mod gpus;
 mod history;
@@ -107,7 +108,7 @@ impl ModelCluster {
 
     #[track_caller]
     fn assert_explains(&self, name: &str, part: &str) {
-        let explanation = self.jobs.explain(&id(name));
+        let explanation = self.jobs.explainer().explain(&id(name));
         assert!(explanation.contains(part), "{explanation}");
     }
 }

@@ -13,7 +13,7 @@ fn mounting(names: &[&str]) -> String {
 }
 
 fn volumes(cluster: &ModelCluster) -> Vec<VolumeSummary> {
-    cluster.jobs.volumes_by_agent(None).flatten().collect()
+    cluster.jobs.volume_view().volumes_by_agent(None).flatten().collect()
 }
 
 fn used_agents(cluster: &ModelCluster) -> usize {

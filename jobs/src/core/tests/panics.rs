@@ -251,3 +251,15 @@ fn job_whose_view_panics_is_listed_with_a_placeholder() {
     let jobs = cluster_with_faulty_service("view").cluster.jobs;
     assert!(list_entry(&jobs, &id("bad"), Depth::RecordsOnly).message.contains("internal error"));
 }
+
+#[test]
+fn task_whose_end_cannot_be_judged_ends_with_the_stop_of_its_job() {
+    let mut supervised = cluster_with_faulty_service("end");
+    let (task_id, _) = supervised.cluster.running.pop_first().unwrap();
+    let end = protocol::TaskStatus::new(task_id, TaskState::Failed, protocol::Source::Executor);
+    assert!(!supervised.attempt(|cluster| cluster.notify(Callback::Update(end.clone()))));
+    assert!(supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
+    assert!(supervised.attempt(|cluster| cluster.notify(Callback::Update(end))));
+    let ended = supervised.cluster.jobs.tables.ended.values();
+    assert_eq!(Vec::from_iter(ended.map(|task| task.end.unwrap().cause.rule().name)), ["job_stopped"]);
+}

@@ -64,6 +64,7 @@ fn processes_are_spread_over_the_fewest_nodes() {
     for (tasks, expected) in [(8, Some("1 x 8, 800")), (10, Some("3 x 4, 400")), (17, None), (0, None)] {
         let chosen = cluster
             .jobs
+            .admission()
             .choose_nodes(&job, TaskSpread { tasks, mem_per_task: true, ..TaskSpread::default() });
         let size = chosen.ok().map(|job| {
             format!("{} x {}, {}", job.spec.members(), job.spec.resources.cpus, job.spec.resources.mem)
@@ -77,8 +78,17 @@ fn job_for_a_drained_agent_counts_as_fitting() {
     let cluster = &mut partitioned();
     cluster.draining.insert("a2".into());
     cluster.run(1);
-    assert_eq!(cluster.jobs.require_fit(&submission("a", "batch", "command='x';resources.cpus=8")), Ok(()));
-    assert!(cluster.jobs.require_fit(&submission("a", "batch", "command='x';resources.cpus=9")).is_err());
+    assert_eq!(
+        cluster.jobs.admission().require_fit(&submission("a", "batch", "command='x';resources.cpus=8")),
+        Ok(())
+    );
+    assert!(
+        cluster
+            .jobs
+            .admission()
+            .require_fit(&submission("a", "batch", "command='x';resources.cpus=9"))
+            .is_err()
+    );
 }
 
 #[test]
@@ -87,6 +97,6 @@ fn search_for_the_number_of_nodes_is_bounded() {
     cluster.run(1);
     let job = submission("a", "batch", "command='x';nodes=1;resources={cpus=0.001,custom={absent=1}}");
     let spread = TaskSpread { tasks: 20_000, ..TaskSpread::default() };
-    let refusal = cluster.jobs.choose_nodes(&job, spread).unwrap_err();
+    let refusal = cluster.jobs.admission().choose_nodes(&job, spread).unwrap_err();
     assert!(refusal.to_string().contains("takes too long"), "{refusal}");
 }

@@ -48,10 +48,11 @@ fn status_and_plan_estimate_starts_from_the_time_limits() {
     let cluster = &mut reserved_cluster();
     cluster.assert_explains("gang", "number 1 in the queue; has a reservation for 2026-03-01 00:10:32 UTC");
     let lines = "resources.cpus=1;time_limit='1h'";
-    let plan = cluster.jobs.plan(submission("long", "batch", &format!("command='x';{lines}"))).unwrap();
+    let plan =
+        cluster.jobs.admission().plan(submission("long", "batch", &format!("command='x';{lines}"))).unwrap();
     assert!(!plan.fits && plan.message.ends_with("expected to start by 2026-03-01 01:11:02 UTC"), "{plan:?}");
     submit(cluster, "long", lines);
-    assert_eq!(cluster.jobs.explain(&id("long")), plan.message);
+    assert_eq!(cluster.jobs.explainer().explain(&id("long")), plan.message);
 }
 
 #[test]
@@ -152,7 +153,12 @@ fn small_jobs_do_not_starve_a_large_one_within_a_quota() {
     cluster.assert_explains("huge", "can never fit here: it needs 3 cpus");
     cluster.assert_explains("large", "limit of the role 'lab': 1 of 2 cpus are in use");
     assert!(
-        !cluster.jobs.plan(submission("p", "batch", "command='p';role='lab';resources.cpus=2")).unwrap().fits
+        !cluster
+            .jobs
+            .admission()
+            .plan(submission("p", "batch", "command='p';role='lab';resources.cpus=2"))
+            .unwrap()
+            .fits
     );
     end(cluster, "first", TaskState::Finished);
     assert_eq!(cluster.census(command), "large");

@@ -51,7 +51,7 @@ impl ModelCluster {
 
     #[track_caller]
     fn assert_reports(&self, part: &str) {
-        let differences = self.jobs.recovery_report().differences;
+        let differences = self.jobs.recovery().report().differences;
         assert!(
             differences.iter().any(|one| format!("{} {}", one.name, one.finding).contains(part)),
             "{differences:#?}"
@@ -150,14 +150,14 @@ fn newer_version_serves_until_its_file_returns_or_the_operator_reverts() {
         let backup = cluster.store.clone();
         cluster.submit("web", "service", newer, 60);
         cluster.restore(backup.clone());
-        assert!(cluster.running.keys().all(|id| cluster.jobs.task(id).unwrap().1.is_serving()));
+        assert!(cluster.running.keys().all(|id| cluster.jobs.tables().task(id).unwrap().1.is_serving()));
         cluster.assert_untouched(|cluster| {
             cluster.confirm();
             cluster.assert_explains("web", "submit its current file");
             assert!(cluster.jobs.scale(&id("web"), 5).is_err());
             cluster.submit("web", "service", newer, 30);
         });
-        assert_eq!(cluster.jobs.explain(&id("web")), "");
+        assert_eq!(cluster.jobs.explainer().explain(&id("web")), "");
         cluster.restore(backup);
         cluster.confirm_with(Confirmation { revert: true, ..Confirmation::default() });
         cluster.run(60);
@@ -212,10 +212,10 @@ fn resubmitted_jobs_adopt_their_tasks_before_and_after_the_confirmation() {
                 cluster.confirm();
             }
             submit_all(cluster);
-            assert!(cluster.jobs.recovery_notice(&id("db")).unwrap().contains("adopted the volume"));
+            assert!(cluster.jobs.recovery().notice(&id("db")).unwrap().contains("adopted the volume"));
             cluster.confirm();
         });
-        assert_eq!(cluster.jobs.recovery_report().differences, []);
+        assert_eq!(cluster.jobs.recovery().report().differences, []);
         cluster.end_first(TaskState::Finished);
         assert_eq!(cluster.result("array"), Some(JobResult::Succeeded));
     }
@@ -235,7 +235,7 @@ fn idle_volumes_return_to_their_instances_and_to_no_other_team() {
     cluster.restore(BTreeMap::new());
     cluster.confirm();
     cluster.submit("db@rivals", "service", &file, 5);
-    assert_eq!(cluster.jobs.recovery_notice(&id("db@rivals")), None);
+    assert_eq!(cluster.jobs.recovery().notice(&id("db@rivals")), None);
     cluster.assert_untouched(|cluster| cluster.submit("db", "service", &format!("{file};role='other'"), 5));
     cluster.assert_explains("db", "submit it with that role");
     cluster.submit("db", "service", &file, 5);
@@ -404,14 +404,14 @@ fn advice_leads_to_the_adoption_of_a_late_agents_task() {
         [("db", DATABASE, "meseta job rm db"), ("web", "command='serve'", "stop all jobs")]
     {
         let cluster = &mut cluster_with_late_agent(name, file);
-        assert!(cluster.jobs.recovery_report().differences[0].consequence.contains(advice));
+        assert!(cluster.jobs.recovery().report().differences[0].consequence.contains(advice));
         cluster.assert_untouched(|cluster| cluster.submit("db", "service", DATABASE, 5));
         cluster.assert_explains("db", advice);
         cluster.jobs.remove(&id(name));
         cluster.run(20);
         cluster.assert_untouched(|cluster| cluster.submit("db", "service", DATABASE, 5));
-        assert!(cluster.jobs.task(&cluster.launched[0].task_id).unwrap().1.is_serving());
-        assert_eq!(cluster.jobs.recovery_report().differences, []);
+        assert!(cluster.jobs.tables().task(&cluster.launched[0].task_id).unwrap().1.is_serving());
+        assert_eq!(cluster.jobs.recovery().report().differences, []);
     }
 }
 
@@ -419,7 +419,8 @@ fn advice_leads_to_the_adoption_of_a_late_agents_task() {
 fn unknown_task_of_another_framework_is_left_to_the_master() {
     let cluster = cluster_with_late_agent("web", "command='serve'");
     let task = &cluster.launched[0].task_id;
-    let names: Vec<_> = cluster.jobs.strays_out_of_reach().into_iter().map(|one| one.name).collect();
+    let names: Vec<_> =
+        cluster.jobs.recovery().strays_out_of_reach().into_iter().map(|one| one.name).collect();
     assert_eq!(names, [format!("{}/{task}", cluster.running[task].framework_id)]);
 }
 

@@ -65,7 +65,7 @@ fn failed_update_names_the_check_and_not_a_launch_that_was_lost() {
     cluster.launch_failure =
         Some(super::LaunchFailure { starts: false, state: protocol::TaskState::Gone, reason });
     web(cluster, "sick", "instances=3;update.deadline='20s'", 2);
-    assert!(cluster.jobs.last_failure(&"web".into()).is_some());
+    assert!(cluster.jobs.tables().last_failure(&"web".into()).is_some());
     cluster.launch_failure = None;
     cluster.run(30);
     let failure = cluster.jobs.tables.jobs["web"].update_failure.as_ref().unwrap();
@@ -222,7 +222,7 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
         let cluster = &mut ModelCluster::new(2);
         let lines = format!("command='x';{lines}");
         web(cluster, "v1", "resources.cpus=2", 2);
-        let plan = cluster.jobs.plan(submission("new", "service", &lines)).unwrap();
+        let plan = cluster.jobs.admission().plan(submission("new", "service", &lines)).unwrap();
         assert!(plan.message.contains(reason) && !plan.fits, "{plan:?}");
         cluster.submit("new", "service", &lines, 3);
         assert_eq!([plan.placements.values().sum(), cluster.jobs.tasks(&id("new")).count()], [placed; 2]);

@@ -26,7 +26,11 @@ fn plan_names_a_feature_only_if_all_agents_lack_it() {
             let update = ClusterUpdate { agents, ..ClusterUpdate::default() };
             cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
             let plan = |lines: &str| {
-                cluster.jobs.plan(submission("a", "batch", &format!("command='x';{lines}"))).unwrap()
+                cluster
+                    .jobs
+                    .admission()
+                    .plan(submission("a", "batch", &format!("command='x';{lines}")))
+                    .unwrap()
             };
             assert_eq!(plan(lines).message.contains(remedy), lacking == 2, "{lines}");
             assert!(!plan("").message.contains(remedy), "{lines}");

@@ -124,7 +124,7 @@ fn task_of_a_frozen_job_is_replaced_only_by_the_release_that_reads_the_job() {
     assert!(!acknowledges_end(&mut cluster), "the agent must continue to repeat the update");
     cluster.run(300);
     assert_eq!(cluster.running.len(), 0);
-    assert!(cluster.jobs.is_degraded(&id("db")));
+    assert!(cluster.jobs.tables().is_degraded(&id("db")));
     assert_eq!(stored(&cluster), before);
 
     cluster.store.insert(VERSION.to_owned(), readable);
@@ -152,7 +152,7 @@ fn unreadable_old_version_has_no_effect_and_is_removed_with_its_job() {
     let mut cluster = cluster_with_database();
     cluster.submit("db", "service", &format!("{DATABASE};env.A='1'"), 30);
     downgrade(&mut cluster, VERSION, "");
-    assert!(!cluster.jobs.is_unreadable(&id("db")));
+    assert!(!cluster.jobs.tables().is_unreadable(&id("db")));
     cluster.jobs.at(cluster.now).remove(&id("db"));
     cluster.run(30);
     assert!(!cluster.store.contains_key(VERSION));
@@ -167,7 +167,7 @@ fn unknown_kinds_of_records_are_left_alone() {
     }
     cluster.fail_over_with_damage();
     assert_eq!(cluster.jobs.tables.jobs.len(), 1);
-    assert!(!cluster.jobs.is_unreadable(&id("db")));
+    assert!(!cluster.jobs.tables().is_unreadable(&id("db")));
     cluster.jobs.at(cluster.now).remove(&id("db"));
     cluster.run(30);
     assert_eq!(Vec::from_iter(stored(&cluster).into_keys()), ["jobs/budgets/db", "jobs/drafts/db2"]);

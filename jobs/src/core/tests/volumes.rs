@@ -14,7 +14,7 @@ fn grow(megabytes: u64) -> VolumeAction {
 }
 
 fn volumes(cluster: &ModelCluster) -> Vec<VolumeSummary> {
-    cluster.jobs.volumes_by_agent(None).flatten().collect()
+    cluster.jobs.volume_view().volumes_by_agent(None).flatten().collect()
 }
 
 /// Requests a change of the first volume twice, as a client does that has missed the response.

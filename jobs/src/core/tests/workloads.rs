@@ -31,7 +31,7 @@ fn submit_random(cluster: &mut ModelCluster, random: &mut Random, name: &str, fu
 fn finish_due_tasks(cluster: &mut ModelCluster) {
     for (id, task) in cluster.running.clone() {
         let run_time = Duration::from_secs(command(&task.info).parse().unwrap());
-        if cluster.jobs.task(&id).unwrap().1.launched_at + run_time <= cluster.now {
+        if cluster.jobs.tables().task(&id).unwrap().1.launched_at + run_time <= cluster.now {
             cluster.report(&id, TaskState::Finished, |_| {});
         }
     }
@@ -49,9 +49,12 @@ fn assert_nothing_idles(cluster: &ModelCluster, seed: u64) {
         assert!(
             open < spec.nodes.unwrap_or(1) as usize,
             "seed {seed}: {name} {}",
-            cluster.jobs.explain(&name)
+            cluster.jobs.explainer().explain(&name)
         );
-        assert!(cluster.jobs.queue_place(&name).unwrap().estimated_start.is_some(), "seed {seed}: {name}");
+        assert!(
+            cluster.jobs.queue_view().queue_place(&name).unwrap().estimated_start.is_some(),
+            "seed {seed}: {name}"
+        );
     }
 }
 
@@ -82,6 +85,7 @@ fn every_job_starts_nothing_idles_and_no_reservation_is_delayed() {
             for (name, job) in records.iter().filter(|(_, job)| job.reserved_since.is_some()) {
                 let start = cluster
                     .jobs
+                    .queue()
                     .reserved_start(name)
                     .unwrap_or_else(|| panic!("seed {seed}: {name} lost its agents"));
                 let promise = PromisedStart { job: name.clone(), earlier_launches: job.launched };
@@ -141,7 +145,7 @@ fn every_job_ends_within_limits_and_guarantees_and_no_preemption_repeats_itself(
                 job.result(),
                 Some(JobResult::Succeeded),
                 "seed {seed}: {}",
-                cluster.jobs.explain(name)
+                cluster.jobs.explainer().explain(name)
             );
         }
         assert_preemptions_have_effects(cluster, seed);

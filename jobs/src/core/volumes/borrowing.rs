@@ -8,42 +8,22 @@ use protocol::volumes::BorrowedVolume;
 
 use super::VolumeView;
 use super::persistent::volume_id;
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
-use crate::core::store::{JobResult, VolumeClaim, VolumeKey};
+use crate::core::store::{VolumeClaim, VolumeKey};
 use crate::launch::sandbox_path;
-
-impl Jobs {
-    /// Fails a waiting job whose lender is gone, so that a backup does not wait unnoticed. Returns whether it may go on.
-    pub(in crate::core) fn follow_lender(&mut self, name: &JobId) -> bool {
-        let version = self.current(name).clone();
-        if let Err(refusal) = self.volume_view().lent_numbers(&version.spec) {
-            self.decide(name, JobResult::Failed, refusal.to_string());
-            return false;
-        }
-        if let Some(lender) = version.spec.lender() {
-            let dependents = self.dependents.entry(lender).or_default();
-            if dependents.insert(name.clone()) {
-                // A service outlasts any number of runs.
-                dependents.retain(|other| self.tables.jobs.contains_key(other));
-            }
-        }
-        true
-    }
-}
 
 impl<'v> VolumeView<'v> {
     /// Returns the position of each borrowed volume among the persistent volumes of the lender.
     ///
     /// # Errors
     /// The lender does not exist, has no such volume, or has another role.
-    pub(super) fn lent_numbers(&self, spec: &JobSpec) -> Result<Vec<usize>, Refusal> {
+    pub(in crate::core) fn lent_numbers(&self, spec: &JobSpec) -> Result<Vec<usize>, Refusal> {
         self.lent_numbers_among(spec, &BTreeMap::new())
     }
 
     /// As [`Self::lent_numbers`], for a lender that may be a part of the same request.
-    pub(crate) fn lent_numbers_among(
+    pub(in crate::core) fn lent_numbers_among(
         &self,
         spec: &JobSpec,
         submitted: &BTreeMap<&JobId, &JobSpec>,
@@ -82,13 +62,13 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the claim of the volumes that a job borrows.
-    pub(crate) fn lent_claim(&self, spec: &JobSpec) -> Option<&'v VolumeClaim> {
+    pub(in crate::core) fn lent_claim(&self, spec: &JobSpec) -> Option<&'v VolumeClaim> {
         let (_, from) = spec.borrowed_volumes().next()?;
         self.tables.volumes.get(&VolumeKey::of_instance(&spec.lender()?, from.instance))
     }
 
     /// Returns the volumes that a task of a job borrows on an agent, if the agent has them all.
-    pub(crate) fn borrow_on(
+    pub(in crate::core) fn borrow_on(
         &self,
         spec: &JobSpec,
         agent_id: &AgentId,
@@ -111,7 +91,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Explains why a job cannot get its borrowed volumes now.
-    pub(crate) fn explain_lender(
+    pub(in crate::core) fn explain_lender(
         &self,
         spec: &JobSpec,
         is_usable: impl Fn(&AgentId) -> bool,

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use access::AccessPolicy;
 use api::job_file::{JobId, JobSpec};
 use api::volumes::{VolumeAddress, VolumeState, VolumeSummary, to_bytes};
 use protocol::{AgentId, Role};
@@ -18,7 +17,7 @@ fn address(agent_id: &AgentId, role: Role, volume_id: String) -> VolumeAddress {
 
 impl VolumeView<'_> {
     /// Reports whether a new version raises the size of a volume above the size that an instance has.
-    pub(crate) fn exceeds_volumes(&self, old: &JobSpec, new: &JobSpec) -> bool {
+    pub(in crate::core) fn exceeds_volumes(&self, old: &JobSpec, new: &JobSpec) -> bool {
         let mut sizes = old.persistent_volumes().zip(new.persistent_volumes()).enumerate();
         sizes.any(|(number, ((_, before), (_, wanted)))| {
             let is_smaller = |claim: &VolumeClaim| {
@@ -31,26 +30,22 @@ impl VolumeView<'_> {
         })
     }
 
-    pub(crate) fn volumes_on(&self, policy: &AccessPolicy, id: &AgentId) -> Vec<VolumeSummary> {
+    /// Returns the volumes of one agent, which need not be registered.
+    pub fn volumes_on(&self, id: &AgentId) -> Vec<VolumeSummary> {
         let claims = self.tables.volumes.iter().filter(|(_, claim)| claim.agent_id == *id);
-        self.describe_volumes(policy, id, claims.map(|(key, _)| key).collect())
+        self.describe_volumes(id, claims.map(|(key, _)| key).collect())
     }
 
-    pub(crate) fn describe_volumes(
-        &self,
-        policy: &AccessPolicy,
-        agent_id: &AgentId,
-        claims: Vec<&VolumeKey>,
-    ) -> Vec<VolumeSummary> {
+    fn describe_volumes(&self, agent_id: &AgentId, claims: Vec<&VolumeKey>) -> Vec<VolumeSummary> {
         if agent_id.as_str() == DISK_AGENT {
             return self.describe_disks();
         }
-        let mut volumes = self.reported_volumes(policy, agent_id);
+        let mut volumes = self.reported_volumes(agent_id);
         for key in claims {
             if let VolumeKey::Instance { job, position } = key {
-                self.add_claimed_volumes(policy, job, *position, &self.tables.volumes[key], &mut volumes);
+                self.add_claimed_volumes(job, *position, &self.tables.volumes[key], &mut volumes);
             } else if let VolumeKey::Named(name) = key {
-                self.add_named_volume(policy, name, &self.tables.volumes[key], &mut volumes);
+                self.add_named_volume(name, &self.tables.volumes[key], &mut volumes);
             }
         }
         for key in self.fleet.tasks_on(agent_id) {
@@ -66,7 +61,7 @@ impl VolumeView<'_> {
                 }
             }
         }
-        let is_connected = self.fleet.agent(agent_id).is_some_and(|agent| agent.connected);
+        let is_connected = self.fleet.is_connected(agent_id);
         for volume in volumes.values_mut() {
             volume.used_by = BTreeSet::from_iter(volume.used_by.drain(..)).into_iter().collect();
             if !is_connected {
@@ -79,11 +74,7 @@ impl VolumeView<'_> {
     }
 
     /// Describes the volumes among the resources of an agent, as if no job claimed them.
-    fn reported_volumes(
-        &self,
-        policy: &AccessPolicy,
-        agent_id: &AgentId,
-    ) -> BTreeMap<VolumeAddress, VolumeSummary> {
+    fn reported_volumes(&self, agent_id: &AgentId) -> BTreeMap<VolumeAddress, VolumeSummary> {
         let mut volumes = BTreeMap::new();
         let Some((agent, free)) = self.fleet.agent(agent_id).zip(self.fleet.free_on(agent_id)) else {
             return volumes;
@@ -106,12 +97,7 @@ impl VolumeView<'_> {
                 path: volume.container_path.clone(),
                 creator: volume.principal.clone(),
                 unlimited: resource.is_unlimited_volume(),
-                ..self.new_summary(
-                    policy,
-                    address(agent_id, role, volume.id.clone()),
-                    &agent.info.hostname,
-                    state,
-                )
+                ..self.new_summary(address(agent_id, role, volume.id.clone()), &agent.info.hostname, state)
             };
             volumes.insert(summary.address.clone(), summary);
         }
@@ -120,7 +106,6 @@ impl VolumeView<'_> {
 
     fn add_claimed_volumes(
         &self,
-        policy: &AccessPolicy,
         job: &JobId,
         position: u32,
         claim: &VolumeClaim,
@@ -135,7 +120,7 @@ impl VolumeView<'_> {
             let volume = volumes.entry(address.clone()).or_insert_with(|| VolumeSummary {
                 size_bytes: to_bytes(size),
                 creator: claim.reserver.principal.clone(),
-                ..self.new_summary(policy, address, &claim.host, VolumeState::Missing)
+                ..self.new_summary(address, &claim.host, VolumeState::Missing)
             });
             volume.job = Some(job.clone());
             volume.instance = Some(position);
@@ -148,7 +133,6 @@ impl VolumeView<'_> {
 
     fn add_named_volume(
         &self,
-        policy: &AccessPolicy,
         name: &JobId,
         claim: &VolumeClaim,
         volumes: &mut BTreeMap<VolumeAddress, VolumeSummary>,
@@ -156,7 +140,7 @@ impl VolumeView<'_> {
         let address = address(&claim.agent_id, claim.reserver.role.clone(), volume_id(&claim.id, 0));
         let volume = volumes.entry(address.clone()).or_insert_with(|| VolumeSummary {
             creator: claim.reserver.principal.clone(),
-            ..self.new_summary(policy, address, &claim.host, VolumeState::Missing)
+            ..self.new_summary(address, &claim.host, VolumeState::Missing)
         });
         volume.name = Some(name.clone());
         // Each job chooses its own path.
@@ -166,15 +150,9 @@ impl VolumeView<'_> {
         }
     }
 
-    fn new_summary(
-        &self,
-        policy: &AccessPolicy,
-        address: VolumeAddress,
-        host: &str,
-        state: VolumeState,
-    ) -> VolumeSummary {
+    fn new_summary(&self, address: VolumeAddress, host: &str, state: VolumeState) -> VolumeSummary {
         VolumeSummary {
-            team: policy.directory.team_of_role(&address.role),
+            team: self.policy.directory.team_of_role(&address.role),
             agent_address: self.fleet.agent(&address.agent_id).map(|agent| agent.address.clone()),
             address,
             host: host.to_owned(),
@@ -189,5 +167,21 @@ impl VolumeView<'_> {
             name: None,
             unlimited: false,
         }
+    }
+
+    /// Returns the volumes of each agent that follows `after`. Only the agents that the caller reads are described.
+    pub fn volumes_by_agent(self, after: Option<&AgentId>) -> impl Iterator<Item = Vec<VolumeSummary>> {
+        let mut claims: BTreeMap<AgentId, Vec<&VolumeKey>> =
+            self.fleet.agents_with_reservations().map(|id| (id.clone(), Vec::new())).collect();
+        if !self.tables.disks.is_empty() {
+            claims.insert(DISK_AGENT.into(), Vec::new());
+        }
+        for (key, claim) in self.tables.volumes.iter() {
+            claims.entry(claim.agent_id.clone()).or_default().push(key);
+        }
+        claims
+            .into_iter()
+            .filter(move |(id, _)| Some(id) > after)
+            .map(move |(id, keys)| self.describe_volumes(&id, keys))
     }
 }

@@ -8,17 +8,17 @@ use protocol::messages::ReconcileTask;
 use protocol::{AgentId, Source, TaskState, TaskStatus};
 
 use super::named::named_keys;
-use crate::core::Jobs;
+use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::store::VolumeKey;
 
 /// The ID of that task. Those of real tasks contain a dot.
 const PROBE_ID: &str = "agent-probe";
 
-impl Jobs {
-    pub(super) fn absent_volume_agents(&self) -> BTreeSet<AgentId> {
+impl VolumeView<'_> {
+    fn absent_volume_agents(&self) -> BTreeSet<AgentId> {
         let agents = self.tables.volumes.values().map(|claim| &claim.agent_id);
-        agents.filter(|id| self.agent(id).is_none()).cloned().collect()
+        agents.filter(|id| self.fleet.agent(id).is_none()).cloned().collect()
     }
 
     /// Returns the questions about the agents with volumes that are not registered, or have just been `lost`.
@@ -30,8 +30,46 @@ impl Jobs {
         agents.into_iter().map(|id| ReconcileTask { task_id: PROBE_ID.into(), agent_id: Some(id) }).collect()
     }
 
+    /// Returns the volumes of a job on absent agents, if there are any, and no task may still use them.
+    pub(in crate::core) fn lost_volumes(
+        &self,
+        memory: &VolumeMemory,
+        name: &JobId,
+    ) -> Result<Vec<VolumeKey>, Refusal> {
+        let is_absent = |id: &AgentId| memory.absent_agents.contains(id) && self.fleet.agent(id).is_none();
+        let mut runs = self.tables.active_runs(name);
+        for volume in self.tables.current(name).spec.named_volumes() {
+            for job in self.volume_users(&volume) {
+                runs.extend(self.tables.active_runs(&job));
+                runs.push(job);
+            }
+        }
+        if let Some(task) = runs
+            .iter()
+            .chain([name])
+            .flat_map(|job| self.tables.tasks(job))
+            .find(|task| is_absent(&task.agent_id))
+        {
+            return Err(Refusal::Conflict(format!(
+                "{} may still run on {}; turn that host off, and run 'meseta agents gone {}'",
+                task.id, task.host, task.agent_id
+            )));
+        }
+        let mut lost = named_keys(&self.tables.current(name).spec);
+        lost.retain(|key| self.tables.volumes.get(key).is_some_and(|claim| is_absent(&claim.agent_id)));
+        lost.extend(self.tables.volumes.keys_of_where(name, |claim| is_absent(&claim.agent_id)));
+        if lost.is_empty() {
+            return Err(Refusal::Conflict(format!(
+                "'{name}' has no volume on a removed or unreachable agent"
+            )));
+        }
+        Ok(lost)
+    }
+}
+
+impl VolumeEditor<'_> {
     /// Handles the answer to a probe, and ignores other updates.
-    pub(in crate::core) fn read_probe(&mut self, status: &TaskStatus) {
+    pub(crate) fn read_probe(&mut self, status: &TaskStatus) {
         let is_probe = status.task_id.as_str() == PROBE_ID && status.source == Source::Master;
         let Some(id) = status.agent_id.as_ref().filter(|_| is_probe) else { return };
         if matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
@@ -44,66 +82,26 @@ impl Jobs {
         }
     }
 
-    pub(in crate::core) fn report_lost_volume(&mut self, key: &VolumeKey) {
+    pub(crate) fn report_lost_volume(&mut self, key: &VolumeKey) {
         if let VolumeKey::Named(name) = key {
-            for job in self.volume_view().volume_users(name) {
-                self.record_event(&job, format!("has lost the volume '{name}' with its agent"));
-                self.stale.insert(job);
+            for job in self.view().volume_users(name) {
+                let event = format!("has lost the volume '{name}' with its agent");
+                self.effects.push(VolumeEffect::Report(job.clone(), event));
+                self.effects.push(VolumeEffect::Review(job));
             }
-            self.reconsider_agents();
+            self.effects.push(VolumeEffect::ReconsiderAgents);
         }
         if let VolumeKey::Instance { job, position } = key
             && let Some(claim) = self.tables.volumes.get(key)
             && self.tables.jobs.contains_key(job)
         {
-            self.record_event(
-                job,
-                format!("has lost the volumes of instance {position} with the agent {}", claim.host),
-            );
-            self.stale.insert(job.clone());
+            let event = format!("has lost the volumes of instance {position} with the agent {}", claim.host);
+            self.effects.push(VolumeEffect::Report(job.clone(), event));
+            self.effects.push(VolumeEffect::Review(job.clone()));
         }
     }
 
-    /// Gives up the volumes of a service on removed or unreachable agents. They are destroyed if their agent returns.
-    ///
-    /// # Errors
-    /// The service has no such volume, or an instance may still run on one.
-    pub fn replace_lost_volumes(&mut self, name: &JobId) -> Result<(), Refusal> {
-        let is_absent = |id: &AgentId| self.volumes.absent_agents.contains(id) && self.agent(id).is_none();
-        let mut runs = self.active_runs(name);
-        for volume in self.current(name).spec.named_volumes() {
-            for job in self.volume_view().volume_users(&volume) {
-                runs.extend(self.active_runs(&job));
-                runs.push(job);
-            }
-        }
-        if let Some(task) =
-            runs.iter().chain([name]).flat_map(|job| self.tasks(job)).find(|task| is_absent(&task.agent_id))
-        {
-            return Err(Refusal::Conflict(format!(
-                "{} may still run on {}; turn that host off, and run 'meseta agents gone {}'",
-                task.id, task.host, task.agent_id
-            )));
-        }
-        let mut lost = named_keys(&self.current(name).spec);
-        lost.retain(|key| self.tables.volumes.get(key).is_some_and(|claim| is_absent(&claim.agent_id)));
-        lost.extend(self.tables.volumes.keys_of_where(name, |claim| is_absent(&claim.agent_id)));
-        if lost.is_empty() {
-            return Err(Refusal::Conflict(format!(
-                "'{name}' has no volume on a removed or unreachable agent"
-            )));
-        }
-        if !self.is_active(name) {
-            self.restart(name)?;
-        }
-        for key in lost {
-            self.report_lost_volume(&key);
-            self.release_volume(&key);
-        }
-        Ok(())
-    }
-
-    pub(in crate::core) fn sweep_absent_agents(&mut self) {
-        self.volumes.absent_agents = &self.volumes.absent_agents & &self.absent_volume_agents();
+    pub(crate) fn sweep_absent_agents(&mut self) {
+        self.volumes.absent_agents = &self.volumes.absent_agents & &self.view().absent_volume_agents();
     }
 }

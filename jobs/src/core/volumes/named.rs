@@ -8,9 +8,8 @@ use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use protocol::volumes::{BorrowedVolume, NAME_LABEL, UNLIMITED_LABEL};
 use protocol::{AgentId, AgentInfo, Label, Operation, Resource, ResourceChange, Resources, Scalar, TeamName};
 
-use super::VolumeView;
 use super::persistent::{CLAIM_LABEL, INSTANCE_LABEL, claim_of, new_claim_id, operation, volume_id};
-use crate::core::Jobs;
+use super::{VolumeEditor, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
 use crate::core::store::{JobVersion, Reserver, Tables, VolumeClaim, VolumeKey};
@@ -77,19 +76,15 @@ fn reservation(spec: &JobSpec, name: &JobId, claim: &VolumeClaim) -> Resource {
     Resource { reservations, ..reserved_space(spec, name) }
 }
 
-impl Jobs {
+impl VolumeEditor<'_> {
     /// Records the new volumes of a launch. Returns the steps of their creation that the agent still lacks.
-    pub(in crate::core) fn claim_named_volumes(
-        &mut self,
-        version: &JobVersion,
-        agent_id: &AgentId,
-    ) -> Vec<Operation> {
+    pub(crate) fn claim_named_volumes(&mut self, version: &JobVersion, agent_id: &AgentId) -> Vec<Operation> {
         let spec = &version.spec;
         let mut steps = Vec::new();
         for name in spec.named_volumes() {
             let salt = self.random.next_u64() ^ stable_hash(&name);
-            let agent = &self.agent(agent_id).expect("the agent must have been admitted").info;
-            let claim = self.named_claim(&name).cloned().unwrap_or_else(|| VolumeClaim {
+            let agent = &self.fleet.agent(agent_id).expect("the agent must have been admitted").info;
+            let claim = self.view().named_claim(&name).cloned().unwrap_or_else(|| VolumeClaim {
                 id: new_claim_id(&name, salt),
                 agent_id: agent_id.clone(),
                 host: agent.hostname.clone(),
@@ -97,7 +92,7 @@ impl Jobs {
                 created: false,
                 released_at: None,
             });
-            if self.volume_view().named_resource(&claim).is_some() {
+            if self.view().named_resource(&claim).is_some() {
                 continue;
             }
             let is_own =
@@ -120,24 +115,6 @@ impl Jobs {
             self.tables.volumes.insert(VolumeKey::Named(name), claim);
         }
         steps.into_iter().map(operation).collect()
-    }
-
-    /// Returns the full names of the volumes of an application.
-    pub fn application_volumes(&self, team: &TeamName, application: &str) -> Vec<JobId> {
-        let prefix = format!("{application}/");
-        let names = self.tables.volumes.keys_in(team).filter_map(VolumeKey::name);
-        names.filter(|name| name.starts_with(&prefix)).cloned().collect()
-    }
-
-    /// Destroys the volumes of an application as soon as no task uses them, except those that an active job needs.
-    pub fn release_application_volumes(&mut self, team: &TeamName, application: &str) {
-        let active = self.tables.jobs.keys_in(team).filter(|job| !job.is_run() && self.is_active(job));
-        let needed: BTreeSet<JobId> = active.flat_map(|job| self.volume_view().needed_volumes(job)).collect();
-        for name in self.application_volumes(team, application) {
-            if !needed.contains(&name) {
-                self.release_volume(&VolumeKey::Named(name));
-            }
-        }
     }
 }
 
@@ -183,7 +160,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the group of a job. It searches the job's application only while the job has no volume yet.
-    pub(crate) fn volume_group(&self, spec: &JobSpec) -> VolumeGroup {
+    pub(in crate::core) fn volume_group(&self, spec: &JobSpec) -> VolumeGroup {
         let mut group = VolumeGroup { volumes: named_keys(spec), others: Vec::new() };
         if group.volumes.is_empty() || group.anchor(self.tables).is_some() {
             return group;
@@ -207,7 +184,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the reason why no task of a job can get its named volumes now.
-    pub(crate) fn explain_named_volumes(&self, spec: &JobSpec) -> Option<String> {
+    pub(in crate::core) fn explain_named_volumes(&self, spec: &JobSpec) -> Option<String> {
         if let Some(problem) = self.volume_conflict(spec) {
             return Some(problem);
         }
@@ -265,7 +242,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Refuses a job that does not match its existing volumes.
-    pub(crate) fn check_named_volumes(&self, spec: &JobSpec) -> Result<(), Refusal> {
+    pub(in crate::core) fn check_named_volumes(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |problem: String| Err(Refusal::Conflict(format!("the job '{}' {problem}", spec.name)));
         if let Some(problem) = self.volume_conflict(spec) {
             return refuse(problem);
@@ -288,7 +265,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the disk space that the next launch of a job reserves for its named volumes.
-    pub(crate) fn space_for_named_volumes(&self, spec: &JobSpec) -> Resources {
+    pub(in crate::core) fn space_for_named_volumes(&self, spec: &JobSpec) -> Resources {
         let is_new = |name: &JobId| {
             self.named_claim(name).is_none_or(|claim| self.has_reservation(claim) != Some(true))
         };
@@ -296,7 +273,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the named volumes that a task of a job mounts.
-    pub(crate) fn borrow_named_volumes(&self, spec: &JobSpec) -> Vec<BorrowedVolume> {
+    pub(in crate::core) fn borrow_named_volumes(&self, spec: &JobSpec) -> Vec<BorrowedVolume> {
         let borrow = |name: &JobId| {
             Some(BorrowedVolume {
                 role: spec.role(),
@@ -309,7 +286,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Asserts that no task runs away from a volume that was reachable when the task was launched.
-    pub(crate) fn check_volume_hosts(&self) {
+    pub(in crate::core) fn check_volume_hosts(&self) {
         for (key, task) in self.tables.tasks.iter().filter(|(_, task)| !task.is_stopping()) {
             for name in self.tables.version(&key.job, task.version).spec.named_volumes() {
                 let is_near = self.named_claim(&name).is_none_or(|claim| claim.agent_id == task.agent_id);
@@ -319,5 +296,22 @@ impl<'v> VolumeView<'v> {
                 );
             }
         }
+    }
+
+    /// Returns the full names of the volumes of an application.
+    pub fn application_volumes(&self, team: &TeamName, application: &str) -> Vec<JobId> {
+        let prefix = format!("{application}/");
+        let names = self.tables.volumes.keys_in(team).filter_map(VolumeKey::name);
+        names.filter(|name| name.starts_with(&prefix)).cloned().collect()
+    }
+
+    /// Returns the volumes of an application that no active job needs.
+    pub(in crate::core) fn unneeded_volumes(&self, team: &TeamName, application: &str) -> Vec<JobId> {
+        let active = self.tables.jobs.keys_in(team).filter(|job| !job.is_run() && self.tables.is_active(job));
+        let needed: BTreeSet<JobId> = active.flat_map(|job| self.needed_volumes(job)).collect();
+        self.application_volumes(team, application)
+            .into_iter()
+            .filter(|name| !needed.contains(name))
+            .collect()
     }
 }

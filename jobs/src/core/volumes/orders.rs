@@ -4,19 +4,18 @@
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobKind};
-use api::volumes::{VolumeAction, VolumeState, VolumeSummary, to_amount, to_bytes};
+use api::volumes::{VolumeAction, VolumeAddress, VolumeState, VolumeSummary, to_amount, to_bytes};
 use libactor::Time;
-use protocol::messages::Call;
 use protocol::notation::ByteSize;
 use protocol::planning::DirectOffer;
 use protocol::resources::{Disk, Value};
 use protocol::volumes::ADDITION_LABEL;
-use protocol::{Filters, Label, Resource, ResourceChange, Resources, Scalar};
+use protocol::{Label, Resource, ResourceChange, Resources, Scalar};
 
 use super::persistent::{claim_of, operation};
+use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::store::VolumeKey;
-use crate::core::{Jobs, Output};
 use crate::limits::VOLUME_ORDER_TIME;
 
 /// A change of a volume whose result has not appeared yet.
@@ -70,19 +69,87 @@ pub(super) fn removal(parts: Resources) -> Vec<ResourceChange> {
     steps
 }
 
-impl Jobs {
+impl VolumeEditor<'_> {
+    fn remove_claimed_volume(
+        &mut self,
+        volume: &VolumeSummary,
+        job: &JobId,
+        position: u32,
+        confirmed: &[String],
+    ) -> Result<(), Refusal> {
+        if self.tables.is_frozen(job) {
+            return self.tables.check_readable(job);
+        }
+        let spec = &self.tables.current(job).spec;
+        let is_running = if spec.kind() == JobKind::Scheduled {
+            !self.tables.active_runs(job).is_empty()
+        } else {
+            self.tables.is_active(job)
+        };
+        if is_running && position < spec.size() {
+            return Err(conflict(volume, &format!("is needed by the job '{job}'; stop that job first")));
+        }
+        let all = self.view().volumes_on(&volume.address.agent_id);
+        for other in all.iter().filter(|other| other.job == volume.job && other.instance == volume.instance) {
+            let id = &other.address.volume_id;
+            if other.state == VolumeState::InUse || !other.used_by.is_empty() {
+                return Err(conflict(other, "is in use; 'meseta volume describe' names the jobs"));
+            }
+            if other.address != volume.address && !confirmed.contains(id) {
+                return Err(conflict(
+                    volume,
+                    &format!("can only be removed together with '{id}' of the same instance"),
+                ));
+            }
+        }
+        let event = format!("the volumes of instance {position} were removed");
+        self.effects.push(VolumeEffect::Report(job.clone(), event));
+        self.release_volume(&VolumeKey::of_instance(job, position));
+        Ok(())
+    }
+
+    /// Sends the orders whose roles are subscribed, and forgets those that are done, expired or no longer possible.
+    pub(crate) fn send_volume_orders(&mut self) {
+        let mut described = std::collections::BTreeMap::new();
+        for (address, mut order) in std::mem::take(&mut self.volumes.orders) {
+            let on_agent = described
+                .entry(address.agent_id.clone())
+                .or_insert_with(|| self.view().volumes_on(&address.agent_id));
+            let volume = on_agent.iter().find(|one| one.address == address).cloned();
+            // A job may have adopted the volume since the request.
+            let steps = volume
+                .and_then(|volume| self.view().volume_steps(&volume, &order.action).ok())
+                .unwrap_or_default();
+            if steps.is_empty() || self.reading.since(order.since) >= VOLUME_ORDER_TIME {
+                continue;
+            }
+            if !order.is_sent && self.subscription.is_connected() && self.subscription.has_role(&address.role)
+            {
+                tracing::info!(volume_id = address.volume_id, action = ?order.action, "changing a volume");
+                let offer_ids =
+                    vec![DirectOffer { agent_id: address.agent_id.clone(), role: address.role.clone() }.id()];
+                let operations = steps.into_iter().map(operation).collect();
+                self.send(offer_ids, operations);
+                order.is_sent = true;
+                order.since = self.reading;
+            }
+            self.volumes.orders.insert(address, order);
+        }
+    }
+
     /// Starts the growth or the removal of a volume.
-    ///
-    /// # Errors
-    /// The volume is needed or is being changed, or its agent is away or lacks the space.
-    pub fn change_volume(&mut self, volume: &VolumeSummary, mut action: VolumeAction) -> Result<(), Refusal> {
+    pub(crate) fn order_change(
+        &mut self,
+        volume: &VolumeSummary,
+        mut action: VolumeAction,
+    ) -> Result<(), Refusal> {
         if let VolumeAction::Remove { together_with } = &mut action {
             let together_with = &std::mem::take(together_with);
             if volume.state == VolumeState::Removing {
                 return Ok(());
             }
             if let Some(name) = &volume.name {
-                if let Some(job) = self.volume_view().volume_users(name).first().or(volume.used_by.first()) {
+                if let Some(job) = self.view().volume_users(name).first().or(volume.used_by.first()) {
                     return Err(conflict(
                         volume,
                         &format!("is needed by the job '{job}'; stop that job first"),
@@ -103,52 +170,17 @@ impl Jobs {
             Some(_) => return Err(conflict(volume, "is being changed; try again in a few seconds")),
             None => {}
         }
-        if !self.volume_steps(volume, &action)?.is_empty() {
-            self.subscription.want_role(&volume.address.role);
+        if !self.view().volume_steps(volume, &action)?.is_empty() {
+            self.effects.push(VolumeEffect::NeedRole(volume.address.role.clone()));
             self.volumes
                 .orders
                 .insert(volume.address.clone(), VolumeOrder { action, since: self.reading, is_sent: false });
         }
         Ok(())
     }
+}
 
-    fn remove_claimed_volume(
-        &mut self,
-        volume: &VolumeSummary,
-        job: &JobId,
-        position: u32,
-        confirmed: &[String],
-    ) -> Result<(), Refusal> {
-        if self.tables.is_frozen(job) {
-            return self.check_readable(job);
-        }
-        let spec = &self.current(job).spec;
-        let is_running = if spec.kind() == JobKind::Scheduled {
-            !self.active_runs(job).is_empty()
-        } else {
-            self.is_active(job)
-        };
-        if is_running && position < spec.size() {
-            return Err(conflict(volume, &format!("is needed by the job '{job}'; stop that job first")));
-        }
-        let all = self.volumes_on(&volume.address.agent_id);
-        for other in all.iter().filter(|other| other.job == volume.job && other.instance == volume.instance) {
-            let id = &other.address.volume_id;
-            if other.state == VolumeState::InUse || !other.used_by.is_empty() {
-                return Err(conflict(other, "is in use; 'meseta volume describe' names the jobs"));
-            }
-            if other.address != volume.address && !confirmed.contains(id) {
-                return Err(conflict(
-                    volume,
-                    &format!("can only be removed together with '{id}' of the same instance"),
-                ));
-            }
-        }
-        self.record_event(job, format!("the volumes of instance {position} were removed"));
-        self.release_volume(&VolumeKey::of_instance(job, position));
-        Ok(())
-    }
-
+impl VolumeView<'_> {
     /// Returns the operations that an action still needs.
     fn volume_steps(
         &self,
@@ -157,6 +189,7 @@ impl Jobs {
     ) -> Result<Vec<ResourceChange>, Refusal> {
         let address = &volume.address;
         let agent = self
+            .fleet
             .agent(&address.agent_id)
             .filter(|agent| agent.connected && !agent.deactivated && !agent.draining);
         let Some((agent, free)) = agent.zip(self.fleet.free_on(&address.agent_id)) else {
@@ -209,36 +242,11 @@ impl Jobs {
         }
         Ok(steps)
     }
+}
 
-    /// Sends the orders whose roles are subscribed, and forgets those that are done, expired or no longer possible.
-    pub(in crate::core) fn send_volume_orders(&mut self) {
-        let mut described = std::collections::BTreeMap::new();
-        for (address, mut order) in std::mem::take(&mut self.volumes.orders) {
-            let on_agent = described
-                .entry(address.agent_id.clone())
-                .or_insert_with(|| self.volumes_on(&address.agent_id));
-            let volume = on_agent.iter().find(|one| one.address == address).cloned();
-            // A job may have adopted the volume since the request.
-            let steps =
-                volume.and_then(|volume| self.volume_steps(&volume, &order.action).ok()).unwrap_or_default();
-            if steps.is_empty() || self.reading.since(order.since) >= VOLUME_ORDER_TIME {
-                continue;
-            }
-            if !order.is_sent && self.subscription.is_connected() && self.subscription.has_role(&address.role)
-            {
-                tracing::info!(volume_id = address.volume_id, action = ?order.action, "changing a volume");
-                let offer_ids =
-                    vec![DirectOffer { agent_id: address.agent_id.clone(), role: address.role.clone() }.id()];
-                let operations = steps.into_iter().map(operation).collect();
-                self.held.push(Output::Call(Call::Accept {
-                    offer_ids,
-                    operations,
-                    filters: Filters::default(),
-                }));
-                order.is_sent = true;
-                order.since = self.reading;
-            }
-            self.volumes.orders.insert(address, order);
-        }
+impl VolumeMemory {
+    /// Returns the volumes whose changes users wait for.
+    pub(crate) fn ordered(&self) -> impl ExactSizeIterator<Item = &VolumeAddress> {
+        self.orders.keys()
     }
 }

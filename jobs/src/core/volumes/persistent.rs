@@ -1,22 +1,23 @@
 //! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can
 //! change.
 
-use std::collections::btree_map;
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::DirectOffer;
 use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use protocol::{Filters, Label, Operation, Resource, ResourceChange, Resources};
 
-use super::VolumeView;
+use super::named::named_keys;
 use super::orders::removal;
-use crate::core::fleet::Obstacle;
-use crate::core::store::{JobVersion, Tables, VolumeClaim, VolumeKey};
-use crate::core::{Jobs, Output};
+use super::{VolumeEditor, VolumeEffect, VolumeView};
+use crate::core::fleet::{Obstacle, ip_of};
+use crate::core::store::{JobVersion, Tables, TaskKey, VolumeClaim, VolumeKey};
 use crate::discovery::dns::team_label;
-use crate::limits::{KILL_INTERVAL, RETRY_INTERVAL};
+use crate::limits::{KILL_INTERVAL, MAX_LISTED_PEERS, RETRY_INTERVAL};
 
 /// The label of a reservation that names its claim.
 pub(in crate::core) const CLAIM_LABEL: &str = "meseta.volume";
@@ -131,61 +132,61 @@ impl Tables {
     pub(in crate::core) fn released_volumes(&self) -> btree_map::Range<'_, VolumeKey, VolumeClaim> {
         self.volumes.range(VolumeKey::Released(String::new())..)
     }
-}
 
-impl Jobs {
-    /// Destroys the volumes of a job as soon as no task uses them.
-    pub fn release_volumes(&mut self, name: &JobId) {
-        for key in [self.tables.volumes.keys_of(name), self.tables.disks.keys_of(name)].concat() {
-            self.release_volume(&key);
+    /// Records that the volumes of a running task may have data.
+    pub(in crate::core) fn note_used_volumes(&mut self, key: &TaskKey) {
+        let task = &self.tasks[key];
+        let named = named_keys(&self.version(&key.job, task.version).spec);
+        for volume in named.into_iter().chain([VolumeKey::of_instance(&key.job, task.position)]) {
+            if self.volumes.get(&volume).is_some_and(|claim| !claim.created) {
+                self.volumes.edit(&volume).created = true;
+            }
         }
     }
+}
 
-    pub(in crate::core) fn release_volume(&mut self, key: &VolumeKey) {
+impl VolumeEditor<'_> {
+    pub(crate) fn release_volume(&mut self, key: &VolumeKey) {
         self.release_disk(key);
         let Some(claim) = self.tables.volumes.remove(key) else { return };
-        self.subscription.want_role(&claim.reserver.role);
+        self.effects.push(VolumeEffect::NeedRole(claim.reserver.role.clone()));
         if key.name().is_some() {
-            self.reconsider_agents();
+            self.effects.push(VolumeEffect::ReconsiderAgents);
         }
-        self.queue.request_pass();
+        self.effects.push(VolumeEffect::RequestPass);
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }
 
     /// Lets an instance choose another agent, after the creation of its volumes was refused.
-    pub(in crate::core) fn release_missing_volume(&mut self, key: &VolumeKey) {
+    pub(crate) fn release_missing_volume(&mut self, key: &VolumeKey) {
         let claim = self.tables.volumes.get(key);
-        if claim
-            .is_some_and(|claim| !claim.created && self.volume_view().has_reservation(claim) == Some(false))
-        {
+        if claim.is_some_and(|claim| !claim.created && self.view().has_reservation(claim) == Some(false)) {
             self.release_volume(key);
         }
     }
 
     /// Destroys the released volumes that no task uses, and forgets those that are gone. Nothing confirms the
-    /// operations, so they are repeated until the agent lacks the volumes.
-    pub(in crate::core) fn destroy_released_volumes(&mut self) {
+    /// operations, so they are repeated until the agent lacks the volumes. The claims on absent agents expire
+    /// after `retention`, if that is given.
+    pub(crate) fn destroy_released_volumes(&mut self, retention: Option<Duration>) {
         let last = self.volumes.destroyed_at;
-        if !self.subscription.is_connected()
-            || self.recovery_hold().is_some()
-            || (last <= self.now && self.now < last + RETRY_INTERVAL)
-        {
+        if !self.subscription.is_connected() || (last <= self.now && self.now < last + RETRY_INTERVAL) {
             return;
         }
         self.volumes.destroyed_at = self.now;
         let mut gone = Vec::new();
         for (key, claim) in self.tables.released_volumes() {
             let since = claim.released_at.unwrap_or_default();
-            let is_gone = match self.volume_view().has_reservation(claim) {
+            let is_gone = match self.view().has_reservation(claim) {
                 // The operation that creates the volumes may still be on its way, so their absence proves nothing at first.
                 Some(exists) => !exists && self.now >= since + KILL_INTERVAL,
-                None => self.trusts_clock() && self.now >= since + self.history,
+                None => retention.is_some_and(|retention| self.now >= since + retention),
             };
             if is_gone {
                 gone.push(key.clone());
             }
-            self.held.extend(self.destruction(claim).map(Output::Call));
+            self.effects.extend(self.destruction(claim).map(VolumeEffect::Send));
         }
         for key in gone {
             self.tables.volumes.remove(&key);
@@ -196,7 +197,7 @@ impl Jobs {
     fn destruction(&self, claim: &VolumeClaim) -> Option<Call> {
         let role = claim.reserver.role.clone();
         let free = self.fleet.free_on(&claim.agent_id).filter(|_| self.subscription.has_role(&role))?;
-        if self.volume_view().may_be_borrowed(claim) {
+        if self.view().may_be_borrowed(claim) {
             return None;
         }
         let parts =
@@ -209,8 +210,30 @@ impl Jobs {
 
 impl VolumeView<'_> {
     /// Reports whether the agent of a claim has any part of its volumes, unless that agent is away.
-    pub(crate) fn has_reservation(&self, claim: &VolumeClaim) -> Option<bool> {
+    pub(in crate::core) fn has_reservation(&self, claim: &VolumeClaim) -> Option<bool> {
         let total = &self.fleet.agent(&claim.agent_id)?.info.resources;
         Some(total.iter().any(|resource| claim_of(resource) == Some(&claim.id)))
+    }
+
+    /// Returns the addresses of the agents that have the volumes of a service's first instances, by index.
+    pub(in crate::core) fn bound_peers(&self, name: &JobId) -> BTreeMap<u32, String> {
+        let spec = &self.tables.current(name).spec;
+        let mut addresses = BTreeMap::new();
+        if spec.kind() != JobKind::Service || !spec.has_data() {
+            return addresses;
+        }
+        for index in 0..spec.size().min(MAX_LISTED_PEERS) {
+            let Some(claim) = self.tables.volumes.get(&VolumeKey::of_instance(name, index)) else { continue };
+            let ip = if let Some(agent) = self.fleet.agent(&claim.agent_id) {
+                Some(ip_of(&agent.address))
+            } else {
+                self.tables
+                    .tasks(name)
+                    .find(|task| task.agent_id == claim.agent_id)
+                    .map(|task| task.ip.clone())
+            };
+            addresses.insert(index, ip.unwrap_or_else(|| claim.host.clone()));
+        }
+        addresses
     }
 }

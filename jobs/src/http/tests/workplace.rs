@@ -97,7 +97,7 @@ fn job_whose_environment_is_lost_fails_instead_of_running_without_it() {
     cluster.submit_and_run(&shared("command='x'", &[("KEY", PASSWORD)]), 1);
     cluster.store.retain(|key, _| !key.starts_with("jobs/environments/"));
     cluster.fail_over();
-    assert!(cluster.jobs.explain(&"a".into()).contains("submit the job again"));
+    assert!(cluster.jobs.explainer().explain(&"a".into()).contains("submit the job again"));
 }
 
 #[test]

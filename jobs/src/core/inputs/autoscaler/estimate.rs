@@ -1,12 +1,11 @@
 //! The number of instances that the present load needs. All amounts are in thousandths.
 
-use api::job_file::{AutoscaleSpec, JobId, JobSpec};
+use api::job_file::{AutoscaleSpec, JobSpec};
 use api::scaling::{LoadMetric, ServiceTraffic};
 use protocol::Scalar;
 use protocol::idle::LoadSample;
 
-use super::{Autoscaler, is_used};
-use crate::core::Jobs;
+use super::{Autoscaler, ScalingView, is_used};
 use crate::limits::{IDLE_REPORT_LIFETIME, TRAFFIC_LIFETIME};
 
 /// The sum of the measurements of one metric.
@@ -67,10 +66,9 @@ fn cpu_percent(sample: LoadSample, spec: &JobSpec) -> Option<u64> {
     (u64::from(sample.cpu_millis) * 100 * 1000).checked_div(requested)
 }
 
-impl Jobs {
+impl ScalingView<'_> {
     pub(super) fn estimate_load(
         &self,
-        name: &JobId,
         scaler: &Autoscaler,
         rules: &AutoscaleSpec,
         size: u32,
@@ -78,9 +76,9 @@ impl Jobs {
         let mut loads = Vec::new();
         for metric in LoadMetric::ALL {
             let Some(target) = rules.target(metric) else { continue };
-            loads.push(MetricLoad { metric, target, sum: self.sum_metric(name, scaler, metric) });
+            loads.push(MetricLoad { metric, target, sum: self.sum_metric(scaler, metric) });
         }
-        let used_copies = self.sum_traffic(name, scaler, |traffic| is_used(traffic).into());
+        let used_copies = self.sum_traffic(scaler, |traffic| is_used(traffic).into());
         let gap = if rules.needs_traffic() && used_copies.has_gap {
             Some(LoadGap::Ingress)
         } else {
@@ -97,34 +95,31 @@ impl Jobs {
         LoadEstimate { loads, gap, needed }
     }
 
-    fn sum_metric(&self, name: &JobId, scaler: &Autoscaler, metric: LoadMetric) -> LoadSum {
+    fn sum_metric(&self, scaler: &Autoscaler, metric: LoadMetric) -> LoadSum {
         match metric {
-            LoadMetric::CpuPercent => self.sum_samples(name, scaler, cpu_percent),
+            LoadMetric::CpuPercent => self.sum_samples(scaler, cpu_percent),
             LoadMetric::GpuPercent => {
-                self.sum_samples(name, scaler, |sample, _| Some(u64::from(sample.gpu_percent?) * 1000))
+                self.sum_samples(scaler, |sample, _| Some(u64::from(sample.gpu_percent?) * 1000))
             }
             LoadMetric::RequestsPerSecond => {
-                self.sum_traffic(name, scaler, |traffic| u64::from(traffic.requests_per_minute) * 1000 / 60)
+                self.sum_traffic(scaler, |traffic| u64::from(traffic.requests_per_minute) * 1000 / 60)
             }
-            LoadMetric::OpenRequests => self.sum_traffic(name, scaler, |traffic| traffic.open_millis.into()),
+            LoadMetric::OpenRequests => self.sum_traffic(scaler, |traffic| traffic.open_millis.into()),
         }
     }
 
     /// Adds the samples of the instances that may have load. Those that are starting or find no room have none.
-    fn sum_samples(
-        &self,
-        name: &JobId,
-        scaler: &Autoscaler,
-        amount: fn(LoadSample, &JobSpec) -> Option<u64>,
-    ) -> LoadSum {
+    fn sum_samples(&self, scaler: &Autoscaler, amount: fn(LoadSample, &JobSpec) -> Option<u64>) -> LoadSum {
         let mut sum = LoadSum::default();
-        let staying = self.tasks(name).filter(|task| !task.is_stopping() && !self.is_lost(name, task));
+        let staying = self.job.attempts().filter(|task| !task.is_stopping() && !self.job.is_lost(task));
         for task in staying.filter(|task| task.is_serving() || task.unreachable_since.is_some()) {
             let sample = scaler
                 .samples
                 .get(&task.id)
                 .filter(|sample| self.reading.since(sample.at) <= IDLE_REPORT_LIFETIME);
-            match sample.and_then(|sample| amount(sample.load, &self.version(name, task.version).spec)) {
+            match sample.and_then(|sample| {
+                amount(sample.load, &self.job.tables.version(self.job.name, task.version).spec)
+            }) {
                 Some(amount) => {
                     sum.total = sum.total.saturating_add(amount);
                     sum.instances += 1;
@@ -136,13 +131,11 @@ impl Jobs {
         sum
     }
 
-    fn sum_traffic(&self, name: &JobId, scaler: &Autoscaler, amount: fn(&ServiceTraffic) -> u64) -> LoadSum {
-        let serving = self.tasks(name).filter(|task| task.is_serving()).count() as u64;
+    fn sum_traffic(&self, scaler: &Autoscaler, amount: fn(&ServiceTraffic) -> u64) -> LoadSum {
+        let serving = self.job.attempts().filter(|task| task.is_serving()).count() as u64;
         // Some copies of the ingress may not have found a new leader yet.
-        let mut sum = LoadSum {
-            has_gap: scaler.traffic.is_empty() || self.queue.awaits_agents(self.now),
-            ..LoadSum::default()
-        };
+        let mut sum =
+            LoadSum { has_gap: scaler.traffic.is_empty() || self.job.awaits_agents, ..LoadSum::default() };
         for report in scaler.traffic.values() {
             if self.reading.since(report.at) <= TRAFFIC_LIFETIME {
                 sum.total += amount(&report.load);

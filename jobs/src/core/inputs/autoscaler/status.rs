@@ -1,11 +1,11 @@
 //! The measurements and decisions of the autoscaler, for users.
 
-use api::job_file::{AutoscaleSpec, JobId};
+use api::job_file::AutoscaleSpec;
 use api::scaling::{MeasuredLoad, ScalingStatus};
 use protocol::Scalar;
 
 use super::estimate::{LoadEstimate, LoadGap, MetricLoad};
-use crate::core::Jobs;
+use super::{Autoscaler, ScalingView};
 
 impl MetricLoad {
     fn describe(self) -> Option<String> {
@@ -32,34 +32,14 @@ impl LoadEstimate {
     }
 }
 
-impl Jobs {
-    /// Returns the state of the autoscaler, unless the job is no active service with one.
-    pub(crate) fn scaling_status(&self, name: &JobId) -> Option<ScalingStatus> {
-        let size = self.scaled_size(name)?;
-        let rules = self.current(name).spec.autoscale.as_deref()?;
-        let estimate = self.estimate_load(name, self.autoscalers.get(name)?, rules, size);
-        Some(ScalingStatus {
-            min: rules.min,
-            max: rules.max,
-            loads: estimate.loads.iter().map(|load| load.report()).collect(),
-            measured: estimate.gap.is_none(),
-            message: self.explain_size(name, rules, size, &estimate),
-        })
-    }
-
-    fn explain_size(
-        &self,
-        name: &JobId,
-        rules: &AutoscaleSpec,
-        size: u32,
-        estimate: &LoadEstimate,
-    ) -> String {
+impl ScalingView<'_> {
+    fn explain_size(&self, rules: &AutoscaleSpec, size: u32, estimate: &LoadEstimate) -> String {
         let needed = estimate.needed.max(rules.min);
-        let permitted = self.permitted_size(name, rules, size, needed);
-        let is_updating = self.tables.jobs[name].rollout.is_some();
-        if !self.may_scale(name) {
+        let permitted = self.permitted_size(rules, size, needed);
+        let is_updating = self.job.record.rollout.is_some();
+        if !self.may_scale {
             "does not scale until the job is recovered".to_owned()
-        } else if self.is_rolling(name) || (is_updating && needed < size) {
+        } else if self.job.is_rolling() || (is_updating && needed < size) {
             "waits until the current version is rolled out".to_owned()
         } else if permitted > size {
             format!("scales up to {permitted} if the load stays this high")
@@ -80,5 +60,18 @@ impl Jobs {
         } else {
             "the instances suffice for the load".to_owned()
         }
+    }
+
+    /// Returns the state of the autoscaler.
+    pub(crate) fn describe_scaling(&self, scaler: &Autoscaler, size: u32) -> Option<ScalingStatus> {
+        let rules = self.job.spec.autoscale.as_deref()?;
+        let estimate = self.estimate_load(scaler, rules, size);
+        Some(ScalingStatus {
+            min: rules.min,
+            max: rules.max,
+            loads: estimate.loads.iter().map(|load| load.report()).collect(),
+            measured: estimate.gap.is_none(),
+            message: self.explain_size(rules, size, &estimate),
+        })
     }
 }

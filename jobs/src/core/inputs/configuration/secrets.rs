@@ -7,8 +7,8 @@ use api::job_file::{ChangeReaction, JobId, JobKind, JobSpec};
 use api::secrets::{SecretEffect, SecretList, SecretUse};
 use protocol::{Owner, TeamName};
 
-use crate::core::Jobs;
-use crate::core::store::JobVersion;
+use super::ConfigurationMemory;
+use crate::core::store::{JobVersion, Tables};
 
 /// The secrets of all teams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,33 +76,36 @@ fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
     })
 }
 
-impl Jobs {
-    /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
-    pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
-        let old = std::mem::replace(&mut self.configuration.secrets, secrets.clone());
+impl ConfigurationMemory {
+    /// Returns the services that may use a secret which has changed.
+    pub(crate) fn replace_secrets(&mut self, secrets: &Arc<SecretIndex>) -> Vec<JobId> {
+        let old = std::mem::replace(&mut self.secrets, secrets.clone());
         let has_changed = |team: &TeamName| old.0.get(team) != secrets.0.get(team);
         let teams: BTreeSet<&TeamName> =
             old.0.keys().chain(secrets.0.keys()).filter(|team| has_changed(team)).collect();
         let is_concerned =
             |name: &&JobId| teams.contains(&name.team()) || teams.contains(&TeamName::default());
-        self.stale.extend(self.configuration.watches.keys().filter(is_concerned).cloned());
-        self.is_due = true;
+        self.watches.keys().filter(is_concerned).cloned().collect()
     }
 
     /// Returns the active jobs that need a secret, also for the rollback of an unfinished update.
-    pub fn secret_users(&self, team: &TeamName, secret: &str) -> impl Iterator<Item = SecretUse> {
-        let teams = self.tables.jobs.teams().filter(move |own| team.is_default() || *own == team);
+    pub(crate) fn uses_of_secret(
+        &self,
+        tables: &Tables,
+        team: &TeamName,
+        secret: &str,
+    ) -> impl Iterator<Item = SecretUse> {
+        let teams = tables.jobs.teams().filter(move |own| team.is_default() || *own == team);
         let effect = move |version: &JobVersion| {
             let effect = effect_on(&version.spec, secret)?;
             let owner = version.owner();
-            let source =
-                self.configuration.secrets.find(&owner, secret).map_or(&owner.team, |found| &found.team);
+            let source = self.secrets.find(&owner, secret).map_or(&owner.team, |found| &found.team);
             (owner.team == *team || source == team).then_some(effect)
         };
-        let names = teams.flat_map(|own| self.tables.jobs.keys_in(own));
-        names.filter(|name| self.is_active(name)).filter_map(move |name| {
-            let of_fallback = || effect(self.tables.fallback(name)?).map(|_| SecretEffect::NextUse);
-            Some(SecretUse { job: name.clone(), effect: effect(self.current(name)).or_else(of_fallback)? })
+        let names = teams.flat_map(|own| tables.jobs.keys_in(own));
+        names.filter(|name| tables.is_active(name)).filter_map(move |name| {
+            let of_fallback = || effect(tables.fallback(name)?).map(|_| SecretEffect::NextUse);
+            Some(SecretUse { job: name.clone(), effect: effect(tables.current(name)).or_else(of_fallback)? })
         })
     }
 }

@@ -11,10 +11,10 @@ use protocol::task_files::{
     ConfiguredFile, FileBody, TaskFiles, TemplateInstance, TemplateNeeds, TemplateService,
 };
 
-use crate::core::Jobs;
 use crate::core::answers::Refusal;
-use crate::core::routing::{full_name, group_of};
-use crate::core::store::Attempt;
+use crate::core::fleet::Fleet;
+use crate::core::routing::{ClusterNetwork, full_name, group_of};
+use crate::core::store::{Attempt, Tables};
 
 /// Returns the service that a job's template names: one of its own group, unless the name has a slash.
 pub(super) fn resolve(job: &JobId, written: &str) -> JobId {
@@ -71,24 +71,33 @@ fn update_triggers(spec: &JobSpec) -> BTreeSet<JobId> {
     spec.file_needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()
 }
 
-impl Jobs {
+/// Finds the addresses that templates name.
+pub(in crate::core) struct TemplateView<'v> {
+    pub(crate) tables: &'v Tables,
+    pub(crate) fleet: &'v Fleet,
+    pub(crate) network: &'v ClusterNetwork,
+    /// The addresses of the masters, from which virtual addresses are derived.
+    pub(crate) masters: &'v str,
+}
+
+impl TemplateView<'_> {
     /// Returns the files for a new task on an agent.
-    pub(in crate::core) fn files_on(&self, spec: &JobSpec, agent: &AgentId) -> Option<Box<TaskFiles>> {
+    pub(crate) fn files_on(&self, spec: &JobSpec, agent: &AgentId) -> Option<Box<TaskFiles>> {
         if spec.files.is_empty() {
             return None;
         }
         let can_mount =
-            self.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
+            self.fleet.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
         let are_mounted = can_mount || spec.image.is_some() || !spec.sidecars.is_empty();
         Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, &spec.file_needs()) }))
     }
 
-    pub(super) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
+    pub(crate) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
         TaskFiles { files: spec.files.iter().map(configured).collect(), ..self.template_inputs(spec, needs) }
     }
 
     /// Collects addresses until they exceed the maximum size of a task. No task gets such an incomplete list: the master
-    /// rejects the launch for its size, and [`Self::send_files`] reports a failure.
+    /// rejects the launch for its size, and a rewrite reports a failure.
     pub(super) fn template_inputs(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
         let mut inputs = TaskFiles::default();
         inputs.secrets.extend(needs.secrets.iter().map(|name| (name.clone(), None)));
@@ -104,7 +113,7 @@ impl Jobs {
         for written in &needs.instances {
             let name = resolve(&spec.name, written);
             let mut instances = BTreeSet::new();
-            for task in self.tasks(&name).filter(|task| task.is_serving()) {
+            for task in self.tables.tasks(&name).filter(|task| task.is_serving()) {
                 if bytes > MAX_TASK_BYTES {
                     break;
                 }
@@ -120,13 +129,14 @@ impl Jobs {
     }
 
     fn template_service(&self, name: &JobId) -> TemplateService {
-        let ports = self.find_current(name).map(|version| version.spec.ports.as_slice()).unwrap_or_default();
+        let ports =
+            self.tables.find_current(name).map(|version| version.spec.ports.as_slice()).unwrap_or_default();
         let numbers = inner_numbers(ports);
         TemplateService {
             host: full_name(name),
             ip: self
                 .network
-                .virtual_address(&self.tables, &self.issuer.contact.masters, name)
+                .virtual_address(self.tables, self.masters, name)
                 .map(|address| address.to_string())
                 .unwrap_or_default(),
             port: numbers.first().copied(),
@@ -135,7 +145,7 @@ impl Jobs {
     }
 
     fn template_instance(&self, reader: &JobSpec, name: &JobId, task: &Attempt) -> TemplateInstance {
-        let spec = &self.version(name, task.version).spec;
+        let spec = &self.tables.version(name, task.version).spec;
         let is_direct = reader.joins_cluster_network() && spec.joins_cluster_network();
         let numbers = if is_direct { inner_numbers(&spec.ports) } else { task.ports.clone() };
         TemplateInstance {
@@ -145,7 +155,9 @@ impl Jobs {
             ports: by_name(&spec.ports, &numbers),
         }
     }
+}
 
+impl Tables {
     /// Checks that the services in the templates of new jobs exist, and that their updates cannot chase each other.
     pub(in crate::core) fn check_template_services(
         &self,

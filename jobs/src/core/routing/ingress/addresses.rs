@@ -21,7 +21,6 @@ enum AddressFault {
 /// A host name of a port, or its service port.
 struct Entrance<'a> {
     job: &'a JobId,
-    is_asleep: bool,
     port: &'a PortBalancing,
     /// The name of the certificate; absent without TLS.
     certificate: Option<String>,
@@ -39,7 +38,7 @@ impl Entrance<'_> {
 
 impl IngressView<'_> {
     /// Returns the addresses of an existing job at the ingress, without those whose state cannot be known.
-    pub(crate) fn addresses_of(&self, job: &JobId, is_asleep: bool) -> Vec<RouteAddress> {
+    pub(in crate::core) fn addresses_of(&self, job: &JobId) -> Vec<RouteAddress> {
         let version = self.tables.current(job);
         let mut all = Vec::new();
         if !self.tables.is_active(job) || version.spec.kind() != JobKind::Service {
@@ -49,7 +48,6 @@ impl IngressView<'_> {
             for host in port.route.host_names().into_iter().take(MAX_ADDRESSES.saturating_sub(all.len())) {
                 let entrance = Entrance {
                     job,
-                    is_asleep,
                     port: &port,
                     certificate: port.route.secures(&host).then(|| host.clone()),
                 };
@@ -61,7 +59,7 @@ impl IngressView<'_> {
             let number = port.port.or(version.service_ports.get(port.index).copied());
             if let Some(number) = number.filter(|_| port.route.hosts.is_empty()) {
                 let certificate = port.secures_service_port().then(|| port_certificate_name(number));
-                let entrance = Entrance { job, is_asleep, port: &port, certificate };
+                let entrance = Entrance { job, port: &port, certificate };
                 let scheme = if port.is_http == Some(true) { entrance.scheme() } else { "tcp" };
                 all.push(self.address(&entrance, format!("{scheme}://*:{number}")));
             }
@@ -73,7 +71,7 @@ impl IngressView<'_> {
     fn may_be_served_unseen(&self, job: &JobId, port: &PortBalancing) -> bool {
         let has_labels = self.tables.current(job).spec.ports[port.index].route.is_none();
         let has_silent_copy = self.ingress.refused_at.is_some_and(|at| self.reading < at + REPORT_LIFETIME);
-        let entrance = Entrance { job, port, is_asleep: false, certificate: None };
+        let entrance = Entrance { job, port, certificate: None };
         (has_labels || has_silent_copy)
             && self.ingress_settings().is_none()
             && self.ingress_reports().all(|report| self.check_copy(&entrance, report).is_none())
@@ -165,7 +163,7 @@ impl IngressView<'_> {
         host: &str,
         is_reachable: bool,
     ) -> Result<(), AddressFault> {
-        if entrance.is_asleep {
+        if self.tables.is_asleep(entrance.job) {
             return Ok(());
         }
         let serving = self.tables.tasks(entrance.job).filter(|task| task.is_serving());

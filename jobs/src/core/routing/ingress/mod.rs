@@ -65,9 +65,9 @@ pub(crate) struct IngressMemory {
     refused_at: Option<Time>,
     /// The times at which stopping instances are killed in spite of their streams.
     drains: BTreeMap<TaskId, Time>,
-    pub(crate) certificates: BTreeMap<String, CertificateCondition>,
+    certificates: BTreeMap<String, CertificateCondition>,
     /// The certificate of the authority for routes, in PEM format.
-    pub(crate) authority: Option<String>,
+    authority: Option<String>,
 }
 
 impl IngressMemory {
@@ -117,6 +117,19 @@ impl IngressMemory {
     pub(in crate::core) fn ingress_report_refused(&mut self, reading: Time) {
         self.refused_at = Some(reading);
     }
+
+    pub(crate) fn record_certificates(
+        &mut self,
+        conditions: BTreeMap<String, CertificateCondition>,
+        authority: Option<String>,
+    ) {
+        self.certificates = conditions;
+        self.authority = authority;
+    }
+
+    pub(crate) fn authority(&self) -> Option<String> {
+        self.authority.clone()
+    }
 }
 
 fn is_public(host: &str) -> bool {
@@ -149,7 +162,7 @@ impl CertificateNeeds {
 
 /// Answers questions about the ingress from the reports of its copies.
 #[derive(Clone, Copy)]
-pub(in crate::core) struct IngressView<'v> {
+pub(crate) struct IngressView<'v> {
     ingress: &'v IngressMemory,
     tables: &'v Tables,
     now: Time,
@@ -157,11 +170,13 @@ pub(in crate::core) struct IngressView<'v> {
 }
 
 impl<'v> IngressView<'v> {
+    /// Returns the settings of the ingress, unless its job is missing or stopped.
     pub(crate) fn ingress_settings(&self) -> Option<&'v IngressSpec> {
         let name = JobId::from(JOB_NAME);
-        self.tables.find_current(&name).filter(|_| self.tables.is_active(&name))?.spec.ingress.as_deref()
+        self.tables.active_version(&name)?.spec.ingress.as_deref()
     }
 
+    /// Returns the last report of each copy that still runs.
     pub(crate) fn ingress_reports(self) -> impl Iterator<Item = &'v IngressReport> {
         let is_current = move |received: &&ReceivedReport| {
             self.reading < received.at + REPORT_LIFETIME
@@ -178,7 +193,7 @@ impl<'v> IngressView<'v> {
             && self.tables.tasks(&JOB_NAME.into()).count() > self.ingress.reports.len()
     }
 
-    pub(crate) fn is_used_by_ingress(&self, task: &Attempt) -> bool {
+    pub(in crate::core) fn is_used_by_ingress(&self, task: &Attempt) -> bool {
         let Ok(ip) = task.ip.parse() else { return false };
         task.ports.iter().any(|port| {
             let address = SocketAddr::new(ip, *port);
@@ -186,7 +201,7 @@ impl<'v> IngressView<'v> {
         })
     }
 
-    pub(crate) fn needs_without_names(&self) -> CertificateNeeds {
+    pub(in crate::core) fn needs_without_names(&self) -> CertificateNeeds {
         let acme = self.ingress_settings().and_then(|settings| settings.acme.clone());
         let listening = self.ingress_reports().filter(|report| report.copy.http_port.is_some());
         let applied_revision =

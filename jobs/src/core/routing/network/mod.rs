@@ -97,12 +97,4 @@ impl ClusterNetwork {
     pub(crate) fn reconsider_agents(&mut self) {
         self.is_outdated = true;
     }
-
-    pub(crate) fn start_round(&mut self) {
-        self.publication.start_round();
-    }
-
-    pub(crate) fn record_receipt(&mut self, id: &AgentId, message: &[u8]) {
-        self.publication.record_receipt(id, message);
-    }
 }

@@ -20,7 +20,7 @@ use crate::limits::{DIRECTORY_BYTES_PER_ROUND, DIRECTORY_ROUND};
 
 /// The last directory, and the progress of its delivery.
 #[derive(Debug, Default)]
-pub(in crate::core) struct Publication {
+pub(super) struct Publication {
     directory: NetworkDirectory,
     digest: Option<u64>,
     /// The encoded updates that lead to the directory, by their base.
@@ -57,25 +57,6 @@ impl Publication {
         self.directory = directory.clone();
         self.digest = Some(digest);
         self.copies.retain(|id, _| directory.hosts.contains_key(id));
-    }
-
-    /// Allows further updates, and repeats those without a receipt.
-    pub(crate) fn start_round(&mut self) {
-        self.sent_bytes = 0;
-        self.is_due = true;
-        for copy in self.copies.values_mut() {
-            copy.is_sent_in_round = false;
-        }
-    }
-
-    pub(crate) fn record_receipt(&mut self, id: &AgentId, message: &[u8]) {
-        let Some(copy) = self.copies.get_mut(id) else { return };
-        let Ok(DirectoryReceipt { digest }) = serde_json::from_slice(message) else { return };
-        copy.confirmed = digest;
-        if digest.is_none() {
-            copy.assumed = None;
-            self.is_due = true;
-        }
     }
 
     /// Returns the update that an agent needs now.
@@ -123,5 +104,24 @@ impl ClusterNetwork {
             timers.set(Alarm::Directory, now + DIRECTORY_ROUND);
         }
         calls
+    }
+
+    /// Allows further updates, and repeats those without a receipt.
+    pub(crate) fn start_round(&mut self) {
+        self.publication.sent_bytes = 0;
+        self.publication.is_due = true;
+        for copy in self.publication.copies.values_mut() {
+            copy.is_sent_in_round = false;
+        }
+    }
+
+    pub(crate) fn record_receipt(&mut self, id: &AgentId, message: &[u8]) {
+        let Some(copy) = self.publication.copies.get_mut(id) else { return };
+        let Ok(DirectoryReceipt { digest }) = serde_json::from_slice(message) else { return };
+        copy.confirmed = digest;
+        if digest.is_none() {
+            copy.assumed = None;
+            self.publication.is_due = true;
+        }
     }
 }

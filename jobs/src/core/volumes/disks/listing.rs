@@ -2,16 +2,15 @@
 
 use api::volumes::{VolumeAddress, VolumeState, VolumeSummary};
 
-use crate::core::Jobs;
-use crate::core::store::{DiskClaim, VolumeKey};
-use crate::core::volumes::VolumeView;
+use crate::core::store::{DiskClaim, Tables, VolumeKey};
+use crate::core::volumes::{VolumeEditor, VolumeEffect, VolumeView};
 
 /// Replaces the agent in the address of a disk, which must not change when the disk moves.
 pub(in crate::core) const DISK_AGENT: &str = "csi";
 
-impl Jobs {
+impl VolumeEditor<'_> {
     /// Deletes the disk of an instance as soon as no task uses it.
-    pub(in crate::core) fn release_disk(&mut self, key: &VolumeKey) {
+    pub(crate) fn release_disk(&mut self, key: &VolumeKey) {
         let Some(disk) = self.tables.disks.remove(key) else { return };
         if let VolumeKey::Instance { job, position } = key
             && self.tables.jobs.contains_key(job)
@@ -25,12 +24,14 @@ impl Jobs {
         let released = VolumeKey::Released(disk.id.clone());
         self.disks.due.extend([key.clone(), released.clone()]);
         self.tables.disks.insert(released, disk);
-        self.reconsider_agents();
+        self.effects.push(VolumeEffect::ReconsiderAgents);
     }
+}
 
+impl Tables {
     /// Completes the releases whose write was interrupted between the new record and the removal of the old one.
     pub(in crate::core) fn finish_disk_releases(&mut self) {
-        let disks = &mut self.tables.disks;
+        let disks = &mut self.disks;
         for key in disks.keys_where(|disk| disks.contains_key(&VolumeKey::Released(disk.id.clone()))) {
             if matches!(key, VolumeKey::Instance { .. }) {
                 disks.remove(&key);
@@ -40,7 +41,7 @@ impl Jobs {
 }
 
 impl VolumeView<'_> {
-    pub(crate) fn describe_disks(&self) -> Vec<VolumeSummary> {
+    pub(in crate::core) fn describe_disks(&self) -> Vec<VolumeSummary> {
         self.tables.disks.iter().map(|(key, disk)| self.describe_disk(key, disk)).collect()
     }
 

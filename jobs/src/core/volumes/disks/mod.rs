@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{OfferId, Operation, TeamName};
 
-pub(in crate::core) use listing::DISK_AGENT;
+pub(super) use listing::DISK_AGENT;
 pub use profiles::DiskProfile;
 
 use crate::core::store::{DiskNode, DiskZone, PluginVolume, TaskKey, VolumeKey};

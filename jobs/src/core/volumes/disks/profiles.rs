@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use access::AccessPolicy;
-use api::job_file::{DiskSpec, JobId, JobSpec, Written};
+use api::job_file::{DiskSpec, JobSpec, Written};
 use protocol::notation::ByteSize;
 use protocol::volumes::node_attribute;
 use protocol::{AgentId, AgentInfo, AttributeValue, TeamName};
 use serde::Deserialize;
 
-use crate::core::Jobs;
+use super::DiskMemory;
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
-use crate::core::store::{DiskClaim, DiskNode, DiskZone, RecordKey, TaskKey, VolumeKey};
+use crate::core::store::{DiskClaim, DiskNode, DiskZone, RecordKey, Tables, TaskKey, VolumeKey};
 use crate::core::volumes::VolumeView;
 
 /// A kind of network disk, as a table in the file of `--disk_profiles`.
@@ -69,17 +68,10 @@ impl DiskClaim {
     }
 }
 
-impl Jobs {
-    /// Sets the kinds of network disks by their names, and continues the work on the stored disks. Call it once, before
-    /// the first input.
-    pub fn set_disk_profiles(&mut self, profiles: BTreeMap<String, DiskProfile>) {
-        self.disks.profiles = profiles;
-        self.disks.due.extend(self.tables.disks.keys().cloned());
-    }
-
-    /// Reports whether a job has volumes on agents, or network disks.
-    pub(crate) fn has_volumes(&self, name: &JobId) -> bool {
-        self.tables.volumes.has_any(name) || self.tables.disks.has_any(name)
+impl DiskMemory {
+    pub(crate) fn configure(&mut self, tables: &Tables, profiles: BTreeMap<String, DiskProfile>) {
+        self.profiles = profiles;
+        self.due.extend(tables.disks.keys().cloned());
     }
 }
 
@@ -89,12 +81,12 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Reports whether an unreachable task may be replaced, because it loses its disk before the replacement starts.
-    pub(crate) fn is_fenced(&self, spec: &JobSpec) -> bool {
+    pub(in crate::core) fn is_fenced(&self, spec: &JobSpec) -> bool {
         !spec.single && self.profile_of(spec).is_some_and(|profile| profile.force_detach)
     }
 
     /// Checks that an agent can get the disk of an instance.
-    pub(crate) fn check_disk_on(
+    pub(in crate::core) fn check_disk_on(
         &self,
         spec: &JobSpec,
         position: u32,
@@ -122,6 +114,7 @@ impl<'v> VolumeView<'v> {
         Ok(())
     }
 
+    /// Returns the disks of a team, including those that wait for their deletion.
     pub(crate) fn disks_of_team(&self, team: &TeamName) -> Vec<&'v DiskClaim> {
         let disks = &self.tables.disks;
         let claimed = disks.keys_in(team).filter(|key| matches!(key, VolumeKey::Instance { .. }));
@@ -130,7 +123,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Checks that a new version of a job retains its disks, and can get those that it lacks.
-    pub(crate) fn check_disks(&self, policy: &AccessPolicy, spec: &JobSpec) -> Result<(), Refusal> {
+    pub(in crate::core) fn check_disks(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let name = &spec.name;
         let is_retained = |claim: &DiskClaim| {
             spec.disk()
@@ -144,13 +137,12 @@ impl<'v> VolumeView<'v> {
         let Some(disk) = spec.disk() else { return Ok(()) };
         let needed = VolumeKey::of_instance(name, 0)..VolumeKey::of_instance(name, spec.size());
         let missing = u64::from(spec.size()) - self.tables.disks.range(needed).count() as u64;
-        if missing == 0 { Ok(()) } else { self.check_new_disks(policy, &name.team(), disk, missing) }
+        if missing == 0 { Ok(()) } else { self.check_new_disks(&name.team(), disk, missing) }
     }
 
     /// Checks that a team may create `count` more disks.
-    pub(crate) fn check_new_disks(
+    pub(in crate::core) fn check_new_disks(
         &self,
-        policy: &AccessPolicy,
         team: &TeamName,
         disk: DiskSpec<'_>,
         count: u64,
@@ -171,7 +163,7 @@ impl<'v> VolumeView<'v> {
             )));
         };
         let existing = self.disks_of_team(team);
-        let limit = policy.directory.team(team).limits.reservations;
+        let limit = self.policy.directory.team(team).limits.reservations;
         if !team.is_default() && existing.len() as u64 + count > limit {
             return Err(Refusal::Conflict(format!(
                 "the team '{team}' can have at most {limit} network disks; ask an administrator to raise --max_reservations"

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use api::job_file::JobId;
-use protocol::messages::Call;
 use protocol::recovery::Work;
-use protocol::{Filters, OfferId, Operation, TaskState};
+use protocol::{OfferId, Operation, TaskState};
 use ring::digest::{SHA256, digest};
 
-use super::{DeferredLaunch, DiskCall, DiskReply, DiskStep};
+use super::{DeferredLaunch, DiskCall, DiskMemory, DiskReply, DiskStep};
 use crate::core::alarms::Alarm;
-use crate::core::store::{DiskClaim, DiskZone, Reserver, TaskKey, VolumeKey};
-use crate::core::volumes::VolumeView;
-use crate::core::{Jobs, Output};
+use crate::core::store::{DiskClaim, DiskZone, Reserver, Tables, TaskKey, VolumeKey};
+use crate::core::volumes::{VolumeEditor, VolumeEffect, VolumeView};
 use crate::launch::fingerprint;
 use crate::limits::{
     DISK_ATTEMPTS, MAX_DISK_CALLS, MAX_DISK_PAUSE, MAX_MESSAGE_CHARS, MAX_TEAM_DISK_CALLS, RETRY_INTERVAL,
@@ -47,20 +45,15 @@ impl DiskCall {
     }
 }
 
-impl Jobs {
+impl VolumeEditor<'_> {
     /// Holds back the launch of a job's newest task until its agent has the disk.
-    pub(in crate::core) fn defer_launch(
-        &mut self,
-        name: &JobId,
-        offer_ids: Vec<OfferId>,
-        operations: Vec<Operation>,
-    ) {
+    pub(crate) fn defer_launch(&mut self, name: &JobId, offer_ids: Vec<OfferId>, operations: Vec<Operation>) {
         const ADMITTED: &str = "the agent must have been admitted";
         let key = TaskKey { job: name.clone(), serial: self.tables.jobs[name].launched };
         self.tables.tasks.edit_in_memory(&key).awaits_disk = true;
         let task = &self.tables.tasks[&key];
-        let profile = self.volume_view().profile_of(&self.version(name, task.version).spec).expect(ADMITTED);
-        let agent = &self.agent(&task.agent_id).expect(ADMITTED).info;
+        let profile = self.view().profile_of(&self.tables.version(name, task.version).spec).expect(ADMITTED);
+        let agent = &self.fleet.agent(&task.agent_id).expect(ADMITTED).info;
         let node = profile.node_of(agent).expect(ADMITTED);
         let zone = profile.zone_of(agent);
         let disk = VolumeKey::of_instance(name, task.position);
@@ -70,60 +63,9 @@ impl Jobs {
         self.disks.launches.insert(disk, launch);
     }
 
-    /// Schedules a step for the disks of a job whose tasks may have changed.
-    pub(in crate::core) fn wake_disks(&mut self, name: &JobId) {
-        if self.disks.profiles.is_empty() {
-            return;
-        }
-        let all = VolumeKey::of_instance(name, 0)..=VolumeKey::of_instance(name, u32::MAX);
-        self.disks.due.extend(self.tables.disks.range(all.clone()).map(|(key, _)| key.clone()));
-        self.disks.due.extend(self.disks.launches.range(all).map(|(key, _)| key.clone()));
-    }
-
-    /// Ends the pause of a disk.
-    pub(in crate::core) fn resume_disk(&mut self, key: VolumeKey) {
-        self.disks.paused.remove(&key);
-        self.disks.due.insert(key);
-    }
-
     fn pause_disk(&mut self, key: &VolumeKey, length: Duration) {
         self.disks.paused.insert(key.clone());
         self.timers.set(Alarm::Disk(key.clone()), self.now + length);
-    }
-
-    /// Starts the next step of each disk that may need one.
-    pub(in crate::core) fn advance_disks(&mut self) {
-        while let Some(key) = self.disks.due.pop_first() {
-            let _focus = self.users_of(&key).first().map(|job| self.focus.on(job));
-            self.cancel_useless_launch(&key);
-            let exists = self.tables.disks.contains_key(&key) || self.disks.launches.contains_key(&key);
-            if !exists || self.disks.paused.contains(&key) {
-                continue;
-            }
-            // The records may lack a task that is using the disk.
-            let is_uncertain = self.recovery_hold().is_some()
-                || self
-                    .users_of(&key)
-                    .iter()
-                    .any(|job| self.tables.is_frozen(job) || self.waits_for_recovery(job));
-            if is_uncertain || !self.subscription.is_connected() {
-                self.pause_disk(&key, RETRY_INTERVAL);
-                continue;
-            }
-            self.claim_disk(&key);
-            if let Some(step) = self.next_step(&key) {
-                self.start_call(key, step);
-            }
-        }
-        self.review_stale();
-    }
-
-    /// Returns the jobs whose tasks may use a disk: its own job, and the active runs of that job.
-    fn users_of(&self, key: &VolumeKey) -> Vec<JobId> {
-        let VolumeKey::Instance { job, .. } = key else { return Vec::new() };
-        let mut users = self.active_runs(job);
-        users.extend(self.tables.jobs.contains_key(job).then(|| job.clone()));
-        users
     }
 
     fn cancel_useless_launch(&mut self, key: &VolumeKey) {
@@ -134,7 +76,7 @@ impl Jobs {
         };
         if task.is_stopping() {
             self.cancel_launch(key, TaskState::Killed, "stopped while it waited for its disk");
-        } else if self.agent(&task.agent_id).is_none_or(|agent| !agent.connected || agent.deactivated) {
+        } else if self.fleet.agent(&task.agent_id).is_none_or(|agent| !agent.connected || agent.deactivated) {
             self.cancel_launch(key, TaskState::Dropped, "its agent no longer accepts tasks");
         } else if self.tables.disks.get(key).is_some_and(|disk| !disk.is_reachable_from(&launch.zone)) {
             self.cancel_launch(key, TaskState::Dropped, "its disk was created in another zone");
@@ -148,9 +90,7 @@ impl Jobs {
             let task = self.tables.tasks.edit(&launch.task);
             task.state = state;
             task.message = message.chars().take(MAX_MESSAGE_CHARS).collect();
-            self.end_task(&launch.task);
-            // The job may need a pass of the queue.
-            self.is_due = true;
+            self.effects.push(VolumeEffect::CancelLaunch(launch.task));
         }
     }
 
@@ -161,14 +101,14 @@ impl Jobs {
             return;
         };
         let VolumeKey::Instance { job, .. } = key else { return };
-        let claim = self.new_claim(&launch.task, &self.tables.jobs[job].tag, &launch.zone);
+        let claim = self.view().new_claim(&launch.task, &self.tables.jobs[job].tag, &launch.zone);
         if self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone())) {
             self.describe_wait(key, format!("waiting for the deletion of the previous disk {}", claim.id));
             return self.pause_disk(key, RETRY_INTERVAL);
         }
-        let version = self.version(&launch.task.job, self.tables.tasks[&launch.task].version).clone();
+        let version = self.tables.version(&launch.task.job, self.tables.tasks[&launch.task].version).clone();
         let disk = version.spec.disk().expect("only tasks with disks are deferred");
-        if let Err(refusal) = self.volume_view().check_new_disks(&self.policy, &claim.team, disk, 1) {
+        if let Err(refusal) = self.view().check_new_disks(&claim.team, disk, 1) {
             let mut released = self.tables.disks.range(VolumeKey::Released(String::new())..);
             if released.any(|(_, old)| old.team == claim.team && old.profile == claim.profile) {
                 self.describe_wait(key, format!("waiting for the deletion of another disk: {refusal}"));
@@ -180,50 +120,19 @@ impl Jobs {
         self.tables.disks.insert(key.clone(), claim);
     }
 
-    /// Describes the disk of a task before the plugin has confirmed it. `tag` is that of the job that owns the disk.
-    fn new_claim(&self, task_key: &TaskKey, tag: &str, zone: &DiskZone) -> DiskClaim {
-        let task = &self.tables.tasks[task_key];
-        let key = VolumeKey::of_instance(&task_key.job, task.position);
-        let version = self.version(&task_key.job, task.version);
-        let disk = version.spec.disk().expect("the task must have a disk");
-        let generation = self.disk_generation(&key, tag).unwrap_or(0);
-        // The name is not random, so that the plugin returns the same disk if a restored backup lacks its record.
-        let hash = digest(&SHA256, format!("{} {tag} {key} {generation}", task.framework_id).as_bytes());
-        let number =
-            hash.as_ref()[..12].iter().fold(0_u128, |number, byte| (number << 8) | u128::from(*byte));
-        DiskClaim {
-            id: format!("meseta-{number:024x}"),
-            team: task_key.job.team(),
-            reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
-            profile: disk.profile.to_owned(),
-            size_bytes: disk.size_bytes,
-            zones: Vec::from_iter((!zone.segments.is_empty()).then(|| zone.clone())),
-            volume: None,
-            node: None,
-            task_id: None,
-        }
-    }
-
-    /// Returns the number of disks that an instance of the job with this tag has released, if any.
-    fn disk_generation(&self, key: &VolumeKey, tag: &str) -> Option<u64> {
-        let VolumeKey::Instance { job, position } = key else { return None };
-        let record = self.tables.jobs.get(job).filter(|record| record.tag == tag)?;
-        record.disk_generations.get(position).copied()
-    }
-
     /// Records that a task which was adopted after a restore has its disk. Since the backup, the disk may have been
     /// created or moved.
-    pub(in crate::core) fn adopt_disk(&mut self, task_key: &TaskKey, work: &Work) {
+    pub(crate) fn adopt_disk(&mut self, task_key: &TaskKey, work: &Work) {
         let task = &self.tables.tasks[task_key];
-        let spec = &self.version(&task_key.job, task.version).spec;
+        let spec = &self.tables.version(&task_key.job, task.version).spec;
         if spec.disk().is_none() {
             return;
         }
         let key = VolumeKey::of_instance(&task_key.job, task.position);
         let recorded = self.tables.disks.get(&key).cloned();
         let Some(mut claim) = recorded.or_else(|| self.rebuild_claim(task_key, work)) else { return };
-        if let Some(profile) = self.volume_view().profile_of(spec)
-            && let Some(agent) = self.agent(&task.agent_id)
+        if let Some(profile) = self.view().profile_of(spec)
+            && let Some(agent) = self.fleet.agent(&task.agent_id)
             && let Some(node) = profile.node_of(&agent.info)
         {
             claim.node = Some(node);
@@ -235,17 +144,16 @@ impl Jobs {
     /// Returns the lost claim of an adopted task. Its profile and size are known only if the job file is unchanged.
     fn rebuild_claim(&self, task_key: &TaskKey, work: &Work) -> Option<DiskClaim> {
         let task = &self.tables.tasks[task_key];
-        let spec = &self.version(&task_key.job, task.version).spec;
-        let zone = self.volume_view().profile_of(spec)?.zone_of(&self.agent(&task.agent_id)?.info);
+        let spec = &self.tables.version(&task_key.job, task.version).spec;
+        let zone = self.view().profile_of(spec)?.zone_of(&self.fleet.agent(&task.agent_id)?.info);
         let tag = match task_key.job.parent() {
             Some(parent) => &self.tables.jobs.get(&parent)?.tag,
             None => &work.tag,
         };
-        let claim = self.new_claim(task_key, tag, &zone);
+        let claim = self.view().new_claim(task_key, tag, &zone);
         let is_released = self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone()));
         // The reports of an agent must not take a team beyond its quota.
-        let is_allowed =
-            self.volume_view().check_new_disks(&self.policy, &claim.team, spec.disk()?, 1).is_ok();
+        let is_allowed = self.view().check_new_disks(&claim.team, spec.disk()?, 1).is_ok();
         (fingerprint(spec) == work.fingerprint && is_allowed && !is_released).then_some(claim)
     }
 
@@ -253,7 +161,7 @@ impl Jobs {
     fn next_step(&mut self, key: &VolumeKey) -> Option<DiskStep> {
         let disk = self.tables.disks.get(key).filter(|disk| !self.disks.calls.contains_key(&disk.id))?;
         let is_released = matches!(key, VolumeKey::Released(_));
-        if self.volume_view().holder_of(disk).is_some() {
+        if self.view().holder_of(disk).is_some() {
             if is_released {
                 // No review of a job wakes this disk.
                 self.pause_disk(key, RETRY_INTERVAL);
@@ -284,7 +192,7 @@ impl Jobs {
         self.describe_wait(key, String::new());
         let DeferredLaunch { task, offer_ids, mut operations, publish_context, .. } =
             self.disks.launches.remove(key).expect(READY);
-        let spec = &self.version(&task.job, self.tables.tasks[&task].version).spec;
+        let spec = &self.tables.version(&task.job, self.tables.tasks[&task].version).spec;
         let disk = &self.tables.disks[key];
         let attached = crate::launch::AttachedDisk {
             path: spec.disk().expect(READY).path,
@@ -298,13 +206,13 @@ impl Jobs {
         let task = self.tables.tasks.edit_in_memory(&task);
         task.awaits_disk = false;
         self.tables.disks.edit(key).task_id = Some(task.id.clone());
-        self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters: Filters::default() }));
+        self.send(offer_ids, operations);
     }
 
     fn describe_wait(&mut self, key: &VolumeKey, message: String) {
         let Some(task) = self.disks.launches.get(key).map(|launch| launch.task.clone()) else { return };
         self.tables.tasks.edit_in_memory(&task).message = message;
-        self.touch_task(&task);
+        self.effects.push(VolumeEffect::ShowTask(task));
     }
 
     fn start_call(&mut self, key: VolumeKey, step: DiskStep) {
@@ -327,14 +235,26 @@ impl Jobs {
             return self.pause_disk(&key, RETRY_INTERVAL);
         }
         self.disks.calls.insert(disk_id.clone(), team);
-        // The write fails if another scheduler has taken over, and the call is never sent.
-        self.held.require_write();
-        self.held.push(Output::Disk(Box::new(DiskCall { key, disk_id, profile, step })));
+        self.effects.push(VolumeEffect::CallPlugin(Box::new(DiskCall { key, disk_id, profile, step })));
+    }
+
+    fn retry_call(&mut self, key: &VolumeKey, call: &DiskCall, reason: &str) {
+        let message = format!("cannot {}: {reason}", call.step.describe(&call.disk_id));
+        tracing::warn!(instance = %key, error = message, "disk call failed; retrying");
+        let count = self.disks.failures.entry(call.disk_id.clone()).or_default();
+        *count = count.saturating_add(1);
+        let count = *count;
+        self.pause_disk(key, MAX_DISK_PAUSE.min(RETRY_INTERVAL * 2_u32.saturating_pow(count - 1)));
+        if count >= DISK_ATTEMPTS && matches!(call.step, DiskStep::Attach { .. }) {
+            // The node may be at its limit of disks, so the next task should try another one.
+            self.cancel_launch(key, TaskState::Dropped, &message);
+        } else {
+            self.describe_wait(key, message);
+        }
     }
 
     /// Records the result of a call.
-    pub(in crate::core) fn finish_disk_call(&mut self, call: &DiskCall, reply: DiskReply) {
-        let _focus = self.users_of(&call.key).first().map(|job| self.focus.on(job));
+    pub(crate) fn record_reply(&mut self, call: &DiskCall, reply: DiskReply) {
         let id = &call.disk_id;
         self.disks.calls.remove(id);
         let is_first_call = self.disks.fresh.remove(id);
@@ -349,7 +269,7 @@ impl Jobs {
                 let disk = self.tables.disks.edit(key);
                 disk.volume = Some(volume);
                 disk.zones = zones;
-                self.reconsider_agents();
+                self.effects.push(VolumeEffect::ReconsiderAgents);
             }
             DiskReply::Attached(context) => {
                 let node = self.tables.disks[key].node.as_ref();
@@ -364,7 +284,7 @@ impl Jobs {
             DiskReply::Rejected(reason) if is_new => {
                 // Without a claim, the next task can have another zone or size.
                 self.tables.disks.remove(key);
-                self.reconsider_agents();
+                self.effects.push(VolumeEffect::ReconsiderAgents);
                 self.disks.failures.remove(id);
                 return self.cancel_launch(
                     key,
@@ -383,25 +303,89 @@ impl Jobs {
         self.disks.failures.remove(id);
     }
 
-    fn retry_call(&mut self, key: &VolumeKey, call: &DiskCall, reason: &str) {
-        let message = format!("cannot {}: {reason}", call.step.describe(&call.disk_id));
-        tracing::warn!(instance = %key, error = message, "disk call failed; retrying");
-        let count = self.disks.failures.entry(call.disk_id.clone()).or_default();
-        *count = count.saturating_add(1);
-        let count = *count;
-        self.pause_disk(key, MAX_DISK_PAUSE.min(RETRY_INTERVAL * 2_u32.saturating_pow(count - 1)));
-        if count >= DISK_ATTEMPTS && matches!(call.step, DiskStep::Attach { .. }) {
-            // The node may be at its limit of disks, so the next task should try another one.
-            self.cancel_launch(key, TaskState::Dropped, &message);
-        } else {
-            self.describe_wait(key, message);
+    /// Starts the next step of a disk, unless it is uncertain which tasks use the disk.
+    pub(crate) fn advance_disk(&mut self, key: VolumeKey, is_uncertain: bool) {
+        self.cancel_useless_launch(&key);
+        let exists = self.tables.disks.contains_key(&key) || self.disks.launches.contains_key(&key);
+        if !exists || self.disks.paused.contains(&key) {
+            return;
         }
+        if is_uncertain || !self.subscription.is_connected() {
+            self.pause_disk(&key, RETRY_INTERVAL);
+            return;
+        }
+        self.claim_disk(&key);
+        if let Some(step) = self.next_step(&key) {
+            self.start_call(key, step);
+        }
+    }
+}
+
+impl DiskMemory {
+    /// Schedules a step for the disks of a job whose tasks may have changed.
+    pub(crate) fn wake_disks(&mut self, tables: &Tables, name: &JobId) {
+        if self.profiles.is_empty() {
+            return;
+        }
+        let all = VolumeKey::of_instance(name, 0)..=VolumeKey::of_instance(name, u32::MAX);
+        self.due.extend(tables.disks.range(all.clone()).map(|(key, _)| key.clone()));
+        self.due.extend(self.launches.range(all).map(|(key, _)| key.clone()));
+    }
+
+    /// Ends the pause of a disk.
+    pub(crate) fn resume_disk(&mut self, key: VolumeKey) {
+        self.paused.remove(&key);
+        self.due.insert(key);
+    }
+
+    /// Removes and returns a disk that may need a step.
+    pub(crate) fn take_due(&mut self) -> Option<VolumeKey> {
+        self.due.pop_first()
     }
 }
 
 impl VolumeView<'_> {
     /// Returns the task that may have a disk mounted.
-    pub(crate) fn holder_of(&self, disk: &DiskClaim) -> Option<&TaskKey> {
+    pub(in crate::core) fn holder_of(&self, disk: &DiskClaim) -> Option<&TaskKey> {
         self.tables.task_keys().get(disk.task_id.as_ref()?)
+    }
+
+    /// Returns the jobs whose tasks may use a disk: its own job, and the active runs of that job.
+    pub(in crate::core) fn users_of(&self, key: &VolumeKey) -> Vec<JobId> {
+        let VolumeKey::Instance { job, .. } = key else { return Vec::new() };
+        let mut users = self.tables.active_runs(job);
+        users.extend(self.tables.jobs.contains_key(job).then(|| job.clone()));
+        users
+    }
+
+    /// Describes the disk of a task before the plugin has confirmed it. `tag` is that of the job that owns the disk.
+    fn new_claim(&self, task_key: &TaskKey, tag: &str, zone: &DiskZone) -> DiskClaim {
+        let task = &self.tables.tasks[task_key];
+        let key = VolumeKey::of_instance(&task_key.job, task.position);
+        let version = self.tables.version(&task_key.job, task.version);
+        let disk = version.spec.disk().expect("the task must have a disk");
+        let generation = self.disk_generation(&key, tag).unwrap_or(0);
+        // The name is not random, so that the plugin returns the same disk if a restored backup lacks its record.
+        let hash = digest(&SHA256, format!("{} {tag} {key} {generation}", task.framework_id).as_bytes());
+        let number =
+            hash.as_ref()[..12].iter().fold(0_u128, |number, byte| (number << 8) | u128::from(*byte));
+        DiskClaim {
+            id: format!("meseta-{number:024x}"),
+            team: task_key.job.team(),
+            reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
+            profile: disk.profile.to_owned(),
+            size_bytes: disk.size_bytes,
+            zones: Vec::from_iter((!zone.segments.is_empty()).then(|| zone.clone())),
+            volume: None,
+            node: None,
+            task_id: None,
+        }
+    }
+
+    /// Returns the number of disks that an instance of the job with this tag has released, if any.
+    fn disk_generation(&self, key: &VolumeKey, tag: &str) -> Option<u64> {
+        let VolumeKey::Instance { job, position } = key else { return None };
+        let record = self.tables.jobs.get(job).filter(|record| record.tag == tag)?;
+        record.disk_generations.get(position).copied()
     }
 }

@@ -1,29 +1,117 @@
 //! The remaining work on a marked job: its routes, the updates of its tasks, and its end after a stop.
 
+use api::events::EventKind;
 use api::job_file::JobId;
-use libactor::panics::contain;
+use libactor::Time;
+use libactor::panics::{ContainedPanic, contain};
+use protocol::messages::Call;
 use protocol::{TaskState, TaskStatus};
 
 use crate::core::alarms::Alarm;
 use crate::core::attempts::{has_ended, message_of};
 use crate::core::focus::PanicSite;
-use crate::core::store::{StopCause, StopRequest, TaskKey};
+use crate::core::panics::SchedulerPanic;
+use crate::core::store::{StopCause, StopRequest, TaskKey, UnreadableJob};
 use crate::core::{Jobs, Output};
 use crate::limits::KILL_INTERVAL;
 
 impl Jobs {
-    pub(in crate::core) fn review_marked(&mut self, name: &JobId) {
+    /// Lets a frozen job end. Its versions stay in the store as they are.
+    pub(super) fn thaw_for_stop(&mut self, name: &JobId) {
+        let Some(job) = self.tables.unfreeze(name) else { return };
+        if self.tables.is_marked(name) {
+            self.reconcile_job(name);
+        }
+        self.store_substitutes(name, job);
+    }
+
+    /// Lets a job that gets a new description continue, with its active runs.
+    pub(super) fn replace_unreadable(&mut self, name: &JobId) {
+        self.remove_mark(name);
+        if !self.tables.is_unreadable(name) {
+            return;
+        }
+        self.discard_unreadable(name);
+        for run in self.tables.active_runs(name) {
+            self.discard_unreadable(&run);
+        }
+    }
+
+    /// Replaces the unreadable records of a job by their substitutes, and removes those that have none.
+    pub(super) fn discard_unreadable(&mut self, name: &JobId) {
+        self.remove_mark(name);
+        if let Some(job) = self.tables.unreadable.jobs.remove(name) {
+            self.store_substitutes(name, job);
+        }
+    }
+
+    /// Requests the states of all tasks while a thawed job may have some left, so that those are killed.
+    pub(super) fn search_thawed_tasks(&mut self) {
+        if self.subscription.is_connected() && self.recovery().thawed_jobs().any(|job| self.now < job.until) {
+            self.held.push(Output::Call(Call::Reconcile { tasks: Vec::new() }));
+        }
+    }
+
+    fn store_substitutes(&mut self, name: &JobId, job: UnreadableJob) {
+        for key in &job.keys {
+            self.tables.rewrite(key);
+        }
+        if job.has_unknown_tasks {
+            if let Some(framework) = self.own_framework().cloned() {
+                self.tables.record_thaw(self.now, name, &framework, self.recovery.epoch());
+            }
+            // The master reports all tasks, and those without a record are killed.
+            self.held.push(Output::Call(Call::Reconcile { tasks: Vec::new() }));
+        }
+        self.stale.insert(name.clone());
+    }
+
+    /// Describes a panic of this machine. It relies on no invariant, because the panic may have broken them.
+    pub(crate) fn describe_panic(&self, panic: &ContainedPanic, now: Time) -> SchedulerPanic {
+        let panic = SchedulerPanic::new(panic, &self.focus, now);
+        let newest = panic.job.as_ref().and_then(|name| self.tables.versions.of(name).next_back());
+        SchedulerPanic { version: newest.map(|(_, version)| version.clone()), ..panic }
+    }
+
+    fn report_mark(&mut self, name: &JobId) {
+        if let Some(wait) = self.tables.explain_mark(name)
+            && !self.tables.panics[name].is_reported
+        {
+            self.tables.panics.edit(name).is_reported = true;
+            self.work_on(name, |jobs| {
+                jobs.publish(name, EventKind::Degraded, &format!("was {}", wait.message))
+            });
+        }
+    }
+
+    fn remove_mark(&mut self, name: &JobId) {
+        let is_reported = self.tables.panics.get(name).is_some_and(|mark| mark.is_reported);
+        // The end of a reported shortage publishes the recovery itself.
+        if is_reported && !self.tables.is_degraded(name) {
+            self.work_on(name, |jobs| jobs.publish(name, EventKind::Recovered, "is no longer set aside"));
+        }
+        if self.tables.panics.remove(name).is_some() {
+            self.reconcile_job(name);
+        }
+    }
+
+    /// Returns a number that changes when a request edits a record, or causes an output or an order.
+    pub(crate) fn edits(&self) -> u64 {
+        self.tables.edits() + (self.held.outputs().len() + self.volumes.ordered().len()) as u64
+    }
+
+    pub(super) fn review_marked(&mut self, name: &JobId) {
         self.report_mark(name);
-        if !self.is_active(name) && !self.tables.is_frozen(name) && !self.waits_for_recovery(name) {
+        if !self.is_active(name) && !self.tables.is_frozen(name) && !self.recovery().suspends(name) {
             self.work_on(name, |jobs| jobs.abandon_lost(name));
             self.kill_marked_tasks(name);
             self.work_on(name, |jobs| jobs.wind_down(name));
         }
-        self.work_on(name, |jobs| jobs.wake_disks(name));
+        self.work_on(name, |jobs| jobs.disks.wake_disks(&jobs.tables, name));
         self.work_on(name, |jobs| {
             jobs.network.update_listing(&mut jobs.tables, &jobs.issuer.contact.masters, name)
         });
-        self.work_on(name, |jobs| jobs.wake_address_followers(name));
+        self.work_on(name, |jobs| jobs.stale.extend(jobs.configuration.take_followers(&jobs.tables, name)));
         self.work_on(name, |jobs| jobs.track_shortage(name));
         self.work_on(name, |jobs| jobs.update_catalog(name));
         self.touch_job(name);
@@ -51,12 +139,7 @@ impl Jobs {
     }
 
     /// Follows the readiness of a task. Its end is applied only if the job is stopping.
-    pub(in crate::core) fn update_marked_task(
-        &mut self,
-        key: &TaskKey,
-        sidecar: Option<&str>,
-        status: &TaskStatus,
-    ) {
+    pub(super) fn update_marked_task(&mut self, key: &TaskKey, sidecar: Option<&str>, status: &TaskStatus) {
         let name = &key.job;
         self.stale.insert(name.clone());
         self.touch_task(key);
@@ -80,13 +163,13 @@ impl Jobs {
     fn update_main_container(&mut self, key: &TaskKey, status: &TaskStatus) {
         let name = &key.job;
         if !has_ended(status.state) {
-            let version = self.version(name, self.tables.tasks[key].version).clone();
+            let version = self.tables.version(name, self.tables.tasks[key].version).clone();
             let now = self.now;
             self.work_on(name, |jobs| {
                 jobs.tables.tasks.edit_in_memory(key).update(&version.spec, status, now)
             });
             if status.state == TaskState::Running {
-                self.work_on(name, |jobs| jobs.note_used_volumes(key));
+                self.work_on(name, |jobs| jobs.tables.note_used_volumes(key));
             }
         } else if self.work_on(name, |jobs| jobs.defer_loss(key, status)) != Some(true) {
             let task = self.tables.tasks.edit(key);
@@ -114,7 +197,7 @@ impl Jobs {
 
     /// Requests the states of a job's tasks after its thaw. Agents repeat the ends that were not applied, but the master
     /// reports a loss only once.
-    pub(super) fn reconcile_job(&mut self, name: &JobId) {
+    fn reconcile_job(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of(name) {
             self.tables.tasks.edit_in_memory(&key).confirmed = false;
         }

@@ -3,29 +3,17 @@
 //! Executors enforce time limits, so that these also hold while no master leads. The scheduler therefore repeats a
 //! new limit to each executor until that executor confirms it.
 
-use std::time::Duration;
-
-use api::job_file::{JobId, JobKind, JobSpec};
-use api::jobs::{JobAdjustment, WaitReason};
-use protocol::messages::Call;
+use api::job_file::{JobId, JobKind};
+use api::jobs::JobAdjustment;
 use protocol::time_limit::NewTimeLimit;
-use protocol::{ExecutorId, TaskId, TaskState};
+use protocol::{ExecutorId, TaskState};
 
-use super::allowances::written_limit;
-use super::submissions::Submission;
-use crate::core::answers::{Refusal, Wait};
+use crate::core::answers::Refusal;
 use crate::core::store::{JobVersion, LimitDelivery, Mandate};
 use crate::core::{Jobs, Output};
 use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
 
 impl Jobs {
-    fn require_active(&self, name: &JobId) -> Result<(), Refusal> {
-        if self.is_active(name) {
-            return Ok(());
-        }
-        Err(Refusal::Conflict(format!("the job '{name}' has ended; submit it again")))
-    }
-
     /// Changes settings of a job or a run, whose tasks continue.
     ///
     /// # Errors
@@ -36,33 +24,8 @@ impl Jobs {
         adjustment: JobAdjustment,
         mandate: Mandate,
     ) -> Result<(), Refusal> {
-        self.require_active(name)?;
-        self.require_recovered(name)?;
-        let current = self.current(name).clone();
-        let mut submission = Submission::from(&*current);
-        let spec = &mut submission.spec;
-        spec.priority = adjustment.priority.unwrap_or(spec.priority);
-        spec.class = adjustment.class.or(spec.class);
-        match adjustment.time_limit_ms {
-            // In Slurm, zero means no limit. Here it would kill the tasks.
-            Some(0) => return Err(Refusal::Invalid("a time limit must be above zero".to_owned())),
-            Some(millis) => spec.time_limit = Some(written_limit(Duration::from_millis(millis))?),
-            None => {}
-        }
-        if *spec == current.spec {
-            return Ok(());
-        }
-        JobSpec { name: name.parent().unwrap_or_else(|| name.clone()), ..spec.clone() }.validate()?;
-        let version = JobVersion {
-            template: current.template,
-            digests: current.digests.clone(),
-            note: "adjusted".to_owned(),
-            ..self.next_version(submission)
-        };
-        self.grants_exception = mandate == Mandate::Operator;
-        let result = self.install(vec![version]);
-        self.grants_exception = false;
-        result
+        self.install(self.admission().adjusted(name, adjustment, mandate)?);
+        Ok(())
     }
 
     /// Lets a batch job start no further tasks.
@@ -70,7 +33,7 @@ impl Jobs {
     /// # Errors
     /// The job has ended, or has another type.
     pub fn hold_job(&mut self, name: &JobId, mandate: Mandate) -> Result<(), Refusal> {
-        self.require_active(name)?;
+        self.tables.require_active(name)?;
         if self.current(name).spec.kind() != JobKind::Batch {
             let advice = "scale a service to 0, or set 'paused' in a schedule";
             return Err(Refusal::Invalid(format!("only a batch job can be held; {advice}")));
@@ -89,7 +52,7 @@ impl Jobs {
     /// # Errors
     /// The job is not held, or an operator has held it and the client is none.
     pub fn release_hold(&mut self, name: &JobId, mandate: Mandate) -> Result<(), Refusal> {
-        self.require_active(name)?;
+        self.tables.require_active(name)?;
         let Some(hold) = self.tables.jobs[name].hold else {
             return Err(Refusal::Conflict(format!("the job '{name}' is not held; see 'meseta why {name}'")));
         };
@@ -106,15 +69,6 @@ impl Jobs {
         Ok(())
     }
 
-    pub(in crate::core) fn explain_hold(&self, name: &JobId) -> Option<Wait> {
-        let person = match self.tables.jobs[name].hold? {
-            Mandate::Member => "you run",
-            Mandate::Operator => "an operator runs",
-        };
-        let message = format!("is held, and starts no tasks until {person} 'meseta job release {name}'");
-        Some(Wait { reason: WaitReason::Held, message })
-    }
-
     /// Records that the running tasks of a job need the time limit of its new version.
     pub(super) fn start_limit_delivery(&mut self, version: &JobVersion, old: &JobVersion) {
         let name = &version.spec.name;
@@ -129,7 +83,7 @@ impl Jobs {
     }
 
     /// Sends the time limit of a job to the tasks that have not confirmed it.
-    pub(in crate::core) fn deliver_limit(&mut self, name: &JobId) {
+    pub(super) fn deliver_limit(&mut self, name: &JobId) {
         let Some(delivery) = &mut self.tables.jobs.edit_in_memory(name).limit_delivery else { return };
         let change = NewTimeLimit { serial: delivery.version, limit: delivery.limit };
         let last_task = delivery.last_task;
@@ -153,18 +107,14 @@ impl Jobs {
             self.subscription.reaches(task) && (has_executor(task.state) || task.awaits_sidecars())
         });
         for task in reachable.take(TASKS_PER_TURN) {
-            self.held.push(Output::Call(Call::Message {
-                agent_id: task.agent_id.clone(),
-                executor_id: task.id.as_str().into(),
-                data: change.to_string().into(),
-            }));
+            self.held.push(Output::Call(task.message_to_executor(change.to_string())));
         }
     }
 
     /// Handles the message with which an executor confirms a time limit.
-    pub(in crate::core) fn confirm_limit(&mut self, executor_id: &ExecutorId, message: &[u8]) {
+    pub(super) fn confirm_limit(&mut self, executor_id: &ExecutorId, message: &[u8]) {
         let Some(change) = NewTimeLimit::from_message(message) else { return };
-        let Some(key) = self.tables.task_keys().get(&TaskId::from(executor_id.as_str())).cloned() else {
+        let Some(key) = self.tables.task_of_executor(executor_id) else {
             return;
         };
         let task = self.tables.tasks.edit_in_memory(&key);

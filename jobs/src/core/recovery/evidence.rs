@@ -3,22 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
-use protocol::planning::{Capacity, ClusterUpdate};
-use protocol::recovery::{AgentInventory, Epoch, LedgerEntry, RecoveryHold, SurvivingTask, Work};
-use protocol::{AgentId, FrameworkId, Reason, TaskId, TaskState, TaskStatus, UnixTime};
+use protocol::planning::Capacity;
+use protocol::recovery::{
+    AgentInventory, Epoch, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
+};
+use protocol::{AgentId, TaskId, TaskStatus, UnixTime};
 
-use super::findings::is_storable;
-use crate::core::Jobs;
-use crate::core::store::{Attempt, FrameworkRecord, TaskKey};
+use super::RecoveryView;
+use crate::core::store::{Attempt, ThawedJob};
+use crate::launch::strip_job;
 
 /// The master's findings.
 #[derive(Debug, Default)]
 pub(in crate::core) struct RecoveryMemory {
-    pub(crate) epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// The last recovery, confirmed or not.
-    pub(crate) last: Option<RecoveryHold>,
+    pub(super) last: Option<RecoveryHold>,
     /// Within a confirmation: the schedules that have had runs since the restored state.
-    pub(crate) unsettled: BTreeSet<JobId>,
+    pub(super) unsettled: BTreeSet<JobId>,
     /// The adoptions since the last submission, by job.
     pub(super) adoptions: BTreeMap<JobId, Vec<String>>,
     pub(super) missing_agents: usize,
@@ -47,27 +49,27 @@ struct Mentions {
 
 /// A running task without a record.
 #[derive(Clone, Debug)]
-pub(super) struct Stray {
-    pub(super) agent_id: AgentId,
-    pub(super) task: SurvivingTask,
+pub(in crate::core) struct Stray {
+    pub(crate) agent_id: AgentId,
+    pub(crate) task: SurvivingTask,
 }
 
 /// A task in a ledger.
 #[derive(Clone, Copy)]
-pub(super) struct ReportedEnd<'a> {
-    pub(super) work: &'a Work,
-    pub(super) entry: &'a LedgerEntry,
+pub(in crate::core) struct ReportedEnd<'a> {
+    pub(crate) work: &'a Work,
+    pub(crate) entry: &'a LedgerEntry,
 }
 
 impl ReportedEnd<'_> {
     /// Returns the last part of the task's ID.
-    pub(super) fn suffix(&self) -> String {
+    pub(crate) fn suffix(&self) -> String {
         format!("{}-{}", self.work.tag, self.entry.serial)
     }
 }
 
 /// Returns the last part of a task's ID, which is unique within its job.
-pub(super) fn suffix_of(task: &Attempt) -> &str {
+pub(in crate::core) fn suffix_of(task: &Attempt) -> &str {
     task.id.as_str().rsplit('.').next().unwrap_or_default()
 }
 
@@ -83,6 +85,10 @@ fn mentions(inventory: &AgentInventory) -> BTreeMap<&str, Mentions> {
 }
 
 impl RecoveryMemory {
+    pub(crate) fn remove_agent(&mut self, id: &AgentId) {
+        self.remove(id);
+    }
+
     fn remove(&mut self, id: &AgentId) -> Option<AgentEvidence> {
         let old = self.agents.remove(id)?;
         for name in mentions(&old.inventory).into_keys() {
@@ -97,7 +103,7 @@ impl RecoveryMemory {
         Some(old)
     }
 
-    fn insert(&mut self, id: &AgentId, capacity: Capacity, inventory: AgentInventory) {
+    pub(crate) fn insert(&mut self, id: &AgentId, capacity: Capacity, inventory: AgentInventory) {
         if let Some(same) = self.agents.get_mut(id).filter(|old| old.inventory == inventory) {
             same.capacity = capacity;
             return;
@@ -114,11 +120,11 @@ impl RecoveryMemory {
     }
 
     /// Returns the jobs and runs that any agent names.
-    pub(super) fn jobs(&self) -> impl Iterator<Item = &JobId> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &JobId> {
         self.by_job.keys()
     }
 
-    pub(super) fn runs_of(&self, name: &JobId) -> Vec<JobId> {
+    pub(crate) fn runs_of(&self, name: &JobId) -> Vec<JobId> {
         self.by_job.range(name.runs()).map(|(run, _)| run.clone()).collect()
     }
 
@@ -134,7 +140,7 @@ impl RecoveryMemory {
     }
 
     /// Returns the ended tasks of a job, in the order of their launches.
-    pub(super) fn ends(&self, name: &JobId) -> Vec<ReportedEnd<'_>> {
+    pub(crate) fn ends(&self, name: &JobId) -> Vec<ReportedEnd<'_>> {
         let mut ends = BTreeMap::new();
         for (id, places) in self.by_job.get(name).into_iter().flatten() {
             let Some(ledger) = &self.agents[id].inventory.ledger else { continue };
@@ -162,84 +168,86 @@ impl RecoveryMemory {
                 && !agent.inventory.unlabeled.contains(&task.id)
         })
     }
-}
 
-impl Jobs {
-    /// Applies the changes of the cluster together with the master's findings.
-    pub(in crate::core) fn follow_cluster(&mut self, mut update: ClusterUpdate) {
-        let Some(mut found) = update.recovery.take() else {
-            self.recovery = RecoveryMemory::default();
-            return self.update_cluster(update);
-        };
-        if update.is_complete {
-            for id in self.recovery.agents.keys() {
-                update.agents.entry(id.clone()).or_default();
-            }
-        }
-        self.recovery.last = found.last;
-        if std::mem::replace(&mut self.recovery.epoch, found.epoch) != found.epoch {
-            self.enter_epoch();
-        }
-        self.recovery.missing_agents = found.missing_agents;
-        self.recovery.lost_ledgers = found.lost_ledgers;
-        let mut named: BTreeSet<JobId> = BTreeSet::new();
-        for (id, capacity) in &mut update.agents {
-            if let Some((capacity, inventory)) = capacity.as_mut().zip(found.inventories.remove(id)) {
-                named.extend(inventory.tasks.iter().map(|task| task.origin.work.job.as_str().into()));
-                named.extend(self.tasks_on(id).map(|key| key.job.clone()));
-                self.recovery.insert(id, capacity.clone(), inventory);
-                *capacity = self.capacity_with_strays(id);
-            } else {
-                self.recovery.remove(id);
-            }
-        }
-        self.update_cluster(update);
-        self.adopt_framework();
-        if self.recovery_hold().is_some() {
-            for name in named {
-                self.adopt_early(&name);
-            }
+    /// Retains the end of a stray, in case a job adopts it before the next inventory arrives.
+    pub(crate) fn note_end_of_stray(&mut self, status: &TaskStatus) {
+        let agent = status.agent_id.as_ref().and_then(|id| self.agents.get_mut(id));
+        if let Some(end) = agent.and_then(|agent| agent.listed.get_mut(&status.task_id)) {
+            *end = Some(status.clone());
         }
     }
 
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Returns the last recovery, confirmed or not.
+    pub(crate) fn last_recovery(&self) -> Option<RecoveryHold> {
+        self.last
+    }
+
+    pub(crate) fn reporting_agents(&self) -> impl Iterator<Item = &AgentId> {
+        self.agents.keys()
+    }
+
+    /// Records the master's findings other than the inventories. Returns whether a new epoch has begun.
+    pub(crate) fn follow(&mut self, found: &RecoveryUpdate) -> bool {
+        self.last = found.last;
+        self.missing_agents = found.missing_agents;
+        self.lost_ledgers = found.lost_ledgers;
+        std::mem::replace(&mut self.epoch, found.epoch) != found.epoch
+    }
+
+    pub(crate) fn is_unsettled(&self, name: &JobId) -> bool {
+        self.unsettled.contains(name)
+    }
+
+    /// Replaces the schedules that a confirmation settles last, and returns the previous ones.
+    pub(crate) fn replace_unsettled(&mut self, names: BTreeSet<JobId>) -> BTreeSet<JobId> {
+        std::mem::replace(&mut self.unsettled, names)
+    }
+
+    pub(crate) fn note_adoption(&mut self, name: &JobId, event: String) {
+        let job = name.parent().unwrap_or_else(|| name.clone());
+        self.adoptions.entry(job).or_default().push(event);
+    }
+
+    pub(crate) fn clear_adoptions(&mut self) {
+        self.adoptions.clear();
+    }
+
+    /// Returns the terminal update of a stray that has overtaken the next inventory.
+    pub(crate) fn overtaking_end(&self, stray: &Stray) -> Option<TaskStatus> {
+        self.agents[&stray.agent_id].listed[&stray.task.id].clone()
+    }
+}
+
+impl RecoveryView<'_> {
+    pub(in crate::core) fn thawed_jobs(&self) -> impl Iterator<Item = &ThawedJob> {
+        let all = self.tables.frameworks.values().flat_map(|framework| &framework.thawed);
+        all.filter(|job| job.epoch == self.memory.epoch)
+    }
+
+    fn is_task_of_thawed_job(&self, id: &TaskId) -> bool {
+        self.thawed_jobs().any(|job| {
+            strip_job(id, &job.prefix).is_some_and(|rest| rest.contains(&format!(".{}-", job.tag)))
+        })
+    }
+
     /// Returns an agent with its strays as the tasks of others. The master has counted those of other frameworks.
-    pub(super) fn capacity_with_strays(&self, id: &AgentId) -> Capacity {
-        let agent = &self.recovery.agents[id];
+    pub(in crate::core) fn capacity_with_strays(&self, id: &AgentId) -> Capacity {
+        let agent = &self.memory.agents[id];
         let mut capacity = agent.capacity.clone();
         for task in &agent.inventory.tasks {
-            if Some(&task.framework_id) == self.own_framework()
-                && !self.tables.task_keys().contains_key(&task.id)
-            {
+            if Some(&task.framework_id) == self.framework && !self.tables.task_keys().contains_key(&task.id) {
                 capacity.used_by_others += &task.resources;
             }
         }
         capacity
     }
 
-    /// Continues as the framework with the most surviving tasks, unless the present one has any: a task cannot move to
-    /// another framework. The present one is not torn down, because a missing agent may run tasks of it.
-    pub(super) fn adopt_framework(&mut self) {
-        let awaits_tasks = self.recovery_hold().is_none() && !self.tables.abandoned.is_empty();
-        if self.recovery.last.is_none() || !self.tables.tasks.is_empty() || awaits_tasks {
-            return;
-        }
-        let mut counts: BTreeMap<&FrameworkId, usize> = BTreeMap::new();
-        for task in self.recovery.agents.values().flat_map(|agent| &agent.inventory.tasks) {
-            *counts.entry(&task.framework_id).or_default() += 1;
-        }
-        if self.own_framework().is_some_and(|own| counts.contains_key(own)) {
-            return;
-        }
-        counts.retain(|id, _| is_storable(id.as_str()));
-        let Some((id, _)) = counts.into_iter().max_by_key(|(_, count)| *count) else { return };
-        tracing::info!(framework_id = %id, "framework of jobs adopted from the agents");
-        self.tables.frameworks.retain(|_| false);
-        self.tables.frameworks.insert(id.clone(), FrameworkRecord::default());
-        self.subscription = Default::default();
-    }
-
-    pub(super) fn strays(&self, name: &JobId) -> Vec<Stray> {
-        let unknown = self.recovery.survivors(name).filter(|(_, task)| {
+    pub(in crate::core) fn strays(&self, name: &JobId) -> Vec<Stray> {
+        let unknown = self.memory.survivors(name).filter(|(_, task)| {
             !self.tables.task_keys().contains_key(&task.id) && !self.was_given_up(name, &task.id)
         });
         unknown.map(|(agent_id, task)| Stray { agent_id: agent_id.clone(), task: task.clone() }).collect()
@@ -250,37 +258,17 @@ impl Jobs {
     }
 
     /// Reports whether a task without an active record may be killed. After a recovery, the lack of a record proves nothing.
-    pub(in crate::core) fn may_kill_unknown(&self, id: &TaskId) -> bool {
-        let is_given_up = || {
+    /// `jobs` may have launched the task.
+    pub(in crate::core) fn may_kill_unknown<'a>(
+        &self,
+        id: &TaskId,
+        mut jobs: impl Iterator<Item = &'a JobId>,
+    ) -> bool {
+        let mut is_given_up = || {
             self.tables.abandoned.contains_key(id)
-                || self.catalog.with_task(id.as_str()).any(|name| self.was_given_up(name, id))
+                || jobs.any(|name| self.was_given_up(name, id))
                 || self.is_task_of_thawed_job(id)
         };
-        self.recovery.last.is_none() || (self.recovery_hold().is_none() && is_given_up())
-    }
-
-    /// Retains the end of a stray, in case a job adopts it before the next inventory arrives.
-    pub(in crate::core) fn note_end_of_stray(&mut self, status: &TaskStatus) {
-        let agent = status.agent_id.as_ref().and_then(|id| self.recovery.agents.get_mut(id));
-        if let Some(end) = agent.and_then(|agent| agent.listed.get_mut(&status.task_id)) {
-            *end = Some(status.clone());
-        }
-    }
-
-    /// Leaves a task that the master does not know to the confirmation: it may have succeeded long ago. Returns whether
-    /// the update is such a one.
-    pub(in crate::core) fn defer_loss(&mut self, key: &TaskKey, status: &TaskStatus) -> bool {
-        let is_deferred = matches!(status.state, TaskState::Gone | TaskState::Unknown)
-            && status.reason == Some(Reason::Reconciliation)
-            && self.recovery_hold().is_some()
-            && self.waits_for_recovery(&key.job);
-        if is_deferred {
-            let task = self.tables.tasks.edit_in_memory(key);
-            task.state = TaskState::Unknown;
-            task.confirmed = true;
-            task.ready_since = None;
-            self.touch_task(key);
-        }
-        is_deferred
+        self.memory.last.is_none() || (self.hold().is_none() && is_given_up())
     }
 }

@@ -8,9 +8,9 @@ use api::recovery::{DifferenceKind, RecoveryReport, StateDifference};
 use libactor::Time;
 use protocol::recovery::{HoldCause, WorkResult};
 
+use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::{JobFate, JobFindings};
-use crate::core::Jobs;
 use crate::core::answers::Wait;
 use crate::time::format_time;
 
@@ -20,12 +20,12 @@ const SUBMIT_AGAIN: &str = "left alone; submit the job again to adopt";
 /// Number of hosts that a sentence names.
 const NAMED_HOSTS: usize = 3;
 
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub(in crate::core) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 impl JobFate {
-    pub(super) fn finding(self) -> Option<&'static str> {
+    pub(crate) fn finding(self) -> Option<&'static str> {
         match self {
             Self::Continues => None,
             Self::Stopped => Some("was stopped or removed after the time of the restored state"),
@@ -55,29 +55,21 @@ struct Leftovers {
     unsuccessful: usize,
 }
 
-impl Jobs {
+impl RecoveryView<'_> {
     pub(in crate::core) fn explain_recovery(&self, name: &JobId) -> Option<Wait> {
-        let is_held = self.recovery_hold().is_some()
-            && self.waits_for_recovery(name)
-            && self.tables.jobs[name].ended_at.is_none();
-        let message = match self.recovery_blocker(name) {
+        let is_held =
+            self.hold().is_some() && self.suspends(name) && self.tables.jobs[name].ended_at.is_none();
+        let message = match self.blocker(name) {
             Some(blocker) => format!("starts and stops no tasks: it {blocker}"),
             None => is_held.then(|| ON_HOLD.to_owned())?,
         };
         Some(Wait::new(WaitReason::Recovery, message))
     }
 
-    /// Records an event that the submitter of the job also learns at once.
-    pub(super) fn record_adoption(&mut self, name: &JobId, event: String) {
-        let job = name.parent().unwrap_or_else(|| name.clone());
-        self.recovery.adoptions.entry(job).or_default().push(event.clone());
-        self.record_event(name, event);
-    }
-
     fn describe_strays(&self, strays: &[Stray]) -> String {
         let hosts: BTreeSet<&str> = strays
             .iter()
-            .map(|stray| self.recovery.agents[&stray.agent_id].capacity.info.hostname.as_str())
+            .map(|stray| self.memory.agents[&stray.agent_id].capacity.info.hostname.as_str())
             .collect();
         let more = if hosts.len() > NAMED_HOSTS { ", ..." } else { "" };
         let named: Vec<&str> = hosts.into_iter().take(NAMED_HOSTS).collect();
@@ -88,8 +80,8 @@ impl Jobs {
     pub(super) fn steps_before_adoption(&self, name: &JobId, strays: &[Stray]) -> Option<String> {
         let mut steps = Vec::new();
         let has_successor = |stray: &Stray| {
-            self.tasks(name).any(|task| {
-                task.position == stray.task.origin.position && self.current(name).spec.is_exclusive()
+            self.tables.tasks(name).any(|task| {
+                task.position == stray.task.origin.position && self.tables.current(name).spec.is_exclusive()
             })
         };
         if strays.iter().any(|stray| self.has_volume_elsewhere(name, stray)) {
@@ -97,7 +89,7 @@ impl Jobs {
         } else if strays.iter().any(has_successor) {
             steps.push("stop the job".to_owned());
         }
-        if strays.iter().any(|stray| Some(&stray.task.framework_id) != self.own_framework()) {
+        if strays.iter().any(|stray| Some(&stray.task.framework_id) != self.framework) {
             if !self.tables.tasks.is_empty() {
                 steps.push("stop all jobs that run tasks (they use another framework)".to_owned());
             }
@@ -111,7 +103,7 @@ impl Jobs {
     fn stray_advice(&self, name: &JobId, strays: &[Stray]) -> String {
         if let Some(steps) = self.steps_before_adoption(name, strays) {
             format!("left alone; {steps}")
-        } else if self.is_active(name) && self.current(name).spec.kind() != JobKind::Service {
+        } else if self.tables.is_active(name) && self.tables.current(name).spec.kind() != JobKind::Service {
             "left alone; to adopt, remove the job, and then submit its original file".to_owned()
         } else {
             SUBMIT_AGAIN.to_owned()
@@ -121,7 +113,7 @@ impl Jobs {
     /// Returns the strays that only the master can kill, because the scheduler is not subscribed as their framework.
     pub fn strays_out_of_reach(&self) -> Vec<StateDifference> {
         let reached = self.subscription.id().filter(|_| self.subscription.is_connected());
-        let strays = self.recovery.jobs().flat_map(|name| self.strays(name));
+        let strays = self.memory.jobs().flat_map(|name| self.strays(name));
         strays
             .filter(|stray| Some(&stray.task.framework_id) != reached)
             .map(|Stray { task, .. }| {
@@ -147,7 +139,7 @@ impl Jobs {
             );
             return list;
         }
-        let findings = self.findings(name, self.waits_for_recovery(name));
+        let findings = self.findings(name, self.suspends(name));
         let succeeded = findings.succeeded.len();
         let failed = findings.failed.len();
         if succeeded + failed > 0 {
@@ -155,7 +147,9 @@ impl Jobs {
                 format!("has finished tasks: {succeeded} succeeded, {failed} failed"),
                 "counted, and not run again",
             );
-        } else if !findings.vanished.is_empty() && findings.fate == JobFate::Continues && self.is_active(name)
+        } else if !findings.vanished.is_empty()
+            && findings.fate == JobFate::Continues
+            && self.tables.is_active(name)
         {
             add(
                 format!("has lost {}", counted(findings.vanished.len(), "task")),
@@ -168,7 +162,7 @@ impl Jobs {
         let adoptable: BTreeSet<_> = findings.adoptable.iter().map(|stray| &stray.task.id).collect();
         let mut others = self.strays(name);
         others.retain(|stray| !adoptable.contains(&stray.task.id));
-        if !others.is_empty() && self.is_active(name) {
+        if !others.is_empty() && self.tables.is_active(name) {
             add(
                 self.describe_strays(&others),
                 "left alone; the job cannot adopt such tasks, and starts none beside them",
@@ -185,7 +179,7 @@ impl Jobs {
                 "the overdue runs are skipped",
             );
         }
-        let unidentified = self.tasks(name).filter(|task| task.fingerprint.is_some()).count();
+        let unidentified = self.tables.tasks(name).filter(|task| task.fingerprint.is_some()).count();
         if let Some(finding) = findings.fate.finding() {
             add(finding.to_owned(), findings.fate.consequence());
         } else if unidentified > 0 {
@@ -212,7 +206,7 @@ impl Jobs {
         }
         for (key, claim) in self.tables.volumes.of(name) {
             if claim.created
-                && self.volume_view().has_reservation(claim) == Some(false)
+                && self.volumes.has_reservation(claim) == Some(false)
                 && !volumes.adoptable.contains_key(key)
             {
                 add(
@@ -226,7 +220,7 @@ impl Jobs {
 
     /// Returns a time up to which the restored records are complete.
     fn horizon(&self) -> Option<u64> {
-        let hold = self.recovery_hold()?;
+        let hold = self.hold()?;
         let ends = self.tables.ended.values().filter_map(|task| task.ended_at()).map(Time::as_nanos);
         let estimate =
             || ends.filter(|at| *at < hold.restored_at.0 && hold.cause != HoldCause::NoState).max();
@@ -236,9 +230,9 @@ impl Jobs {
     fn leftovers(&self) -> BTreeMap<JobId, Leftovers> {
         let horizon = self.horizon();
         let mut by_job: BTreeMap<JobId, Leftovers> = BTreeMap::new();
-        for name in self.recovery.jobs() {
+        for name in self.memory.jobs() {
             let job = name.parent().unwrap_or_else(|| name.clone());
-            if horizon.is_some() && self.is_active(&job) {
+            if horizon.is_some() && self.tables.is_active(&job) {
                 continue;
             }
             let own = by_job.entry(job).or_default();
@@ -247,7 +241,7 @@ impl Jobs {
             let ends = if self.tables.jobs.contains_key(name) {
                 self.new_ends(name)
             } else {
-                self.recovery.ends(name)
+                self.memory.ends(name)
             };
             for end in ends.iter().filter(|end| end.entry.at.0 > horizon && !end.work.is_service) {
                 if end.entry.result == WorkResult::Succeeded {
@@ -307,13 +301,13 @@ impl Jobs {
     }
 
     /// Returns the differences between the records and the reports. After the confirmation, these are the remaining ones.
-    pub fn recovery_report(&self) -> RecoveryReport {
+    pub fn report(&self) -> RecoveryReport {
         let horizon = self.horizon();
         let mut differences = self.unknown_work();
         for name in self.tables.jobs.keys() {
             if horizon.is_some() {
                 differences.extend(self.job_differences(name));
-            } else if let Some(blocker) = self.recovery_blocker(name) {
+            } else if let Some(blocker) = self.blocker(name) {
                 differences.push(DifferenceKind::Job.of(
                     name,
                     blocker,
@@ -322,7 +316,7 @@ impl Jobs {
             }
         }
         let mut reported_agents = 0;
-        for agent in self.recovery.agents.values().filter(|_| horizon.is_some()) {
+        for agent in self.memory.agents.values().filter(|_| horizon.is_some()) {
             let host = &agent.capacity.info.hostname;
             for id in agent.inventory.unlabeled.iter().filter(|id| !self.tables.task_keys().contains_key(*id))
             {
@@ -341,20 +335,20 @@ impl Jobs {
             }
         }
         differences.sort();
-        let hold = self.recovery_hold().map(Into::into);
-        RecoveryReport { hold, reported_agents, missing_agents: self.recovery.missing_agents, differences }
+        let hold = self.hold().map(Into::into);
+        RecoveryReport { hold, reported_agents, missing_agents: self.memory.missing_agents, differences }
     }
 
     /// Returns the message for the user who has just submitted a job, if a recovery concerns that job.
-    pub fn recovery_notice(&self, name: &JobId) -> Option<String> {
-        let mut parts = self.recovery.adoptions.get(name).cloned().unwrap_or_default();
+    pub fn notice(&self, name: &JobId) -> Option<String> {
+        let mut parts = self.memory.adoptions.get(name).cloned().unwrap_or_default();
         let strays = self.strays(name);
-        if self.recovery_hold().is_some() {
+        if self.hold().is_some() {
             let differences = self.job_differences(name).into_iter();
             parts.extend(
                 differences.map(|one| format!("{} (at the confirmation: {})", one.finding, one.consequence)),
             );
-        } else if self.recovery_blocker(name).is_none() {
+        } else if self.blocker(name).is_none() {
             if !strays.is_empty() {
                 parts.push(format!("also {}, which it cannot adopt", self.describe_strays(&strays)));
             }

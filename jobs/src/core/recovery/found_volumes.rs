@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::job_file::JobId;
 use protocol::{AgentId, Resource};
 
+use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
-use crate::core::Jobs;
 use crate::core::store::{RecordKey, Reserver, VolumeClaim, VolumeKey};
 use crate::core::volumes::{INSTANCE_LABEL, claim_of, named_keys};
 
@@ -19,20 +19,20 @@ pub(super) struct FoundVolume {
 }
 
 impl FoundVolume {
-    pub(super) fn job(&self) -> Option<&JobId> {
+    pub(crate) fn job(&self) -> Option<&JobId> {
         if let Some(VolumeKey::Instance { job, .. }) = &self.key { Some(job) } else { None }
     }
 }
 
 /// The volumes of one job that have no record.
 #[derive(Default)]
-pub(super) struct VolumeFindings {
-    pub(super) adoptable: BTreeMap<VolumeKey, VolumeClaim>,
+pub(in crate::core) struct VolumeFindings {
+    pub(crate) adoptable: BTreeMap<VolumeKey, VolumeClaim>,
     /// The reason why an instance would start without its data.
-    pub(super) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
-impl Jobs {
+impl RecoveryView<'_> {
     fn read_volume(&self, agent_id: &AgentId, resource: &Resource) -> Option<FoundVolume> {
         let id = claim_of(resource).filter(|id| is_storable(id))?;
         let reservation =
@@ -41,7 +41,7 @@ impl Jobs {
         let claim = VolumeClaim {
             id: id.to_owned(),
             agent_id: agent_id.clone(),
-            host: self.agent(agent_id)?.info.hostname.clone(),
+            host: self.fleet.agent(agent_id)?.info.hostname.clone(),
             reserver: Reserver { principal: reservation.principal.clone(), role: reservation.role.clone() },
             created: resource.volume().is_some(),
             released_at: None,
@@ -52,7 +52,7 @@ impl Jobs {
     pub(super) fn found_volumes(&self) -> Vec<FoundVolume> {
         let recorded: BTreeSet<&str> = self.tables.volumes.values().map(|claim| claim.id.as_str()).collect();
         let mut found: BTreeMap<_, FoundVolume> = BTreeMap::new();
-        for (agent_id, agent) in &self.recovery.agents {
+        for (agent_id, agent) in &self.memory.agents {
             let resources = agent.capacity.info.resources.iter();
             let unknown =
                 resources.filter(|resource| claim_of(resource).is_some_and(|id| !recorded.contains(id)));
@@ -66,14 +66,14 @@ impl Jobs {
     }
 
     /// Finds the volumes of a job that no running task points to. `is_reviewed`: an operator sees the result.
-    pub(super) fn volume_findings(
+    pub(in crate::core) fn volume_findings(
         &self,
         name: &JobId,
         adoptable: &[Stray],
         is_reviewed: bool,
     ) -> VolumeFindings {
         let mut findings = VolumeFindings::default();
-        let spec = &self.current(name).spec;
+        let spec = &self.tables.current(name).spec;
         let named = named_keys(spec);
         if (!spec.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
             return findings;
@@ -92,7 +92,7 @@ impl Jobs {
                 .tables
                 .volumes
                 .get(&key)
-                .is_some_and(|own| self.volume_view().has_reservation(own) != Some(false))
+                .is_some_and(|own| self.volumes.has_reservation(own) != Some(false))
                 || adoptable
                     .iter()
                     .any(|stray| VolumeKey::of_instance(name, stray.task.origin.position) == key);
@@ -115,36 +115,12 @@ impl Jobs {
         findings
     }
 
-    /// Records the idle volumes of a job. Returns the reason why the job must not start, if there is one.
-    pub(super) fn adopt_volumes(
-        &mut self,
-        name: &JobId,
-        strays: &[Stray],
-        is_reviewed: bool,
-    ) -> Option<String> {
-        let VolumeFindings { adoptable, problem } = self.volume_findings(name, strays, is_reviewed);
-        for (key, claim) in adoptable {
-            self.adopt_claim(name, key, claim);
-        }
-        problem
-    }
-
-    /// Records the volumes that an adopted task uses, unless a job has them.
-    pub(super) fn claim_volumes_of(&mut self, name: &JobId, stray: &Stray) {
-        let key = VolumeKey::of_instance(name, stray.task.origin.position);
+    /// Returns the volumes that a stray uses, unless a job has them.
+    pub(in crate::core) fn claim_of_stray(&self, key: &VolumeKey, stray: &Stray) -> Option<VolumeClaim> {
         let mut used =
             stray.task.resources.iter().filter_map(|resource| self.read_volume(&stray.agent_id, resource));
-        let own = used.find(|volume| volume.key.as_ref().is_none_or(|named| *named == key));
-        drop(used);
-        if let Some(volume) =
-            own.filter(|own| self.tables.volumes.values().all(|claim| claim.id != own.claim.id))
-        {
-            self.adopt_claim(name, key, VolumeClaim { created: true, ..volume.claim });
-        }
-    }
-
-    fn adopt_claim(&mut self, name: &JobId, key: VolumeKey, claim: VolumeClaim) {
-        self.record_adoption(name, format!("adopted the volume {} on {}", claim.id, claim.host));
-        self.tables.volumes.insert(key, claim);
+        let own = used.find(|volume| volume.key.as_ref().is_none_or(|named| named == key))?;
+        let is_unclaimed = self.tables.volumes.values().all(|claim| claim.id != own.claim.id);
+        is_unclaimed.then_some(VolumeClaim { created: true, ..own.claim })
     }
 }

@@ -5,8 +5,7 @@
 
 use api::job_file::{JobId, JobKind};
 use api::jobs::exit_status::SIGNALED;
-use api::jobs::{RowState, WaitReason};
-use api::usage::MeasuredUse;
+use api::jobs::{JobRow, RowState, WaitReason};
 use protocol::Ranges;
 
 use crate::core::Jobs;
@@ -20,29 +19,6 @@ use crate::limits::{MAX_CANCELLED_RANGES, RANK_PATIENCE};
 
 /// The exit status of a cancelled task: that after SIGTERM.
 const CANCELLED_STATUS: i32 = SIGNALED + 15;
-
-impl ElementResult {
-    pub(crate) fn new(state: RowState, message: &str) -> Self {
-        Self { state, message: message.to_owned(), ..Self::default() }
-    }
-}
-
-impl ElementNotes {
-    fn add_use(&mut self, other: MeasuredUse) {
-        let own = &mut self.used;
-        own.cpu_ms = own.cpu_ms.into_iter().chain(other.cpu_ms).reduce(u64::saturating_add);
-        own.peak_mem_bytes = own.peak_mem_bytes.max(other.peak_mem_bytes);
-        own.gpu_percent = own.gpu_percent.max(other.gpu_percent);
-        own.peak_gpu_mem_bytes = own.peak_gpu_mem_bytes.max(other.peak_gpu_mem_bytes);
-    }
-}
-
-impl Attempt {
-    /// Returns the partition in which the task has started.
-    pub fn partition(&self) -> &str {
-        self.element.partition.as_deref().unwrap_or(api::job_file::ALL_AGENTS)
-    }
-}
 
 impl Jobs {
     /// Gives the element of an ended task its result, and stops its other members.
@@ -63,7 +39,7 @@ impl Jobs {
     }
 
     /// Passes the facts of a task that has left the table to another member. Without one, it writes the element's row.
-    pub(in crate::core) fn retire_member(&mut self, key: &TaskKey, task: &Attempt) {
+    pub(super) fn retire_member(&mut self, key: &TaskKey, task: &Attempt) {
         let spec = &self.current(&key.job).spec;
         if spec.kind() != JobKind::Batch {
             return;
@@ -76,8 +52,8 @@ impl Jobs {
             inherited.hosts.append(&mut notes.hosts);
             inherited.add_use(notes.used);
         } else {
-            self.archive_element(&key.job, task, notes);
-            self.wake_task_followers(&key.job);
+            self.archive_rows(&key.job, self.job(&key.job).ended_row(task, notes));
+            self.stale.extend(self.dependents.take_task_followers(&key.job));
         }
     }
 
@@ -93,18 +69,18 @@ impl Jobs {
         let spec = &version.spec;
         let mut waiting = elements.clone();
         waiting.subtract(&elements_of(spec, self.tasks(name)));
-        self.archive_waiting(name, &waiting, result);
+        self.archive_rows(name, self.job(name).unstarted_rows(&waiting, result));
         let is_ended = |task: &Attempt| elements.contains(&only(spec.element(task.position)));
         for key in self.tables.tasks.keys_of_where(name, is_ended) {
             let mut own = result.clone();
-            own.restarts = self.restart_count(name, self.tables.tasks[&key].position);
+            own.restarts = self.job(name).restart_count(self.tables.tasks[&key].position);
             if own.state == RowState::Cancelled {
                 own.exit_status = CANCELLED_STATUS;
             }
             self.tables.tasks.edit(&key).element.result = Some(own);
             self.stop_task(&key, cause);
         }
-        self.wake_task_followers(name);
+        self.stale.extend(self.dependents.take_task_followers(name));
     }
 
     /// Ends the open elements of a job that is getting its result.
@@ -157,8 +133,8 @@ impl Jobs {
             self.stop(name);
             return Ok(());
         };
-        self.check_readable(name)?;
-        self.require_recovered(name)?;
+        self.tables.check_readable(name)?;
+        self.recovery().require_recovered(name)?;
         let elements = elements.intersection(&self.tables.open_elements(name));
         let spec = &self.current(name).spec;
         let mut waiting = elements.clone();
@@ -171,6 +147,8 @@ impl Jobs {
                 "the array '{name}' would have more than {MAX_CANCELLED_RANGES} gaps; stop adjacent tasks, or the whole job"
             )));
         }
+        self.count_pending_failures(part);
+        let elements = elements.intersection(&self.tables.open_elements(name));
         if !elements.is_empty() {
             self.record_event(name, format!("stopped {} of its array tasks", elements.count()));
         }
@@ -183,50 +161,32 @@ impl Jobs {
         Ok(())
     }
 
-    fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
-        let name = &part.name;
-        let version = self.current(name);
-        let has_ended =
-            |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
-        let problem = if version.spec.kind() != JobKind::Batch {
-            "it is no batch job; use 'meseta restart'"
-        } else if !self.is_active(name) {
-            "it has ended; 'meseta restart' runs it again with a new number"
-        } else if part.elements.as_ref().is_some_and(has_ended) {
-            "these array tasks have ended; submit their indices again"
-        } else if version.lease.is_some() {
-            "it is attached to a command; stop it, and run that command again"
-        } else if version.spec.queue.no_requeue {
-            "it has 'no_requeue'; stop it, and submit it again"
-        } else {
-            return self.require_recovered(name);
-        };
-        Err(Refusal::Conflict(format!("cannot requeue the job '{name}': {problem}")))
-    }
-
     /// Stops the running tasks of a batch job or of some of its elements, and lets them wait for another start. Their
     /// exit statuses do not count.
     ///
     /// # Errors
     /// The tasks have ended, or must not run twice.
     pub fn requeue(&mut self, part: &JobPart) -> Result<(), Refusal> {
-        self.check_requeue(part)?;
+        self.admission().check_requeue(part)?;
         let name = &part.name;
         let version = self.current(name).clone();
         let spec = &version.spec;
+        // A preemption, or an earlier request, has counted the restart of the other tasks that are stopping.
+        let is_uncounted = |task: &Attempt| !task.is_stopping() || task.element.pending_failure.is_some();
         let is_affected = |task: &Attempt| {
             part.contains(spec, task.position)
                 && task.element.result.is_none()
-                && (!task.is_stopping() || task.is_preempted())
+                && (is_uncounted(task) || task.is_preempted())
         };
-        // A preemption, or an earlier request, has counted the restart of the tasks that are stopping.
         let restarted =
-            elements_of(spec, self.tasks(name).filter(|task| is_affected(task) && !task.is_stopping()));
+            elements_of(spec, self.tasks(name).filter(|task| is_affected(task) && is_uncounted(task)));
         for key in self.tables.tasks.keys_of_where(name, is_affected) {
-            if let Some(stop) = &mut self.tables.tasks.edit(&key).stop {
-                stop.cause = StopCause::Requeue { is_preempted: true };
-            } else {
-                self.stop_task(&key, StopCause::Requeue { is_preempted: false });
+            let task = self.tables.tasks.edit(&key);
+            let cause = StopCause::Requeue { is_preempted: task.is_preempted() };
+            task.element.pending_failure = None;
+            match &mut task.stop {
+                Some(stop) => stop.cause = cause,
+                None => self.stop_task(&key, cause),
             }
         }
         for element in each_position(&restarted) {
@@ -245,10 +205,10 @@ impl Jobs {
         Ok(())
     }
 
-    pub(in crate::core) fn check_elements(&self) {
-        for (key, task) in self.tables.tasks.iter().filter(|(key, _)| !self.tables.is_frozen(&key.job)) {
-            let must_stop = task.element.result.is_some() || task.element.pending_failure.is_some();
-            assert!(!must_stop || task.is_stopping(), "{key} continues after the end of its element");
+    fn archive_rows(&mut self, name: &JobId, rows: impl IntoIterator<Item = JobRow>) {
+        // The leader that can read a frozen job sees the ends of its tasks again.
+        if self.current(name).job_number != 0 && !self.tables.is_frozen(name) {
+            self.tables.ended_rows.extend(rows);
         }
     }
 }

@@ -9,17 +9,12 @@ use crate::core::store::Shortage;
 use crate::limits::{SHORTAGE_PATIENCE, SHORTAGE_REMINDER};
 
 impl Jobs {
-    /// Reports whether a service has had the event `degraded`, and has not recovered since.
-    pub(crate) fn is_degraded(&self, name: &JobId) -> bool {
-        self.tables.shortages.get(name).is_some_and(|shortage| shortage.is_reported)
-    }
-
     pub(in crate::core) fn track_shortage(&mut self, name: &JobId) {
         let _focus = self.focus.on(name);
-        if self.find_current(name).is_none_or(|version| version.spec.kind() != JobKind::Service) {
+        if self.tables.find_current(name).is_none_or(|version| version.spec.kind() != JobKind::Service) {
             return;
         }
-        let wanted = self.unfinished_size(name) as usize;
+        let wanted = self.job(name).unfinished_size() as usize;
         let ready = self.tasks(name).filter(|task| task.is_serving()).count();
         let job = &self.tables.jobs[name];
         if !job.is_active() {
@@ -28,8 +23,8 @@ impl Jobs {
             self.await_recovery(name);
         } else if job.rollout.is_none()
             || job.is_overdue()
-            || self.is_paused(name)
-            || self.is_failing(name)
+            || self.job(name).is_paused()
+            || self.job(name).is_failing()
             || self.tables.shortages.contains_key(name)
         {
             // Otherwise the service is starting or being updated, which has a deadline of its own.
@@ -42,7 +37,7 @@ impl Jobs {
         if !self.tables.shortages.contains_key(name) {
             self.tables.shortages.insert(name.clone(), new.clone());
         }
-        let is_failing = self.is_failing(name);
+        let is_failing = self.job(name).is_failing();
         let shortage = self.tables.shortages.edit_in_memory(name);
         shortage.complete_since = None;
         // The clock that has set the time may have been ahead.
@@ -51,9 +46,13 @@ impl Jobs {
             shortage.since + if shortage.is_reported { SHORTAGE_REMINDER } else { SHORTAGE_PATIENCE };
         if due <= self.now || (is_failing && !shortage.is_reported) {
             self.tables.shortages.insert(name.clone(), Shortage { is_reported: true, ..new });
-            let mut cause = if is_failing { self.cause_of_stall(name) } else { self.explain(name) };
+            let mut cause = if is_failing {
+                self.explainer().cause_of_stall(name)
+            } else {
+                self.explainer().explain(name)
+            };
             if cause.is_empty() {
-                cause = self.cause_of_stall(name);
+                cause = self.explainer().cause_of_stall(name);
             }
             self.publish(
                 name,

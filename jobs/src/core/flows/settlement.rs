@@ -8,32 +8,40 @@ use libactor::Time;
 use protocol::TaskState;
 use protocol::recovery::{HoldCause, WorkResult};
 
-use super::evidence::{Stray, suffix_of};
-use super::findings::{JobFate, JobFindings, LostRun, submitted_at};
-use super::report::counted;
 use crate::core::alarms::Alarm;
-use crate::core::fleet::ip_of;
-use crate::core::store::{Attempt, ClusterFault, JobResult, Mandate, StopCause, TaskKey};
+use crate::core::recovery::{
+    AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, counted, submitted_at, suffix_of,
+};
+use crate::core::store::{ClusterFault, JobResult, Mandate, StopCause, TaskKey, VolumeClaim, VolumeKey};
 use crate::core::{JobEvent, Jobs, Output};
 use crate::launch::fingerprint;
 use crate::time::next_run;
 
-/// The template of an adopted task whose description is lost. Real ones count from 1.
-const UNKNOWN_TEMPLATE: u64 = 0;
 /// Serial numbers that a restored job skips, because an agent that has not reported may have tasks with them.
 const SKIPPED_SERIALS: u64 = 1_000_000;
 
 impl Jobs {
+    fn adopt_claim(&mut self, name: &JobId, key: VolumeKey, claim: VolumeClaim) {
+        self.record_adoption(name, format!("adopted the volume {} on {}", claim.id, claim.host));
+        self.tables.volumes.insert(key, claim);
+    }
+
+    /// Records an event that the submitter of the job also learns at once.
+    fn record_adoption(&mut self, name: &JobId, event: String) {
+        self.recovery.note_adoption(name, event.clone());
+        self.record_event(name, event);
+    }
+
     /// Adopts the instances of a service during the hold, so that they get traffic.
     pub(super) fn adopt_early(&mut self, name: &JobId) {
         if !self.is_active(name)
             || self.tables.is_frozen(name)
             || self.current(name).spec.kind() != JobKind::Service
-            || !self.waits_for_recovery(name)
+            || !self.recovery().suspends(name)
         {
             return;
         }
-        let JobFindings { adoptable, mut vanished, .. } = self.findings(name, true);
+        let JobFindings { adoptable, mut vanished, .. } = self.recovery().findings(name, true);
         let positions: BTreeSet<u32> = adoptable.iter().map(|stray| stray.task.origin.position).collect();
         // The others remain as the evidence that the service was stopped or scaled down.
         vanished.retain(|key| positions.contains(&self.tables.tasks[key].position));
@@ -42,8 +50,8 @@ impl Jobs {
         // No further agent can change anything about a newly submitted service that has exactly its instances.
         let mut positions: Vec<u32> = self.tasks(name).map(|task| task.position).collect();
         positions.sort_unstable();
-        if self.recovery.last.is_some_and(|hold| hold.cause == HoldCause::NoState)
-            && positions.into_iter().eq(0..self.size(name))
+        if self.recovery.last_recovery().is_some_and(|hold| hold.cause == HoldCause::NoState)
+            && positions.into_iter().eq(0..self.job(name).size())
             && self.tasks(name).all(|task| task.template != UNKNOWN_TEMPLATE)
         {
             self.edit_recovery(name).is_exempt = true;
@@ -53,17 +61,23 @@ impl Jobs {
     }
 
     /// Corrects the records of a job, at the confirmation or else at a later submission.
-    pub(super) fn settle(&mut self, name: &JobId, confirmation: Option<Confirmation>) {
+    pub(in crate::core) fn settle(&mut self, name: &JobId, confirmation: Option<Confirmation>) {
         // The new runs of another job can displace an ended one. The records of an unreadable job are not written.
         if !self.tables.jobs.contains_key(name) || self.tables.is_frozen(name) {
             return;
         }
-        let is_restored = confirmation.is_some() && !self.has_flag(name, |own| own.is_exempt);
+        let is_restored = confirmation.is_some() && !self.recovery().has_flag(name, |own| own.is_exempt);
+        if is_restored {
+            self.count_pending_failures(&name.clone().into());
+        }
         let choice = confirmation.unwrap_or_default();
         let JobFindings { fate, adoptable, vanished, succeeded, failed, runs } =
-            self.findings(name, is_restored);
+            self.recovery().findings(name, is_restored);
         let kind = self.current(name).spec.kind();
-        let volume_problem = self.adopt_volumes(name, &adoptable, confirmation.is_some());
+        let volumes = self.recovery().volume_findings(name, &adoptable, confirmation.is_some());
+        for (key, claim) in volumes.adoptable {
+            self.adopt_claim(name, key, claim);
+        }
         self.close_tasks(name, vanished);
         if !choice.rerun {
             self.add_results(name, &succeeded, &failed);
@@ -73,7 +87,8 @@ impl Jobs {
         if kind == JobKind::Scheduled {
             self.continue_schedule(name, &runs, confirmation);
         } else {
-            let is_old = is_restored && self.is_active(name) && !self.has_flag(name, |own| own.is_fresh);
+            let is_old =
+                is_restored && self.is_active(name) && !self.recovery().has_flag(name, |own| own.is_fresh);
             self.skip_used_serials(name, if is_old { SKIPPED_SERIALS } else { 0 });
         }
         self.restart_rollout(name);
@@ -81,16 +96,14 @@ impl Jobs {
         if !is_overruled {
             self.apply_fate(name, fate);
         }
-        let problem = volume_problem.or_else(|| self.stray_problem(name, is_restored));
+        let problem = volumes.problem.or_else(|| self.recovery().stray_problem(name, is_restored));
         if let Some(problem) = problem.filter(|_| self.is_active(name)) {
             self.block(name, problem);
         }
     }
 
     fn restart_rollout(&mut self, name: &JobId) {
-        if let Some(rollout) = &mut self.tables.jobs.edit_in_memory(name).rollout {
-            rollout.progress_at = self.now;
-        }
+        self.tables.jobs.edit_in_memory(name).restart_deadline(self.now);
         self.stale.insert(name.clone());
     }
 
@@ -117,21 +130,6 @@ impl Jobs {
         self.rebook_job(name);
     }
 
-    fn stray_problem(&self, name: &JobId, is_restored: bool) -> Option<String> {
-        let spec = &self.current(name).spec;
-        let stray = self
-            .strays(name)
-            .into_iter()
-            .find(|stray| is_restored || self.could_run_on(spec, &stray.agent_id))?;
-        if let Some(steps) = self.steps_before_adoption(name, std::slice::from_ref(&stray)) {
-            return Some(format!("cannot adopt its running task {} yet; {steps}", stray.task.id));
-        }
-        Some(format!(
-            "cannot adopt its running task {}; wait for its end or use 'meseta kill', and submit the job again",
-            stray.task.id
-        ))
-    }
-
     /// Moves tasks that have ended unnoticed into the history. Their results are counted apart.
     fn close_tasks(&mut self, name: &JobId, keys: Vec<TaskKey>) {
         if keys.is_empty() {
@@ -154,10 +152,12 @@ impl Jobs {
             task.message = "ended before the recovery of the cluster".to_owned();
             task.sidecars.clear();
             self.close_attempt(name, &mut task);
-            self.held
-                .push(Output::Notify(JobEvent::Task(self.version(name, task.version).clone(), task.clone())));
+            self.held.push(Output::Notify(JobEvent::Task(
+                self.tables.version(name, task.version).clone(),
+                task.clone(),
+            )));
             self.retire_member(&key, &task);
-            self.archive(&key, task);
+            self.tables.archive(self.now, &key, task);
         }
     }
 
@@ -197,7 +197,7 @@ impl Jobs {
         }
         let mut overtaking = Vec::new();
         for stray in strays {
-            overtaking.extend(self.recovery.agents[&stray.agent_id].listed[&stray.task.id].clone());
+            overtaking.extend(self.recovery.overtaking_end(&stray));
             self.adopt_task(name, stray);
         }
         let identified = self.identify_tasks(name);
@@ -205,7 +205,7 @@ impl Jobs {
             self.record_adoption(name, format!("adopted {}", counted(identified, "running task")));
         }
         for id in agents {
-            self.update_agent(&id, Some(self.capacity_with_strays(&id)));
+            self.update_agent(&id, Some(self.recovery().capacity_with_strays(&id)));
         }
         for mut status in overtaking {
             // The update was acknowledged at its arrival.
@@ -215,37 +215,14 @@ impl Jobs {
     }
 
     fn adopt_task(&mut self, name: &JobId, stray: Stray) {
-        self.claim_volumes_of(name, &stray);
-        let Stray { agent_id, task } = stray;
-        let work = &task.origin.work;
-        let stored = self.find_version(name, work.version).filter(|_| work.tag == self.tables.jobs[name].tag);
-        let stored = stored.filter(|version| fingerprint(&version.spec) == work.fingerprint);
-        let version = stored.unwrap_or(self.current(name));
-        let mut key = TaskKey { job: name.clone(), serial: task.origin.serial };
-        while self.tables.tasks.contains_key(&key) || self.tables.ended.contains_key(&key) {
-            key.serial += 1;
+        let volume = VolumeKey::of_instance(name, stray.task.origin.position);
+        if let Some(claim) = self.recovery().claim_of_stray(&volume, &stray) {
+            self.adopt_claim(name, volume, claim);
         }
-        let agent = &self.recovery.agents[&agent_id].capacity;
-        let is_identified = stored.is_some() || !work.is_service;
-        let instance = Attempt {
-            template: if is_identified { version.template } else { UNKNOWN_TEMPLATE },
-            fingerprint: (!is_identified).then_some(work.fingerprint),
-            host: agent.info.hostname.clone(),
-            ip: ip_of(&agent.address),
-            agent_address: agent.address.clone(),
-            ports: task.origin.ports.clone(),
-            position: task.origin.position,
-            launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),
-            special_resources: Some(task.resources),
-            gpus: task.gpus,
-            confirmed: false,
-            // A sidecar that has ended already will not report that again.
-            sidecars: Vec::new(),
-            ..Attempt::new(task.id, task.framework_id, agent_id, version)
-        };
-
-        self.tables.add_task(key.clone(), instance);
-        self.adopt_disk(&key, work);
+        let work = &stray.task.origin.work.clone();
+        let AdoptedTask { key, attempt } = self.recovery().record_for(name, stray);
+        self.tables.add_task(key.clone(), attempt);
+        self.edit_volumes(|volumes| volumes.adopt_disk(&key, work));
         self.book_task(&key);
         self.touch_task(&key);
         // Another member may have decided the result of its gang.
@@ -283,12 +260,8 @@ impl Jobs {
 
     /// Ensures that no further task gets the ID or the key of an earlier one.
     fn skip_used_serials(&mut self, name: &JobId, margin: u64) {
-        let recorded =
-            self.tables.tasks.of(name).chain(self.tables.ended.of(name)).map(|(key, _)| key.serial);
-        let running = self.recovery.survivors(name).map(|(_, task)| task.origin.serial);
-        let ended = self.recovery.ends(name).into_iter().map(|end| end.entry.serial);
         let launched = self.tables.jobs[name].launched;
-        let highest = recorded.chain(running).chain(ended).fold(launched, u64::max) + margin;
+        let highest = self.recovery().highest_serial(name) + margin;
         if highest > launched {
             self.tables.jobs.edit(name).launched = highest;
         }
@@ -316,7 +289,7 @@ impl Jobs {
         if !runs.is_empty() {
             self.record_event(name, format!("learned from the agents: {}", counted(runs.len(), "run")));
         }
-        if self.may_have_run(name) && !choice.rerun {
+        if self.recovery().may_have_run(name) && !choice.rerun {
             self.record_event(name, "skipped the runs before the recovery: they may have run".to_owned());
             covered_until = Some(self.now);
         }
@@ -328,13 +301,5 @@ impl Jobs {
         if timetable.next.is_some_and(|next| next <= covered_until) {
             timetable.next = next_run(schedule, covered_until, timetable.origin);
         }
-    }
-
-    /// Reports whether a run is overdue that may have taken place without a trace in the ledgers.
-    pub(super) fn may_have_run(&self, name: &JobId) -> bool {
-        self.tables.jobs[name]
-            .timetable
-            .next
-            .is_some_and(|next| next <= self.now && self.lacks_results_since(next))
     }
 }

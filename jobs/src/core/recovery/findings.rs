@@ -8,8 +8,8 @@ use libactor::Time;
 use protocol::AgentId;
 use protocol::recovery::{HoldCause, Work, WorkResult};
 
+use super::RecoveryView;
 use super::evidence::{ReportedEnd, Stray, suffix_of};
-use crate::core::Jobs;
 use crate::core::store::{Attempt, TaskKey, VolumeKey, retry_key};
 use crate::launch::fingerprint;
 
@@ -23,7 +23,7 @@ pub(super) fn is_storable(id: &str) -> bool {
 
 /// What has become of a job as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum JobFate {
+pub(in crate::core) enum JobFate {
     #[default]
     Continues,
     /// Its last tasks were killed, and none has followed.
@@ -37,28 +37,28 @@ pub(super) enum JobFate {
 }
 
 /// A run of a scheduled job that has no record.
-pub(super) struct LostRun {
-    pub(super) number: u64,
-    pub(super) work: Work,
-    pub(super) is_running: bool,
+pub(in crate::core) struct LostRun {
+    pub(crate) number: u64,
+    pub(crate) work: Work,
+    pub(crate) is_running: bool,
 }
 
 /// The events in the life of a job that its records lack.
 #[derive(Default)]
-pub(super) struct JobFindings {
-    pub(super) fate: JobFate,
-    pub(super) adoptable: Vec<Stray>,
+pub(in crate::core) struct JobFindings {
+    pub(crate) fate: JobFate,
+    pub(crate) adoptable: Vec<Stray>,
     /// Recorded tasks that no longer run.
-    pub(super) vanished: Vec<TaskKey>,
+    pub(crate) vanished: Vec<TaskKey>,
     /// Batch jobs: the positions that have succeeded.
-    pub(super) succeeded: BTreeSet<u32>,
+    pub(crate) succeeded: BTreeSet<u32>,
     /// Batch jobs: the exit status of each position that has failed for good.
-    pub(super) failed: BTreeMap<u32, i32>,
+    pub(crate) failed: BTreeMap<u32, i32>,
     /// Scheduled jobs: the runs in the order of their numbers.
-    pub(super) runs: Vec<LostRun>,
+    pub(crate) runs: Vec<LostRun>,
 }
 
-pub(super) fn submitted_at(work: &Work) -> Time {
+pub(in crate::core) fn submitted_at(work: &Work) -> Time {
     Time::from_nanos(work.submitted_at.0)
 }
 
@@ -79,21 +79,20 @@ impl JobFindings {
     }
 }
 
-impl Jobs {
+impl RecoveryView<'_> {
     /// Compares a job with the reports. `is_restored`: the job has launched nothing since the recovery.
-    pub(super) fn findings(&self, name: &JobId, is_restored: bool) -> JobFindings {
+    pub(in crate::core) fn findings(&self, name: &JobId, is_restored: bool) -> JobFindings {
         let mut findings = JobFindings::default();
         if is_restored {
-            findings.vanished =
-                self.tables.tasks.keys_of_where(name, |task| self.recovery.has_vanished(task));
+            findings.vanished = self.tables.tasks.keys_of_where(name, |task| self.memory.has_vanished(task));
         }
-        if !self.is_active(name) {
+        if !self.tables.is_active(name) {
             return findings;
         }
-        let spec = &self.current(name).spec;
+        let spec = &self.tables.current(name).spec;
         findings.adoptable = self.strays(name);
         findings.adoptable.retain(|stray| {
-            Some(&stray.task.framework_id) == self.own_framework()
+            Some(&stray.task.framework_id) == self.framework
                 && stray.task.origin.work.is_service == (spec.kind() == JobKind::Service)
                 && libactor::message_size(&stray.task) <= MAX_ADOPTED_BYTES
                 && is_storable(stray.task.id.as_str())
@@ -115,14 +114,15 @@ impl Jobs {
     pub(super) fn has_volume_elsewhere(&self, name: &JobId, stray: &Stray) -> bool {
         let claim = self.tables.volumes.get(&VolumeKey::of_instance(name, stray.task.origin.position));
         claim.is_some_and(|claim| {
-            claim.agent_id != stray.agent_id && self.volume_view().has_reservation(claim) != Some(false)
+            claim.agent_id != stray.agent_id && self.volumes.has_reservation(claim) != Some(false)
         })
     }
 
     /// Reports whether the constraints of a job admit an agent. When no operator reviews the reports, only such an agent
     /// is believed: it could have got the job's tasks anyway.
     pub(super) fn could_run_on(&self, spec: &JobSpec, id: &AgentId) -> bool {
-        self.agent(id)
+        self.fleet
+            .agent(id)
             .is_some_and(|agent| spec.constraints.iter().all(|constraint| constraint.admits(&agent.info)))
     }
 
@@ -156,8 +156,8 @@ impl Jobs {
     /// Returns the ends that the records lack, except for the kills that the records have planned.
     pub(super) fn new_ends(&self, name: &JobId) -> Vec<ReportedEnd<'_>> {
         let job = &self.tables.jobs[name];
-        let recorded: BTreeMap<_, _> = self.tasks(name).map(|task| (suffix_of(task), task)).collect();
-        let mut ends = self.recovery.ends(name);
+        let recorded: BTreeMap<_, _> = self.tables.tasks(name).map(|task| (suffix_of(task), task)).collect();
+        let mut ends = self.memory.ends(name);
         ends.retain(|end| match recorded.get(end.suffix().as_str()) {
             Some(task) => !task.is_stopping() || end.entry.result != WorkResult::Killed,
             None if end.work.tag == job.tag => end.entry.serial > job.launched,
@@ -170,7 +170,7 @@ impl Jobs {
         if self.has_flag(name, |own| own.is_submitted) {
             return JobFate::Continues;
         }
-        let spec = &self.current(name).spec;
+        let spec = &self.tables.current(name).spec;
         let running = self.running_positions(name, findings);
         let mut last_ends: BTreeMap<_, _> =
             self.new_ends(name).into_iter().map(|end| (end.entry.position, end)).collect();
@@ -186,19 +186,16 @@ impl Jobs {
             self.is_newer_version(name, work) && (work.fingerprint != stored || position >= spec.size())
         };
         let is_changed = (killed > 0 && running.len() < lowest)
-            || self
-                .recovery
-                .survivors(name)
-                .any(|(_, task)| differs(&task.origin.work, task.origin.position))
+            || self.memory.survivors(name).any(|(_, task)| differs(&task.origin.work, task.origin.position))
             || last_ends.values().any(|end| differs(end.work, end.entry.position));
         if is_changed { JobFate::Changed } else { JobFate::Continues }
     }
 
     /// Returns the execution that a batch job continues, if the job was created after its original was lost.
     fn predecessor(&self, name: &JobId) -> Option<&Work> {
-        let version = self.current(name);
+        let version = self.tables.current(name);
         let is_fresh = |name: &JobId| self.has_flag(name, |own| own.is_fresh);
-        let newest = self.recovery.works(name).max_by_key(|work| work.submitted_at)?;
+        let newest = self.memory.works(name).max_by_key(|work| work.submitted_at)?;
         let continues = match name.parent().filter(|parent| self.tables.jobs.contains_key(parent)) {
             // The scheduler can create a run before it learns of the hold.
             Some(parent) => {
@@ -214,7 +211,7 @@ impl Jobs {
 
     fn compare_batch(&self, name: &JobId, is_restored: bool, findings: &mut JobFindings) {
         let job = &self.tables.jobs[name];
-        let version = self.current(name);
+        let version = self.tables.current(name);
         let predecessor = self.predecessor(name);
         let tag = predecessor.map_or(&job.tag, |work| &work.tag);
         let template = predecessor.map_or(version.template, |work| work.template);
@@ -227,8 +224,8 @@ impl Jobs {
         if !is_restored && findings.adoptable.is_empty() {
             return;
         }
-        let recorded: BTreeSet<&str> = self.tasks(name).map(suffix_of).collect();
-        let ends = if predecessor.is_some() { self.recovery.ends(name) } else { self.new_ends(name) };
+        let recorded: BTreeSet<&str> = self.tables.tasks(name).map(suffix_of).collect();
+        let ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
         let mut attempts: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
         for end in ends.iter().filter(|end| is_own(end.work) || recorded.contains(end.suffix().as_str())) {
             attempts.entry(end.entry.position).or_default().push(end.entry.result);
@@ -250,14 +247,14 @@ impl Jobs {
         let was_killed = attempts.values().any(|results| results.last() == Some(&WorkResult::Killed));
         let is_successor = |work: &Work| !is_own(work) && self.is_newer_version(name, work);
         let is_unreported = |task: &Attempt| {
-            let agent = self.recovery.agents.get(&task.agent_id);
+            let agent = self.memory.agents.get(&task.agent_id);
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
         };
-        findings.fate = if is_restored && self.tasks(name).any(is_unreported) {
+        findings.fate = if is_restored && self.tables.tasks(name).any(is_unreported) {
             JobFate::Uncertain
         } else if !is_restored || job.tally.done.count() + explained >= u64::from(version.spec.size()) {
             JobFate::Continues
-        } else if !is_fresh && self.recovery.works(name).any(is_successor) {
+        } else if !is_fresh && self.memory.works(name).any(is_successor) {
             JobFate::Superseded
         } else if !is_fresh && was_killed && running.is_empty() {
             JobFate::Stopped
@@ -274,7 +271,7 @@ impl Jobs {
         attempts: &BTreeMap<u32, Vec<WorkResult>>,
         findings: &mut JobFindings,
     ) {
-        let spec = &self.current(name).spec;
+        let spec = &self.tables.current(name).spec;
         for (position, results) in attempts {
             // All members of a gang start again together, so only their last attempt counts.
             let counted = if spec.nodes.is_some() { &results[results.len() - 1..] } else { results };
@@ -298,7 +295,7 @@ impl Jobs {
 
     /// Reports whether tasks may have ended after a time, and after the restored state, that no ledger has.
     pub(super) fn lacks_results_since(&self, since: Time) -> bool {
-        let memory = &self.recovery;
+        let memory = self.memory;
         let since = match memory.last {
             Some(hold) if hold.cause != HoldCause::NoState => {
                 since.as_nanos().max(hold.state_at.unwrap_or_default().0)
@@ -312,12 +309,12 @@ impl Jobs {
     fn compare_schedule(&self, name: &JobId, findings: &mut JobFindings) {
         let job = &self.tables.jobs[name];
         let is_fresh = self.has_flag(name, |own| own.is_fresh);
-        for run in self.recovery.runs_of(name) {
+        for run in self.memory.runs_of(name) {
             let number = run.rsplit(':').next().and_then(|number| number.parse::<u32>().ok()).map(u64::from);
             let Some(number) = number.filter(|number| *number > job.launched) else { continue };
-            let newest = self.recovery.works(&run).max_by_key(|work| work.submitted_at);
+            let newest = self.memory.works(&run).max_by_key(|work| work.submitted_at);
             if let Some(work) = newest.filter(|work| is_fresh || submitted_at(work) >= job.submitted_at) {
-                let is_running = self.recovery.survivors(&run).next().is_some();
+                let is_running = self.memory.survivors(&run).next().is_some();
                 findings.runs.push(LostRun { number, work: work.clone(), is_running });
             }
         }
@@ -325,13 +322,13 @@ impl Jobs {
         let differs = findings
             .runs
             .last()
-            .is_some_and(|run| run.work.fingerprint != fingerprint(&self.current(name).spec));
+            .is_some_and(|run| run.work.fingerprint != fingerprint(&self.tables.current(name).spec));
         if differs && !self.has_flag(name, |own| own.is_submitted) {
             findings.fate = JobFate::Changed;
         }
     }
 
-    pub(super) fn has_run_since(&self, name: &JobId) -> bool {
+    pub(in crate::core) fn has_run_since(&self, name: &JobId) -> bool {
         !self.findings(name, true).runs.is_empty()
     }
 }

@@ -1,0 +1,96 @@
+//! Removes ended jobs, tasks and versions.
+
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::TeamName;
+
+use crate::core::Jobs;
+use crate::core::admission::HistoryKey;
+use crate::core::alarms::Alarm;
+use crate::core::store::{Attempt, JobVersion};
+use crate::limits::{HISTORY_BYTES, RETRY_INTERVAL, SWEEP_INTERVAL};
+
+impl Jobs {
+    /// Removes an ended job with its runs.
+    pub(in crate::core) fn forget(&mut self, name: &JobId) {
+        let _focus = self.focus.on(name);
+        for run in self.tables.runs(name) {
+            self.forget(&run);
+        }
+        self.work_on(name, |jobs| jobs.history_index.unindex_job(&jobs.tables, name));
+        self.discard_unreadable(name);
+        self.tables.ended.remove_all_of(name);
+        self.tables.versions.remove_all_of(name);
+        self.tables.jobs.remove(name);
+        self.catalog.remove(name);
+        self.claims.release(name);
+        self.stale.extend(self.dependents.take_all(name));
+    }
+
+    pub(in crate::core) fn schedule_sweep(&mut self) {
+        self.timers.set(Alarm::Sweep, self.now + self.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL));
+    }
+
+    pub(in crate::core) fn sweep(&mut self) {
+        self.schedule_sweep();
+        if self.recovery().hold().is_some() {
+            return self.sweep_framework();
+        }
+        let horizon = if self.trusts_clock() { self.now - self.history } else { Time::default() };
+        let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
+        let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
+        for team in &teams {
+            self.stop_orphans(team);
+            self.remove_history(self.retention().beyond_limit(team));
+            if team.is_default() {
+                self.remove_history(self.retention().beyond_size(team, HISTORY_BYTES));
+            }
+            self.remove_history(self.retention().older_work(team));
+        }
+        for name in self.retention().expired_jobs(horizon) {
+            if !self.retention().is_needed(&name) {
+                self.forget(&name);
+            }
+        }
+        self.tables.ended.retain(|task| !is_old(task.ended_at()));
+        self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
+        self.tables.sweep_environments();
+        self.sweep_faults();
+        let directory = self.policy.directory.clone();
+        self.event_writer().sweep_receivers(|team| directory.is_dissolved(team));
+        self.sweep_framework();
+    }
+
+    /// Lets the continuing tasks of a job refer to its new version if the team is over its limit. Otherwise each step of
+    /// scaling down, which is always accepted, could retain one more version.
+    pub(super) fn release_equal_versions(&mut self, version: &JobVersion) {
+        let name = &version.spec.name;
+        let team = name.team();
+        if self.tables.bytes_in(&team) > self.retention().byte_limit(&team) {
+            let is_equal = |task: &Attempt| {
+                task.template == version.template
+                    && self.tables.version(name, task.version).principal == version.principal
+            };
+            for key in self.tables.tasks.keys_of_where(name, is_equal) {
+                self.tables.tasks.edit(&key).version = version.number;
+            }
+        }
+    }
+
+    fn remove_history(&mut self, keys: Vec<HistoryKey>) {
+        for key in keys {
+            match key {
+                HistoryKey::Task(key) => drop(self.tables.ended.remove(&key)),
+                HistoryKey::Version(key) => drop(self.tables.versions.remove(&key)),
+                HistoryKey::Job(name) => self.forget(&name),
+                HistoryKey::Environment(key) => drop(self.tables.environments.remove(&key)),
+            }
+        }
+    }
+
+    pub(in crate::core) fn trim_grown_teams(&mut self) {
+        for team in std::mem::take(&mut self.grown) {
+            self.remove_history(self.retention().beyond_limit(&team));
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Applies new load, secrets, addresses and builds of images to services.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api::events::EventKind;
+use api::job_file::{JobId, JobKind};
+use api::scaling::{ScalingStatus, ServiceTraffic};
+use api::secrets::SecretUse;
+use protocol::container::ResolvedImage;
+use protocol::idle::LoadSample;
+use protocol::task_files::{FilesReceipt, TemplateNeeds};
+use protocol::{AgentId, ExecutorId, TaskId, TaskState, TaskStatus, TeamName};
+
+use crate::core::admission::Submission;
+use crate::core::alarms::Alarm;
+use crate::core::inputs::{Resize, RewriteAnswer, SecretIndex, first_change, is_used};
+use crate::core::store::{ImageDigests, JobVersion, StopCause, TaskKey};
+use crate::core::{Jobs, Output};
+use crate::limits::{INPUTS_INTERVAL, MAX_MESSAGE_CHARS, SCALING_INTERVAL, WARM_UP};
+
+impl Jobs {
+    /// Retains the instances that a service has gained since the backup from which it was restored.
+    pub(super) fn adopt_size(&mut self, name: &JobId) {
+        let Some(size) = self.tables.scaled_size(name) else { return };
+        let running = self.job(name).staying_instances().min(self.current(name).spec.size());
+        if running > size {
+            self.resize(name, running, "these instances were running before the recovery");
+            self.start_autoscaler(name);
+        }
+    }
+
+    /// Begins to observe a service, after a failover or with a new version.
+    pub(in crate::core) fn start_autoscaler(&mut self, name: &JobId) {
+        let Some(size) = self.tables.scaled_size(name) else { return };
+        self.autoscalers.entry(name.clone()).or_default().observe_from(size, self.reading);
+        self.timers.set(Alarm::Autoscale(name.clone()), self.now + SCALING_INTERVAL);
+    }
+
+    /// Handles the measurement of an agent. One that covers the start of an instance says nothing about its load.
+    pub(super) fn load_reported(&mut self, agent_id: &AgentId, executor_id: &ExecutorId, load: LoadSample) {
+        let Some(key) = self.tables.task_keys().get(&TaskId::from(executor_id.as_str())) else { return };
+        let task = &self.tables.tasks[key];
+        if task.agent_id == *agent_id
+            && task.ready_since.is_some_and(|since| since + WARM_UP <= self.now)
+            && let Some(scaler) = self.autoscalers.get_mut(&key.job)
+        {
+            scaler.record_sample(task.id.clone(), load, self.reading);
+        }
+    }
+
+    /// Handles the measurements of one copy of the ingress, and wakes the sleeping services that have requests.
+    pub fn traffic_reported(&mut self, copy: &str, services: &[ServiceTraffic]) {
+        for traffic in services {
+            let name = &traffic.job;
+            let Some(scaler) = self.autoscalers.get_mut(name) else { continue };
+            scaler.record_traffic(copy, traffic, self.reading);
+            if is_used(traffic) && self.tables.is_asleep(name) && self.scaling(name).may_scale {
+                self.resize(name, 1, "a request has arrived");
+                self.start_autoscaler(name);
+            }
+        }
+    }
+
+    /// Compares the load of a service with its targets, and schedules the next comparison.
+    pub(in crate::core) fn autoscale(&mut self, name: &JobId) {
+        let _focus = self.focus.on(name);
+        let Some(mut scaler) = self.autoscalers.remove(name) else { return };
+        let Some(size) = self.tables.scaled_size(name) else { return };
+        let version = self.current(name).clone();
+        let Some(rules) = version.spec.autoscale.as_deref() else { return };
+        if let Some(Resize { size, reason }) = scaler.next_size(&self.scaling(name), rules, size) {
+            self.resize(name, size, &reason);
+        }
+        self.autoscalers.insert(name.clone(), scaler);
+        self.timers.set(Alarm::Autoscale(name.clone()), self.now + SCALING_INTERVAL);
+    }
+
+    fn resize(&mut self, name: &JobId, size: u32, reason: &str) {
+        let job = self.tables.jobs.edit(name);
+        let previous = job.scaled_to.replace(size).unwrap_or_default();
+        job.restart_deadline(self.now);
+        self.record_event(name, format!("scaled from {previous} to {size}: {reason}"));
+        self.stale.insert(name.clone());
+    }
+
+    pub(in crate::core) fn check_autoscalers(&self) {
+        for (name, job) in
+            self.tables.jobs.iter().filter(|(name, job)| job.is_active() && !self.tables.is_unreadable(name))
+        {
+            let Some(rules) = self.current(name).spec.autoscale.as_deref() else { continue };
+            let is_bounded = job.scaled_to.is_some_and(|size| (rules.min..=rules.max).contains(&size));
+            assert!(is_bounded, "{name} must stay within its bounds");
+            assert!(self.autoscalers.contains_key(name), "{name} must be observed");
+        }
+    }
+
+    /// Returns the state of the autoscaler, unless the job is no active service with one.
+    pub(crate) fn scaling_status(&self, name: &JobId) -> Option<ScalingStatus> {
+        let size = self.tables.scaled_size(name)?;
+        self.scaling(name).describe_scaling(self.autoscalers.get(name)?, size)
+    }
+
+    /// Starts an update of a service, or sends new files to its tasks, if its inputs have changed.
+    pub(super) fn review_inputs(&mut self, name: &JobId) {
+        let version = self.current(name).clone();
+        let spec = &version.spec;
+        let Some(needs) = self.configuration.watch_inputs(&mut self.tables, &version) else { return };
+        if spec.on_change.rewrites() {
+            self.compare_inputs(&version, &TemplateNeeds::default());
+            self.send_files(name, &needs);
+        } else {
+            self.compare_inputs(&version, &needs);
+        }
+    }
+
+    fn compare_inputs(&mut self, version: &JobVersion, needs: &TemplateNeeds) {
+        let name = &version.spec.name;
+        let old = self.tables.jobs[name].inputs.as_deref().cloned().unwrap_or_default();
+        let mut new = self.configuration.present_inputs(&self.templates(), version, needs, &old);
+        let mut cause =
+            first_change(&old.secrets, &new.secrets).map(|secret| format!("the secret '{secret}' changed"));
+        let has_tasks = self.tasks(name).any(|task| task.template == version.template && !task.is_stopping());
+        if cause.is_none()
+            && let Some(service) = first_change(&old.addresses, &new.addresses)
+        {
+            if has_tasks && (version.at..version.at + INPUTS_INTERVAL).contains(&self.now) {
+                self.timers.set(Alarm::Inputs(name.clone()), version.at + INPUTS_INTERVAL);
+                return;
+            }
+            cause = Some(format!("the addresses of '{service}' changed"));
+        }
+        if new.secrets != old.secrets {
+            // Launches may have failed for lack of the right value.
+            self.tables.jobs.edit(name).clear_delays();
+        }
+        if let Some(cause) = cause {
+            new.outdated_until = self.tables.jobs[name].launched;
+            // A new value may also repair an update that has failed.
+            if has_tasks || (self.tables.jobs[name].is_overdue() && new.secrets != old.secrets) {
+                self.update_for_inputs(version, &cause);
+            }
+            new.cause = cause;
+        }
+        if new != old {
+            self.tables.jobs.edit(name).inputs = Some(Box::new(new));
+        }
+    }
+
+    /// Replaces the tasks by those of the same images. An update that waits for its promotion continues to wait.
+    fn update_for_inputs(&mut self, current: &JobVersion, cause: &str) {
+        let name = &current.spec.name;
+        let next = self.admission().next_version(Submission::from(current));
+        let digests = current.digests.clone();
+        let version = JobVersion {
+            template: next.number,
+            configured_at: next.at,
+            note: cause.to_owned(),
+            digests,
+            ..next
+        };
+        let installed = if self.job(name).canaries().is_some() {
+            self.admission().admit(vec![version]).map(|admitted| self.install(admitted))
+        } else {
+            self.install_without_canaries(version)
+        };
+        if let Err(refusal) = installed {
+            self.report_input_failure(name, format!("cannot update after {cause}: {refusal}"));
+        }
+    }
+
+    fn report_input_failure(&mut self, name: &JobId, failure: String) {
+        self.record_event_as(name, EventKind::UpdateFailed, &failure);
+        self.tables.jobs.edit(name).update_failure = Some(failure);
+    }
+
+    fn send_files(&mut self, name: &JobId, needs: &TemplateNeeds) {
+        let version = self.current(name).clone();
+        let files = self.templates().task_files(&version.spec, needs);
+        let running = self.tasks(name).filter(|task| {
+            task.state == TaskState::Running && task.template == version.template && !task.is_stopping()
+        });
+        let reachable = running.filter(|task| {
+            task.confirmed && self.subscription.reaches(task) && self.fleet.is_connected(&task.agent_id)
+        });
+        let tasks: BTreeMap<TaskId, AgentId> =
+            reachable.map(|task| (task.id.clone(), task.agent_id.clone())).collect();
+        match self.configuration.order_files(&version, needs, &files, tasks) {
+            Ok(orders) if orders.is_empty() => {}
+            Ok(orders) => {
+                self.held.extend(orders.into_iter().map(Output::Call));
+                self.timers.set(Alarm::Inputs(name.clone()), self.now + INPUTS_INTERVAL);
+            }
+            Err(failure) => self.report_failed_rewrite(name, &failure.to_string()),
+        }
+    }
+
+    fn report_failed_rewrite(&mut self, name: &JobId, failure: &str) {
+        self.report_input_failure(
+            name,
+            format!("the new files were not applied: {failure:.MAX_MESSAGE_CHARS$}"),
+        );
+        self.tables.jobs.edit(name).inputs.get_or_insert_default().has_failed_rewrite = true;
+    }
+
+    pub(super) fn files_reported(&mut self, executor_id: &ExecutorId, receipt: FilesReceipt) {
+        let task_id = TaskId::from(executor_id.as_str());
+        let Some(name) = self.tables.task_keys().get(&task_id).map(|key| key.job.clone()) else { return };
+        let answer = self.configuration.record_answer(&name, task_id, &receipt);
+        if answer == RewriteAnswer::Unexpected {
+            return;
+        }
+        self.stale.insert(name.clone());
+        if answer == RewriteAnswer::AfterFailure {
+            return;
+        }
+        if let Some(failure) = receipt.failure {
+            self.report_failed_rewrite(&name, &failure);
+        } else if self.tables.jobs[&name].inputs.as_deref().is_some_and(|inputs| inputs.has_failed_rewrite) {
+            let job = self.tables.jobs.edit(&name);
+            job.inputs.get_or_insert_default().has_failed_rewrite = false;
+            job.update_failure = None;
+        }
+    }
+
+    /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
+    pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
+        self.stale.extend(self.configuration.replace_secrets(&secrets));
+        self.is_due = true;
+    }
+
+    /// Returns the active jobs that need a secret, also for the rollback of an unfinished update.
+    pub fn secret_users(&self, team: &TeamName, secret: &str) -> impl Iterator<Item = SecretUse> {
+        self.configuration.uses_of_secret(&self.tables, team, secret)
+    }
+
+    /// Records the digests that a task or one of its sidecars reports. Returns whether a record has changed.
+    pub(super) fn record_digests(&mut self, task_key: &TaskKey, status: &TaskStatus) -> bool {
+        let name = &task_key.job;
+        let task = &self.tables.tasks[task_key];
+        let is_main = task.id == status.task_id;
+        let version = self.tables.version(name, task.version).clone();
+        let mut digests = version.digests.clone();
+        for image in status.valid_images().cloned() {
+            if !version.spec.tagged_images().any(|tagged| tagged == image.name) {
+                continue;
+            }
+            match digests.by_name.get(&image.name) {
+                None => {
+                    let event = format!("version {} runs {}", version.number, image.pinned_name());
+                    self.record_event(name, event);
+                    digests.by_name.insert(image.name, image.digest);
+                }
+                Some(recorded) if *recorded != image.digest => self.reject_build(task_key, &image, status),
+                Some(_) => {}
+            }
+        }
+        let has_started = is_main && matches!(status.state, TaskState::Running | TaskState::Finished);
+        digests.is_incomplete |= has_started && digests.are_awaited(&version.spec);
+        if digests == version.digests {
+            return false;
+        }
+        self.store_digests(&version, &digests);
+        let parent = name.parent().and_then(|parent| self.tables.find_current(&parent));
+        if let Some(schedule) = parent.filter(|parent| parent.spec.schedule.is_some()).cloned() {
+            let mut inherited = digests.inherited_by(&schedule.spec);
+            inherited.by_name.extend(schedule.digests.by_name.clone());
+            if inherited != schedule.digests {
+                self.store_digests(&schedule, &inherited);
+            }
+        }
+        true
+    }
+
+    /// Handles a task that has started before the digest of its version was known, and has got another build.
+    fn reject_build(&mut self, task_key: &TaskKey, image: &ResolvedImage, status: &TaskStatus) {
+        let name = &task_key.job;
+        let task = &self.tables.tasks[task_key];
+        let spec = &self.tables.version(name, task.version).spec;
+        let message = format!("{} has got another build than its version: {}", task.id, image.pinned_name());
+        // Other batch tasks must not run twice, and would count as failed if they were killed.
+        let is_replaced = spec.kind() == JobKind::Service || spec.members() > 1;
+        if is_replaced && !status.state.is_terminal() {
+            self.stop_task(task_key, StopCause::OtherBuild);
+        }
+        if self.tables.jobs[name].events.iter().all(|event| event.message != message) {
+            self.record_event(name, message);
+        }
+    }
+
+    /// Replaces the digests of all versions with the same template.
+    pub(super) fn store_digests(&mut self, version: &JobVersion, digests: &ImageDigests) {
+        self.tables.replace_digests(version, digests);
+        self.stale.insert(version.spec.name.clone());
+    }
+}

@@ -1,0 +1,159 @@
+//! The review of a job: requests its plans from the reconciler, and carries them out.
+
+use std::collections::BTreeSet;
+
+use api::events::EventKind;
+use api::job_file::{JobId, JobKind};
+
+use crate::core::Jobs;
+use crate::core::alarms::Alarm;
+use crate::core::focus::PanicSite;
+use crate::core::reconcile::{Plan, PlanStep, RolloutFailure};
+use crate::core::store::{Outcome, StopCause, Wanted};
+
+impl Jobs {
+    pub(in crate::core) fn review_stale(&mut self) {
+        while let Some(name) = self.stale.pop_first() {
+            if !self.tables.jobs.contains_key(&name) {
+                continue;
+            }
+            let _focus = self.focus.on(&name);
+            if self.tables.is_marked(&name) {
+                self.review_marked(&name);
+                continue;
+            }
+            self.disks.wake_disks(&self.tables, &name);
+            if self.tables.is_frozen(&name) || self.recovery().suspends(&name) {
+                self.rosters.remove(&name);
+                self.set_demand(&name, None);
+                self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, &name);
+                self.track_shortage(&name);
+                self.update_catalog(&name);
+                self.touch_job(&name);
+                continue;
+            }
+            let wanted = self.review(&name).map(|wanted| self.job(&name).limit_until_resolved(wanted));
+            self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
+            let places = self.job(&name).kept_places();
+            self.queue_editor().keep_places(&name, places);
+            self.send_kills(&name);
+            self.deliver_limit(&name);
+            self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, &name);
+            self.stale.extend(self.configuration.take_followers(&self.tables, &name));
+            self.update_catalog(&name);
+            self.track_shortage(&name);
+            if let Some(time) = self.job(&name).next_review() {
+                self.timers.set(Alarm::Review(name.clone()), time);
+            } else {
+                self.timers.cancel(&Alarm::Review(name.clone()));
+            }
+            self.touch_job(&name);
+            let job = &self.tables.jobs[&name];
+            if job.purge && job.ended_at.is_some() {
+                self.forget(&name);
+            }
+        }
+    }
+
+    fn review(&mut self, name: &JobId) -> Option<Wanted> {
+        self.panic_if_planted(name, PanicSite::Review);
+        self.apply(name, self.job(name).plan_lease());
+        self.abandon_lost(name);
+        self.bar_agents(name);
+        self.replacements.end_move(name);
+        self.apply(name, self.job(name).plan_roster());
+        if !self.is_active(name) {
+            self.wind_down(name);
+            return None;
+        }
+        if self.current(name).spec.kind() == JobKind::Service {
+            self.review_inputs(name);
+        }
+        self.apply(name, self.job(name).plan_release(self.catalog.earlier_namesake(name)));
+        match self.current(name).spec.kind() {
+            JobKind::Service => {
+                let awaits_files = self.configuration.awaits_files(&self.tables, name);
+                self.apply(name, self.job(name).plan_rollout(awaits_files));
+                if !self.is_active(name) {
+                    return None;
+                }
+                self.apply(name, self.job(name).plan_service())
+            }
+            JobKind::Batch => {
+                self.settle_size(name);
+                self.apply(name, self.job(name).plan_batch())
+            }
+            JobKind::Scheduled => {
+                while let Some(plan) = self.job(name).plan_schedule() {
+                    self.apply(name, plan);
+                }
+                None
+            }
+        }
+    }
+
+    /// Carries out the steps of a plan. Returns the attempts that it wants to start.
+    pub(super) fn apply(&mut self, name: &JobId, plan: Plan) -> Option<Wanted> {
+        for step in plan.steps {
+            self.apply_step(name, step);
+        }
+        plan.wanted
+    }
+
+    fn apply_step(&mut self, name: &JobId, step: PlanStep) {
+        let version = self.current(name).clone();
+        let records = &mut self.tables.jobs;
+        match step {
+            PlanStep::Stop(key, cause) => self.stop_task(&key, cause),
+            PlanStep::MakeRoom { old, moving } => {
+                if let Some(key) = self.queue_view().blocker(name, old.iter().chain(&moving)) {
+                    let cause = if old.contains(&key) { StopCause::Update } else { StopCause::Move };
+                    self.stop_task(&key, cause);
+                }
+            }
+            PlanStep::Conclude(Outcome { result, reason }) => self.decide(name, result, reason),
+            PlanStep::CancelElements(elements, result) => {
+                self.cancel_elements(name, &elements, &result, StopCause::JobEnded)
+            }
+            PlanStep::Await(change) => self.dependents.add(&self.tables, name, change),
+            PlanStep::AnnounceStart => self.stale.extend(self.dependents.take_task_followers(name)),
+            PlanStep::Release => records.edit(name).release(&version.spec, self.now),
+            PlanStep::Resume => records.edit(name).released = true,
+            PlanStep::StartPreparation(spec) => {
+                if let Err(refusal) = self.start_preparation(name, *spec) {
+                    self.fail_rollout(name, &RolloutFailure::Preparation(format!("cannot start: {refusal}")));
+                }
+            }
+            PlanStep::AdoptDigests(digests) => self.store_digests(&version, &digests),
+            PlanStep::AdvanceRollout(rollout) => records.edit(name).rollout = Some(rollout),
+            PlanStep::CompleteRollout => self.complete_rollout(name),
+            PlanStep::FailRollout(failure) => self.fail_rollout(name, &failure),
+            PlanStep::NoteMove => self.replacements.start_move(name),
+            PlanStep::SetRoster(Some(roster)) => drop(self.rosters.insert(name.clone(), roster)),
+            PlanStep::SetRoster(None) => drop(self.rosters.remove(name)),
+            PlanStep::EndFailures(key) => {
+                records.edit(name).retries.entry(key).or_default().is_failing = false
+            }
+            PlanStep::ForgetFailures(key) => drop(records.edit(name).retries.remove(&key)),
+            PlanStep::SetNextRun(time) => records.edit(name).timetable.next = time,
+            PlanStep::SetQueuedRun(time) => records.edit(name).timetable.queued = time,
+            PlanStep::StartRun(due) => {
+                records.edit(name).timetable.repetitions += 1;
+                if let Err(refusal) = self.start_run(name, due, "") {
+                    self.apply_step(name, PlanStep::skip_run(due, &refusal.to_string()));
+                }
+            }
+            PlanStep::StopRun(run) => self.stop(&run),
+            PlanStep::ReportMissedRuns(message) => self.record_event_as(name, EventKind::RunMissed, &message),
+        }
+    }
+
+    pub(in crate::core) fn check_posts(&self) {
+        for name in self.rosters.keys() {
+            let mut agents = BTreeSet::new();
+            for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.stale.contains(name)) {
+                assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);
+            }
+        }
+    }
+}

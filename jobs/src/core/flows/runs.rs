@@ -1,0 +1,141 @@
+//! Starts and counts the runs of scheduled jobs.
+
+use api::job_file::{CommandLine, JobId, JobKind, JobSpec};
+use libactor::Time;
+
+use crate::core::Jobs;
+use crate::core::admission::Submission;
+use crate::core::answers::Refusal;
+use crate::core::store::{JobRecord, JobResult, JobVersion};
+use crate::launch::SCHEDULED_AT;
+use crate::limits::MAX_RUNS;
+use crate::time::format_time;
+
+fn append_arguments(spec: &mut JobSpec, arguments: &str) {
+    if arguments.is_empty() {
+        return;
+    }
+    let words = arguments.split_whitespace().map(str::to_owned);
+    match &mut spec.command {
+        Some(CommandLine::Shell(text)) => *text = format!("{text} {arguments}"),
+        Some(CommandLine::Words(command)) => command.extend(words),
+        None => spec.args.extend(words),
+    }
+}
+
+impl Jobs {
+    /// Stops the active runs of a scheduled job, whose schedule continues.
+    pub fn stop_runs(&mut self, name: &JobId) {
+        for run in self.tables.active_runs(name) {
+            self.stop(&run);
+        }
+    }
+
+    /// Starts a run, also outside of the schedule, and returns its name. `arguments` are appended to the
+    /// command.
+    ///
+    /// # Errors
+    /// The job is not an active scheduled job, it has too many active runs, or its team is at a limit.
+    pub fn start_run(&mut self, name: &JobId, due: Time, arguments: &str) -> Result<JobId, Refusal> {
+        self.tables.check_readable(name)?;
+        self.recovery().require_recovered(name)?;
+        let mut submission = Submission::from(&**self.current(name));
+        if submission.spec.schedule.is_none() || !self.tables.jobs[name].is_active() {
+            return Err(Refusal::Invalid(format!("'{name}' is not an active scheduled job")));
+        }
+        let max_active = if submission.spec.is_exclusive() { 1 } else { MAX_RUNS };
+        if self.tables.active_runs(name).len() >= max_active {
+            return Err(Refusal::Conflict(format!("'{name}' has too many active runs")));
+        }
+        let job = &self.tables.jobs[name];
+        let run = name.run(job.launched + 1);
+        let owner = job.owner.clone();
+        if self.tables.jobs.contains_key(&run) {
+            // The previous leader has stored only the first part of a very large write, which contains this
+            // run.
+            self.tables.jobs.edit(name).launched += 1;
+            return Ok(run);
+        }
+        let spec = &mut submission.spec;
+        spec.name = run.clone();
+        spec.kind = Some(JobKind::Batch);
+        spec.schedule = None;
+        spec.env.insert(SCHEDULED_AT.to_owned(), format_time(due));
+        append_arguments(spec, arguments);
+        let digests = self.current(name).digests.inherited_by(spec);
+        let version = self.sites().with_fair_size(self.admission().next_version(submission));
+        self.install(self.admission().admit(vec![JobVersion { digests, ..version }])?);
+        self.tables.jobs.edit(name).launched += 1;
+        self.tables.jobs.edit(&run).owner = owner;
+        self.trim_runs(name);
+        Ok(run)
+    }
+
+    pub(super) fn trim_runs(&mut self, name: &JobId) {
+        let mut runs = self.tables.runs(name);
+        let surplus = runs.len().saturating_sub(MAX_RUNS);
+        runs.retain(|run| self.tables.jobs[run].ended_at.is_some());
+        for run in runs.iter().take(surplus) {
+            self.forget(run);
+        }
+    }
+
+    /// Reports the end of a job to its scheduled job, if it is a run.
+    pub(super) fn run_ended(&mut self, run: &JobId) {
+        let Some(name) = run.parent().filter(|name| self.tables.jobs.contains_key(name)) else { return };
+        self.stale.insert(name.clone());
+        if self.current(&name).spec.kind() == JobKind::Service {
+            return;
+        }
+        match self.tables.jobs[run].result() {
+            Some(JobResult::Succeeded) => self.count_run(&name, true),
+            Some(JobResult::Failed) => self.count_run(&name, false),
+            Some(JobResult::Stopped) | None => {}
+        }
+    }
+
+    /// Counts the result of a run, and starts the jobs that have waited for it.
+    pub fn count_run(&mut self, name: &JobId, succeeded: bool) {
+        let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name);
+        if succeeded {
+            tally.succeeded += 1;
+            timetable.last_success = Some(self.now);
+            timetable.consecutive_failures = 0;
+        } else {
+            tally.failed += 1;
+            timetable.last_failure = Some(self.now);
+            timetable.consecutive_failures += 1;
+        }
+        for child in self.children(name) {
+            let version = self.current(&child).clone();
+            let Some(schedule) = version.spec.schedule.as_ref().filter(|schedule| !schedule.paused) else {
+                continue;
+            };
+            let done = &mut self.tables.jobs.edit(&child).timetable.parents_done;
+            let is_awaited = schedule
+                .parents
+                .iter()
+                .any(|parent| parent.job == *name && parent.success.is_none_or(|wanted| wanted == succeeded));
+            if is_awaited {
+                done.insert(name.clone());
+            }
+            if schedule.parents.iter().all(|parent| done.contains(&parent.job)) {
+                done.clear();
+                self.apply(&child, self.job(&child).plan_run(schedule.overlap, self.now));
+            }
+        }
+    }
+
+    /// Returns the active jobs whose schedule names this one as a parent.
+    pub fn children(&self, name: &JobId) -> Vec<JobId> {
+        let active = self
+            .history_index
+            .followers(name)
+            .filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
+        let children = active.filter(|other| {
+            let schedule = self.current(other).spec.schedule.as_ref();
+            schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))
+        });
+        children.cloned().collect()
+    }
+}

@@ -1,0 +1,57 @@
+//! The effects of the policy on jobs that exist already.
+
+use access::{AccessPolicy, Subject};
+use api::job_file::JobId;
+use protocol::TeamName;
+
+use crate::core::Jobs;
+use crate::core::store::JobResult;
+
+impl Jobs {
+    /// Returns the policy by which submissions are checked.
+    pub fn policy(&self) -> &AccessPolicy {
+        &self.policy
+    }
+
+    /// Replaces the policy, and stops the jobs of the teams and users that the change removes.
+    ///
+    /// The first policy of a new leader may be older than the return of a team. So the jobs of a team that was removed
+    /// before that policy are left to the next sweep.
+    pub fn set_policy(&mut self, policy: &AccessPolicy) {
+        let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
+        let new = &policy.directory;
+        if std::sync::Arc::ptr_eq(&old, new) {
+            return;
+        }
+        self.subscription.reconsider_roles();
+        self.queue.request_pass();
+        let is_removed = |team: &&TeamName| {
+            new.is_dissolved(team) && (old.has_team(team) || new.is_removed(team.as_str()))
+        };
+        let removed: Vec<TeamName> = self.tables.jobs.teams().filter(is_removed).cloned().collect();
+        for team in removed {
+            self.stop_orphans(&team);
+            self.is_due = true;
+        }
+        self.event_writer().remove_receivers_of(|team| is_removed(&team));
+    }
+
+    /// Exempts the changes until the next call of [`Self::at`] from the limits of teams, if they are an administrator's.
+    pub fn serve(&mut self, subject: &Subject) {
+        self.serves_admin = subject.is_admin();
+    }
+
+    /// Stops the jobs of a team if that team, or its person, was removed.
+    pub(super) fn stop_orphans(&mut self, team: &TeamName) {
+        let directory = &self.policy.directory;
+        if !directory.is_dissolved(team) || self.recovery().hold().is_some() {
+            return;
+        }
+        let names = self.tables.jobs.names_in(team, "");
+        let orphans: Vec<JobId> = names.filter(|name| self.is_active(name)).cloned().collect();
+        let noun = if directory.is_removed(team.as_str()) { "user" } else { "team" };
+        for name in orphans {
+            self.decide(&name, JobResult::Stopped, format!("the {noun} '{team}' was removed"));
+        }
+    }
+}

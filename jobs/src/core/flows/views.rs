@@ -1,0 +1,141 @@
+//! Lends each part the lower parts that it reads.
+
+use api::job_file::JobId;
+
+use crate::core::Jobs;
+use crate::core::admission::{Admission, JobCatalog, RequestTerms, Retention};
+use crate::core::events::{EventConditions, EventWriter};
+use crate::core::inputs::{ScalingView, TemplateView};
+use crate::core::placement::Sites;
+use crate::core::queue::{JobQueue, QueueEditor, QueueInputs, QueueView};
+use crate::core::reconcile::{JobView, StateSnapshot};
+use crate::core::recovery::RecoveryView;
+use crate::core::routing::IngressView;
+use crate::core::status::Explainer;
+use crate::core::volumes::VolumeView;
+use crate::limits::MAX_STORED_BYTES;
+
+impl Jobs {
+    /// Returns the indexes of the jobs.
+    pub fn catalog(&self) -> &JobCatalog {
+        &self.catalog
+    }
+
+    pub(crate) fn event_writer(&mut self) -> EventWriter<'_> {
+        let conditions = EventConditions {
+            now: self.now,
+            trusts_clock: self.trusts_clock(),
+            is_store_full: self.stored_bytes > MAX_STORED_BYTES,
+        };
+        self.events.writer(&mut self.tables, &mut self.timers, &mut self.random, conditions)
+    }
+
+    /// Returns the answers about the jobs that wait for resources.
+    pub fn queue_view(&self) -> QueueView<'_> {
+        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
+        let inputs =
+            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
+        self.queue.view(&self.fleet, &self.tables, inputs)
+    }
+
+    /// Returns the demands and the reservations.
+    pub fn queue(&self) -> &JobQueue {
+        &self.queue
+    }
+
+    pub(super) fn queue_editor(&mut self) -> QueueEditor<'_> {
+        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
+        let inputs =
+            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
+        self.queue.editor(&mut self.fleet, &mut self.tables, inputs)
+    }
+
+    pub(super) fn sites(&self) -> Sites<'_> {
+        self.queue_view().sites
+    }
+
+    pub(crate) fn ingress_view(&self) -> IngressView<'_> {
+        self.ingress.view(&self.tables, self.now, self.reading)
+    }
+
+    /// Returns the answers about volumes and network disks.
+    pub fn volume_view(&self) -> VolumeView<'_> {
+        VolumeView { tables: &self.tables, fleet: &self.fleet, disks: &self.disks, policy: &self.policy }
+    }
+
+    pub(in crate::core) fn snapshot(&self) -> StateSnapshot<'_> {
+        StateSnapshot {
+            sites: self.sites(),
+            queue: &self.queue,
+            replacements: &self.replacements,
+            now: self.now,
+        }
+    }
+
+    /// Returns an existing job with its attempts.
+    pub fn job(&self, name: &JobId) -> JobView<'_> {
+        self.snapshot().job(name)
+    }
+
+    /// Returns the answers about a recovery of the cluster.
+    pub fn recovery(&self) -> RecoveryView<'_> {
+        RecoveryView {
+            memory: &self.recovery,
+            tables: &self.tables,
+            fleet: &self.fleet,
+            volumes: self.volume_view(),
+            policy: &self.policy,
+            subscription: &self.subscription,
+            framework: self.own_framework(),
+            now: self.now,
+        }
+    }
+
+    pub(super) fn scaling(&self, name: &JobId) -> ScalingView<'_> {
+        let may_scale = !self.tables.is_frozen(name) && self.recovery().require_recovered(name).is_ok();
+        ScalingView { job: self.job(name), queue: self.queue_view(), may_scale, reading: self.reading }
+    }
+
+    pub(in crate::core) fn templates(&self) -> TemplateView<'_> {
+        let Self { tables, fleet, network, .. } = self;
+        TemplateView { tables, fleet, network, masters: &self.issuer.contact.masters }
+    }
+
+    pub(super) fn retention(&self) -> Retention<'_> {
+        let Self { tables, history_index, policy, .. } = self;
+        Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.now }
+    }
+
+    /// Returns the checks for the present request.
+    pub fn admission(&self) -> Admission<'_> {
+        Admission {
+            tables: &self.tables,
+            policy: &self.policy,
+            catalog: &self.catalog,
+            claims: &self.claims,
+            recent_panics: &self.recent_panics,
+            retention: self.retention(),
+            snapshot: self.snapshot(),
+            queue: self.queue_view(),
+            recovery: self.recovery(),
+            ingress: self.ingress_view(),
+            masters: &self.issuer.contact.masters,
+            masters_protocol: self.masters_protocol,
+            terms: RequestTerms::new(self.serves_admin),
+            now: self.now,
+        }
+    }
+
+    /// Returns the reasons why jobs wait.
+    pub fn explainer(&self) -> Explainer<'_> {
+        Explainer {
+            tables: &self.tables,
+            snapshot: self.snapshot(),
+            queue: self.queue_view(),
+            recovery: self.recovery(),
+            catalog: &self.catalog,
+            policy: &self.policy,
+            focus: &self.focus,
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The findings of earlier reviews. A new leader derives them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::job_file::JobId;
+
+use super::plan::AwaitedChange;
+use crate::core::store::Tables;
+
+/// The tasks that the last reviews have found to need replacements.
+#[derive(Debug, Default)]
+pub(in crate::core) struct Replacements {
+    /// The positions of lost tasks that wait for a replacement or for their agent.
+    pub(super) lost: BTreeMap<JobId, BTreeSet<u32>>,
+    /// Services with instances on draining agents.
+    pub(super) moving: BTreeSet<JobId>,
+}
+
+impl Replacements {
+    pub(crate) fn jobs_with_lost_tasks(&self) -> impl Iterator<Item = &JobId> {
+        self.lost.keys()
+    }
+
+    pub(crate) fn moving_services(&self) -> impl Iterator<Item = &JobId> {
+        self.moving.iter()
+    }
+
+    /// Replaces the positions of a job's lost tasks. Returns whether they have changed.
+    pub(crate) fn replace_lost(&mut self, name: &JobId, positions: BTreeSet<u32>) -> bool {
+        let have_changed = self.lost.remove(name).unwrap_or_default() != positions;
+        if !positions.is_empty() {
+            self.lost.insert(name.clone(), positions);
+        }
+        have_changed
+    }
+
+    pub(crate) fn start_move(&mut self, name: &JobId) {
+        self.moving.insert(name.clone());
+    }
+
+    pub(crate) fn end_move(&mut self, name: &JobId) {
+        self.moving.remove(name);
+    }
+}
+
+/// The jobs that await a change of another job, by the name of that job.
+#[derive(Debug, Default)]
+pub(in crate::core) struct Dependents {
+    of_results: BTreeMap<JobId, BTreeSet<JobId>>,
+    of_tasks: BTreeMap<JobId, BTreeSet<JobId>>,
+}
+
+impl Dependents {
+    pub(crate) fn add(&mut self, tables: &Tables, name: &JobId, change: AwaitedChange) {
+        let is_lender = matches!(change, AwaitedChange::Lender(_));
+        let waiting = match change {
+            AwaitedChange::Result(other) | AwaitedChange::Lender(other) => {
+                self.of_results.entry(other).or_default()
+            }
+            AwaitedChange::Task(other) => self.of_tasks.entry(other).or_default(),
+        };
+        if waiting.insert(name.clone()) && is_lender {
+            // A service outlasts any number of runs.
+            waiting.retain(|other| tables.jobs.contains_key(other));
+        }
+    }
+
+    /// Removes and returns the jobs that await any change of a job.
+    pub(crate) fn take_all(&mut self, name: &JobId) -> BTreeSet<JobId> {
+        let mut all = self.of_results.remove(name).unwrap_or_default();
+        all.extend(self.take_task_followers(name));
+        all
+    }
+
+    /// Removes and returns the jobs that await the start or the end of a job's task.
+    pub(crate) fn take_task_followers(&mut self, name: &JobId) -> BTreeSet<JobId> {
+        self.of_tasks.remove(name).unwrap_or_default()
+    }
+}

@@ -1,0 +1,226 @@
+//! Tests of plans. Each one writes some records, and compares the plan; no scheduler runs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use access::{AccessPolicy, Acls};
+use api::job_file::JobId;
+use libactor::Time;
+
+use super::PlanStep::{
+    self, Await, CompleteRollout, FailRollout, Release, SetNextRun, SetQueuedRun, StartRun, Stop, StopRun,
+};
+use super::plan::AwaitedChange;
+use super::{JobView, Plan, Replacements, RolloutFailure, StateSnapshot};
+use crate::core::attempts::LaunchFaults;
+use crate::core::fleet::Fleet;
+use crate::core::placement::{Roster, Sites};
+use crate::core::queue::{JobQueue, QueueInputs, QueueView};
+use crate::core::routing::ClusterNetwork;
+use crate::core::store::{
+    Attempt, JobRecord, JobResult, JobVersion, Rollout, StopCause, Tables, TaskKey, VersionKey, Wanted,
+};
+use crate::core::volumes::{DiskMemory, VolumeView};
+
+static POLICY: LazyLock<AccessPolicy> = LazyLock::new(|| AccessPolicy::mesos(Acls::default()));
+
+/// The records of the job `sample` on a cluster of two agents. All other state is empty.
+#[derive(Default)]
+pub(in crate::core) struct SampleState {
+    pub(crate) tables: Tables,
+    pub(crate) now: Time,
+    fleet: Fleet,
+    rosters: BTreeMap<JobId, Roster>,
+    disks: DiskMemory,
+    network: ClusterNetwork,
+    faults: LaunchFaults,
+    queue: JobQueue,
+    replacements: Replacements,
+}
+
+impl SampleState {
+    pub(crate) fn new(lines: &str) -> Self {
+        let tables = Tables::with_job(&JobVersion::sample(lines));
+        let now = Time::default() + Duration::from_secs(86_400);
+        let mut state = Self { tables, now, fleet: Fleet::sample(&[4, 4]), ..Self::default() };
+        state.record().released = true;
+        state
+    }
+
+    pub(crate) fn snapshot(&self) -> StateSnapshot<'_> {
+        let Self { tables, fleet, rosters, disks, network, faults, queue, replacements, now } = self;
+        let volumes = VolumeView { tables, fleet, disks, policy: &POLICY };
+        let sites =
+            Sites { tables, fleet, volumes, network, faults, rosters, default_partition: &[], salt: 0 };
+        StateSnapshot { sites, queue, replacements, now: *now }
+    }
+
+    /// Lends the view of an empty queue to the test of a higher part.
+    pub(crate) fn with_queue<T>(&self, test: impl FnOnce(QueueView<'_>, QueueInputs<'_>) -> T) -> T {
+        let Self { faults, network, disks, rosters, .. } = self;
+        let inputs = QueueInputs {
+            now: self.now,
+            policy: &POLICY,
+            focus: &Default::default(),
+            subscription: &Default::default(),
+            faults,
+            network,
+            disks,
+            rosters,
+        };
+        test(self.queue.view(&self.fleet, &self.tables, inputs), inputs)
+    }
+
+    pub(crate) fn job(&self) -> JobView<'_> {
+        self.snapshot().job(&"sample".into())
+    }
+
+    fn record(&mut self) -> &mut JobRecord {
+        self.tables.jobs.edit(&"sample".into())
+    }
+
+    /// Adds an attempt of the current version that has been ready for a day.
+    pub(crate) fn run(&mut self, position: u32) -> TaskKey {
+        self.record().launched += 1;
+        let key = TaskKey { job: "sample".into(), serial: self.record().launched };
+        let attempt = Attempt {
+            id: key.to_string().into(),
+            position,
+            ready_since: Some(Time::default()),
+            ..Attempt::sample(self.job().version)
+        };
+        self.tables.add_task(key.clone(), attempt);
+        key
+    }
+
+    /// Starts an update from version 1 to version 2.
+    fn update(&mut self, lines: &str) {
+        let version = JobVersion { number: 2, template: 2, ..JobVersion::clone(&JobVersion::sample(lines)) };
+        self.tables.versions.insert(VersionKey::new(&version.spec.name, 2), Arc::new(version));
+        self.record().version = 2;
+        self.record().stable = Some(1);
+        self.record().rollout = Some(Rollout { progress_at: self.now, ..Rollout::default() });
+    }
+}
+
+fn starts(plan: &Plan) -> Vec<u32> {
+    plan.wanted.iter().flat_map(Wanted::positions).collect()
+}
+
+#[test]
+fn service_fills_its_gaps_and_stops_its_surplus() {
+    let mut state = SampleState::new("type='service';instances=3");
+    state.run(1);
+    assert_eq!(starts(&state.job().plan_service()), [0, 2]);
+    let [_, _, highest] = [0, 2, 3].map(|position| state.run(position));
+    let plan = state.job().plan_service();
+    assert_eq!(plan.steps, [Stop(highest, StopCause::Surplus)]);
+    assert!(starts(&plan).is_empty());
+}
+
+#[test]
+fn update_starts_a_new_instance_before_it_stops_the_old_one() {
+    let mut state = SampleState::new("type='service'");
+    let old = state.run(0);
+    state.update("type='service'");
+    let plan = state.job().plan_service();
+    assert_eq!((starts(&plan), plan.steps), (vec![0], vec![]));
+    state.run(0);
+    assert_eq!(state.job().plan_service().steps, [Stop(old.clone(), StopCause::Update)]);
+    state.tables.remove_task(&old);
+    assert_eq!(state.job().plan_rollout(false).steps.last(), Some(&CompleteRollout));
+    assert!(!state.job().plan_rollout(true).steps.contains(&CompleteRollout));
+}
+
+#[test]
+fn update_without_progress_fails_at_its_deadline() {
+    let mut state = SampleState::new("type='service'");
+    state.update("type='service';update.deadline='1m'");
+    for has_failed in [false, false, true] {
+        let steps = state.job().plan_rollout(false).steps;
+        assert_eq!(steps.contains(&FailRollout(RolloutFailure::Stalled)), has_failed);
+        state.now = state.now + Duration::from_secs(30);
+    }
+}
+
+#[test]
+fn service_on_every_agent_starts_on_the_agents_without_a_task() {
+    let mut state = SampleState::new("type='service';every_agent=true");
+    state.run(0);
+    let duplicate = state.run(5);
+    let mut steps = state.job().plan_roster().steps;
+    let Some(PlanStep::SetRoster(Some(roster))) = steps.pop() else { panic!("the plan must have a roster") };
+    assert_eq!(steps, [Stop(duplicate, StopCause::Duplicate)]);
+    assert_eq!(roster[&1].agent_id.as_str(), "a1");
+    state.rosters.insert("sample".into(), roster);
+    assert_eq!(starts(&state.job().plan_service()), [1]);
+}
+
+#[test]
+fn array_skips_finished_running_and_delayed_elements_and_ends_with_the_last_one() {
+    let mut state = SampleState::new("type='batch';array='0-5%3'");
+    state.record().tally.add_success(0);
+    state.run(1);
+    state.record().retries.entry(2).or_default().at = state.now + Duration::from_secs(5);
+    assert_eq!(starts(&state.job().plan_batch()), [3, 4]);
+    assert_eq!(state.job().next_review(), Some(state.now + Duration::from_secs(5)));
+    for position in 1..6 {
+        state.record().tally.add_success(position);
+    }
+    let steps = state.job().plan_batch().steps;
+    assert!(matches!(&steps[..], [PlanStep::Conclude(outcome)] if outcome.result == JobResult::Succeeded));
+}
+
+#[test]
+fn gang_starts_again_only_after_all_ranks_have_ended() {
+    let mut state = SampleState::new("type='batch';nodes=2");
+    assert_eq!(starts(&state.job().plan_batch()), [0, 1]);
+    state.run(1);
+    assert!(starts(&state.job().plan_batch()).is_empty());
+}
+
+#[test]
+fn dependency_fails_delays_or_releases_a_job() {
+    let mut state = SampleState::new("type='batch';after=['first']");
+    state.record().released = false;
+    assert!(matches!(state.job().plan_release(None).steps[..], [PlanStep::Conclude(_)]));
+    state.tables.jobs.insert("first".into(), JobRecord::default());
+    assert_eq!(state.job().plan_release(None).steps, [Await(AwaitedChange::Result("first".into()))]);
+    assert!(starts(&state.job().plan_batch()).is_empty());
+    state.tables.jobs.edit(&"first".into()).stable = Some(0);
+    assert_eq!(state.job().plan_release(None).steps, [Release]);
+}
+
+#[test]
+fn schedule_follows_its_rule_for_overlapping_runs() {
+    let now = SampleState::new("type='batch'").now;
+    let next = Some(now + Duration::from_secs(60));
+    for (overlap, expected) in [
+        ("allow", vec![StartRun(now)]),
+        ("skip", vec![PlanStep::skip_run(now, "the previous run is still active")]),
+        ("queue", vec![SetQueuedRun(Some(now))]),
+        ("replace", vec![StopRun("sample:1".into()), SetQueuedRun(Some(now))]),
+    ] {
+        let mut state =
+            SampleState::new(&format!("type='scheduled';schedule={{interval='1m',overlap='{overlap}'}}"));
+        state.tables.jobs.insert("sample:1".into(), JobRecord::default());
+        state.record().timetable.next = Some(now);
+        let steps = state.job().plan_schedule().unwrap().steps;
+        assert_eq!(steps[0], SetNextRun(next));
+        assert_eq!(steps[1..], expected);
+        state.record().timetable.next = next;
+        assert!(state.job().plan_schedule().is_none());
+    }
+}
+
+#[test]
+fn stable_instance_that_nothing_replaces_stops_as_surplus_during_an_update() {
+    for is_released in [true, false] {
+        let mut state = SampleState::new("type='service';instances=2");
+        let [_, second] = [state.run(0), state.run(1)];
+        state.update("type='service';update.canaries=1");
+        state.record().released = is_released;
+        assert_eq!(state.job().plan_service().steps, [Stop(second, StopCause::Surplus)]);
+    }
+}

@@ -1,0 +1,95 @@
+//! The delays of starts and stops, and the time of the next review.
+
+use std::time::Duration;
+
+use api::job_file::JobKind;
+use libactor::Time;
+
+use super::JobView;
+use super::dependencies::begin_of;
+use super::plan::{Plan, PlanStep};
+use crate::core::store::{Attempt, JobResult, JobVersion, Outcome, StopCause, Wanted};
+use crate::limits::{DIGEST_WAIT, ROOM_DELAY, SHORT_RUN};
+
+/// Time that load balancers get by default to remove a task.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
+
+impl JobView<'_> {
+    /// Stops an attached job if its lease has ended.
+    pub(in crate::core) fn plan_lease(&self) -> Plan {
+        let has_expired = self.record.lease_ends_at.is_some_and(|end| end <= self.now);
+        let reason = "its lease has expired: the client that submitted it has died or lost its connection";
+        let outcome = has_expired.then(|| Outcome { result: JobResult::Stopped, reason: reason.to_owned() });
+        Plan::from_iter(outcome.map(PlanStep::Conclude))
+    }
+
+    /// Returns the time since a job has entered the queue.
+    pub(crate) fn time_in_queue(&self) -> Duration {
+        self.now.since(self.record.submitted_at.max(self.record.queued_at.unwrap_or_default()))
+    }
+
+    /// Lets only one task or one gang start while the digests of its version are unknown.
+    pub(in crate::core) fn limit_until_resolved(&self, wanted: Wanted) -> Wanted {
+        if !wanted.version.digests.are_awaited(&wanted.version.spec) {
+            return wanted;
+        }
+        let count = match self.digest_deadline(&wanted.version) {
+            None => wanted.count.min(wanted.version.spec.members() as usize),
+            Some(deadline) if deadline > self.now => 0,
+            Some(_) => wanted.count,
+        };
+        Wanted { count, ..wanted }
+    }
+
+    /// Returns the time until which further tasks of a version wait for its digests, if a task is resolving
+    /// them.
+    pub(super) fn digest_deadline(&self, version: &JobVersion) -> Option<Time> {
+        if !version.digests.are_awaited(&version.spec) {
+            return None;
+        }
+        let first = self.tables.tasks(&version.spec.name).find(|task| task.template == version.template)?;
+        Some(first.launched_at + DIGEST_WAIT)
+    }
+
+    /// Returns the first time at which a decision can change.
+    pub(in crate::core) fn next_review(&self) -> Option<Time> {
+        let job = self.record;
+        let update = &self.spec.update;
+        let is_replacing =
+            job.rollout.is_some() || self.replacements.moving.contains(self.name) || self.roster.is_some();
+        let is_failing = self.is_failing();
+        let of_tasks = self.attempts().flat_map(|task| {
+            let ready_since = task.ready_since.filter(|_| is_replacing);
+            let settles_at = ready_since.map(|since| since + update.min_healthy_time.0);
+            let recovers_at = task.ready_since.filter(|_| is_failing).map(|since| since + SHORT_RUN);
+            [task.stop.map(|stop| stop.kill_at), self.lost_at(task), settles_at, recovers_at]
+        });
+        let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
+        let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);
+        // An update whose new instance finds no room checks again and again whether an old one should make way.
+        let blocked_since = self.waiting_since.filter(|_| is_replacing && self.has_attempts());
+        let room_check = blocked_since.map(|since| (since + ROOM_DELAY).max(self.now + ROOM_DELAY / 5));
+        let begin = begin_of(self.spec).filter(|_| job.is_active());
+        let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline, room_check, begin];
+        let launching = [self.version].into_iter().chain(self.fallback());
+        let of_digests = launching.map(|version| self.digest_deadline(version));
+        let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
+        times.filter(|time| *time > self.now).min()
+    }
+
+    pub(in crate::core) fn shutdown_delay(&self, task: &Attempt, cause: StopCause) -> Duration {
+        if !task.is_serving() {
+            return Duration::ZERO;
+        }
+        match &self.spec.shutdown_delay {
+            Some(delay) if cause == StopCause::Preemption => delay.0.min(SHUTDOWN_DELAY),
+            Some(delay) => delay.0,
+            None if self.spec.kind() == JobKind::Service
+                && (!task.ports.is_empty() || self.spec.joins_cluster_network()) =>
+            {
+                SHUTDOWN_DELAY
+            }
+            None => Duration::ZERO,
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The time between the failure of one rank and the ends of the others.
+
+use libactor::Machine;
+use protocol::{Reason, TaskState};
+
+use super::{JobResult, ModelCluster, id, variable};
+use crate::core::{JobPart, Output};
+
+/// Returns a job whose rank 0 has failed, while rank 1 has not started and has not been killed yet.
+fn with_failed_rank(lines: &str) -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
+    cluster.submit("train", "batch", &format!("command='work';nodes=2;{lines}"), 60);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
+    cluster.handle_inputs();
+    let other = cluster.jobs.tables.tasks.edit_all_in_memory().next().unwrap();
+    assert!(other.element.pending_failure.is_some());
+    other.started_at = None;
+    cluster
+}
+
+#[test]
+fn lost_launch_of_another_rank_delays_and_counts_the_restart() {
+    let mut cluster = with_failed_rank("");
+    cluster.report(&cluster.first_task(), TaskState::Dropped, |_| {});
+    cluster.settle();
+    assert!(cluster.jobs.job(&id("train")).next_retry().is_some());
+    cluster.run(10);
+    assert_eq!(variable(&cluster.launched[2], "MESETA_RESTART_COUNT"), "1");
+}
+
+#[test]
+fn lost_launch_of_another_rank_does_not_repeat_a_job_with_no_requeue() {
+    let mut cluster = with_failed_rank("queue.no_requeue=true");
+    cluster.report(&cluster.first_task(), TaskState::Dropped, |_| {});
+    cluster.run(10);
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (Some(JobResult::Failed), 2));
+}
+
+#[test]
+fn launch_that_fails_for_all_ranks_is_published_once() {
+    let mut cluster = ModelCluster::new(3);
+    cluster.submit("train", "batch", "command='work';nodes=3", 2);
+    for task in cluster.jobs.tables.tasks.edit_all_in_memory() {
+        task.started_at = None;
+    }
+    for rank in cluster.running_ids() {
+        cluster
+            .report(&rank, TaskState::Failed, |status| status.reason = Some(Reason::ContainerLaunchFailed));
+    }
+    cluster.settle();
+    assert_eq!(cluster.jobs.tables.jobs["train"].tally.failed_attempts, 1);
+}
+
+#[test]
+fn stop_does_not_hide_the_failure_of_a_rank() {
+    let first = Some([(0, 0)].into_iter().collect());
+    for (lines, elements, result) in [
+        ("", None, JobResult::Failed),
+        ("array='0-0'", first, JobResult::Failed),
+        ("retries=1", None, JobResult::Stopped),
+    ] {
+        let mut cluster = with_failed_rank(lines);
+        cluster.jobs.stop_part(&JobPart { name: id("train"), elements }).unwrap();
+        cluster.run(5);
+        assert_eq!(cluster.result("train"), Some(result), "{lines}");
+    }
+}
+
+#[test]
+fn requeue_replaces_the_failure_of_a_rank() {
+    let mut cluster = with_failed_rank("");
+    cluster.jobs.requeue(&id("train").into()).unwrap();
+    cluster.run(5);
+    assert_eq!((cluster.result("train"), cluster.running.len()), (None, 2));
+    assert_eq!(variable(&cluster.launched[2], "MESETA_RESTART_COUNT"), "1");
+}
+
+#[test]
+fn recovery_retains_the_failure_of_a_rank() {
+    let mut cluster = with_failed_rank("");
+    let mut outputs = Vec::new();
+    cluster.jobs.tick(cluster.now, &mut outputs);
+    let Some(Output::Persist(changes)) = outputs.pop() else { panic!("the failure must be stored") };
+    cluster.persist(changes);
+    let backup = cluster.store.clone();
+    cluster.report(&cluster.first_task(), TaskState::Killed, |_| {});
+    cluster.restore(backup);
+    cluster.confirm();
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (Some(JobResult::Failed), 2));
+}
