@@ -1,4 +1,4 @@
-//! The errors of the command executor and of the default executor.
+//! The errors of the built-in executor.
 
 use std::io;
 
@@ -30,9 +30,9 @@ pub(crate) enum LaunchFailure {
     #[error(transparent)]
     Secret(#[from] MissingSecret),
     #[error(transparent)]
-    Setup(#[from] crate::command::setup::SetupError),
+    Setup(#[from] crate::container::setup::SetupError),
     #[error(transparent)]
-    Files(#[from] crate::command::config_files::TaskFilesError),
+    Files(#[from] crate::container::config_files::TaskFilesError),
     #[error("invalid environment variable '{}'", .0.escape_debug())]
     Variable(String),
     #[error("user '{0}' does not exist")]
@@ -61,11 +61,11 @@ pub(crate) enum LaunchFailure {
     NoProcessId,
     #[error("cannot link the sandbox of the task: {0}")]
     LinkSandbox(io::Error),
-    /// The agent has rejected the container of a task of a pod, with this explanation.
+    /// The agent has rejected a call on a container of a pod, with this explanation.
     #[error("{message}")]
     Rejected { message: String, cause: Option<StatusCause> },
     #[error("cannot create a socket: {0}")]
-    ProxySocket(io::Error),
+    Socket(io::Error),
     #[error("the agent has named no proxy for Docker")]
     NoProxy,
     #[error(transparent)]
@@ -93,7 +93,7 @@ pub(crate) enum ExecutorFailure {
     #[error("cannot reap orphans: {0}")]
     Orphans(io::Error),
     #[error(transparent)]
-    Runtime(io::Error),
+    Runtime(#[from] io::Error),
     /// The session with the agent has ended with this error.
     #[error("{0}")]
     Session(String),

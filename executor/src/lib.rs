@@ -4,8 +4,8 @@
 //! |---|---|
 //! | [`Executor`] | the callbacks of a custom executor |
 //! | [`ExecutorDriver`] | the executor's calls to its agent |
-//! | [`command`] | the command executor, which runs tasks that have no custom executor |
-//! | [`pod`] | the default executor, which runs task groups in nested containers |
+//! | [`task`] | the built-in executor, which starts and stops the containers of a task, and reports their states |
+//! | [`container`] | prepares, starts and supervises the command of one container |
 //! | [`core`] | the session with the agent, as plain data |
 //! | [`limits`] | bounds and timeouts |
 //!
@@ -31,22 +31,22 @@
 #![warn(missing_docs)]
 
 mod checks;
-pub mod command;
+pub mod container;
 pub mod core;
-mod countdown;
 mod driver;
 mod edge;
 mod environment;
 mod error;
 mod executor;
+mod formats;
 #[cfg(test)]
 #[path = "../../libactor/tests/support/golden.rs"]
 mod golden;
 pub mod limits;
+mod own_process;
 mod piped;
-pub mod pod;
 mod process;
-mod serving;
+pub mod task;
 
 pub use protocol;
 
@@ -55,3 +55,4 @@ pub use core::SessionConfig;
 pub use driver::ExecutorDriver;
 pub use environment::EnvironmentError;
 pub use executor::Executor;
+pub use formats::formats;

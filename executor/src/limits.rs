@@ -34,6 +34,8 @@ pub const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 pub const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
 /// Time after the end of a command within which an output file must be complete.
 pub const OUTPUT_FILE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for a supervisor in a pod to carry out a kill, and again to exit. The agent then destroys its container.
+pub const SUPERVISOR_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts to reach the network process of the host. A new one waits a second for the executors.
 pub const SERVING_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 

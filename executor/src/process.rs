@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::fs::{File, OpenOptions};
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -19,6 +21,7 @@ use nix::unistd::{
     AccessFlags, Gid, Pid, Uid, User, access, geteuid, getgrouplist, getpgid, getpgrp, setgid, setgroups,
     setuid,
 };
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
@@ -91,7 +94,7 @@ impl AwaitedChildren {
     ///
     /// # Errors
     /// If SIGCHLD cannot be handled.
-    pub(crate) async fn reap_orphans(self) -> std::io::Result<()> {
+    pub(crate) async fn reap_orphans(self) -> io::Result<()> {
         let mut child_exited = signal(SignalKind::child())?;
         loop {
             self.reap_exited();
@@ -130,7 +133,7 @@ fn peek_exited() -> Option<i32> {
 /// It removes only what it has stored, so that a client which learns of the end of a task finds all its output.
 pub(crate) async fn wait_for_stored_output() {
     for _ in 0..MAX_OUTPUT_POLLS {
-        if !has_unread_bytes(std::io::stdout().as_fd()) && !has_unread_bytes(std::io::stderr().as_fd()) {
+        if !has_unread_bytes(io::stdout().as_fd()) && !has_unread_bytes(io::stderr().as_fd()) {
             return;
         }
         // The kernel has no event for a pipe that becomes empty.
@@ -212,7 +215,7 @@ pub(crate) fn signal_process(pid: i32, name: &str) {
 }
 
 /// Creates a file in memory that ends with this process.
-pub(crate) fn anonymous_file() -> std::io::Result<File> {
+pub(crate) fn anonymous_file() -> io::Result<File> {
     Ok(nix::sys::memfd::memfd_create("file", nix::sys::memfd::MFdFlags::MFD_CLOEXEC)?.into())
 }
 
@@ -421,7 +424,7 @@ pub(crate) fn own_home() -> Option<PathBuf> {
 }
 
 /// Opens a file for blocking use, but does not wait for the other end of a named pipe.
-pub(crate) fn open_at_once(options: &mut OpenOptions, path: &Path) -> std::io::Result<File> {
+pub(crate) fn open_at_once(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.custom_flags((OFlag::O_NONBLOCK | OFlag::O_NOCTTY).bits()).open(path)?;
     let flags = OFlag::from_bits_retain(fcntl(&file, FcntlArg::F_GETFL)?);
     fcntl(&file, FcntlArg::F_SETFL(flags - OFlag::O_NONBLOCK))?;
@@ -434,7 +437,7 @@ pub(crate) fn is_executable(path: &Path) -> bool {
 }
 
 /// Whether `exec` failed because the file has an unknown format, such as a script without an interpreter line.
-pub(crate) fn is_unknown_format(error: &std::io::Error) -> bool {
+pub(crate) fn is_unknown_format(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::ENOEXEC as i32)
 }
 
@@ -486,6 +489,19 @@ pub(crate) fn pass_descriptor(command: &mut std::process::Command, descriptor: s
     unsafe { std::os::unix::process::CommandExt::pre_exec(command, pass) };
 }
 
+/// Sends a short message with up to three descriptors. Allocates no memory.
+pub(crate) fn send_descriptors(
+    socket: impl AsFd,
+    bytes: &[u8],
+    descriptors: &[BorrowedFd<'_>],
+) -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(descriptors));
+    sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
 /// Looks up a user. Returns `None` if this process already runs as that user.
 ///
 /// # Errors
@@ -509,8 +525,17 @@ pub(crate) fn identity(user: &str) -> Result<Option<Identity>, LaunchFailure> {
     Ok(Some(Identity { uid: found.uid, gid: found.gid, groups }))
 }
 
+/// Describes the exit of a command. Source: Mesos.
+pub(crate) fn describe_exit(status: std::process::ExitStatus) -> String {
+    match (status.code(), std::os::unix::process::ExitStatusExt::signal(&status)) {
+        (Some(code), _) => format!("Command exited with status {code}"),
+        (None, Some(signal)) => format!("Command terminated with signal {}", signal_name(signal)),
+        (None, None) => "Command terminated with an unknown status".to_owned(),
+    }
+}
+
 /// Returns the name that `strsignal` gives a signal, such as `Killed`.
-pub(crate) fn signal_name(number: i32) -> String {
+fn signal_name(number: i32) -> String {
     let Ok(signal) = Signal::try_from(number) else { return number.to_string() };
     let name = match signal {
         Signal::SIGHUP => "Hangup",

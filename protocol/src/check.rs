@@ -98,7 +98,7 @@ pub struct ProbeTiming {
 }
 
 /// The last result of a general check. It contains `None` if there is no result yet, or if the probe failed to run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum CheckStatus {
     /// The exit status of the command.
     Command(Option<i32>),

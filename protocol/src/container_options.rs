@@ -43,7 +43,7 @@ const HARMLESS_SYSCTLS: &str = "fs.mqueue. kernel.msg kernel.sem kernel.shm net.
     net.ipv4.tcp_syncookies net.ipv4.tcp_tw_reuse net.ipv4.tcp_wmem net.ipv6.conf.all.disable_ipv6 \
     net.ipv6.conf.default.disable_ipv6 net.ipv6.conf.lo.disable_ipv6";
 
-/// The options of a command task with an image. The table `runtime` of the job file describes most fields.
+/// The options of a container with an image. The table `runtime` of the job file describes most fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerOptions {
@@ -220,6 +220,11 @@ impl ContainerOptions {
     pub fn administers_network(&self) -> bool {
         let added = self.added_capabilities();
         !self.privileged && (added.contains(&Capability::NetAdmin) || added.contains(&Capability::NetRaw))
+    }
+
+    /// Reports whether the options apply to cgroups, which the container then cannot share with the others of its pod.
+    pub fn needs_own_cgroups(&self) -> bool {
+        self.privileged || self.pids_limit.is_some() || !self.devices.is_empty()
     }
 
     /// Reports whether the container needs its own `/etc/hosts` and `/etc/resolv.conf`.

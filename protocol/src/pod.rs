@@ -2,15 +2,31 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::task::ContainerNeeds;
 use crate::wire::v1;
-use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources};
+use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources, TaskId};
 
 /// Socket in an agent's work directory on which default executors make calls on their containers.
+///
+/// A connection carries one byte, and then one call as a record in protobuf. For a launch, that byte has a socket for the
+/// supervisor of the new container attached, and a second record has a [`MemberLaunch`] in JSON. The response is a record
+/// with the HTTP status (two bytes, big endian) and the body.
 pub const EXECUTOR_SOCKET: &str = "executors.sock";
+
+/// The part of a default executor's launch that Mesos's call has no fields for.
+#[derive(Serialize, Deserialize)]
+pub struct MemberLaunch {
+    /// The task that the container runs.
+    pub task_id: TaskId,
+    /// The needs of that task. The agent compares them with its own record.
+    pub needs: Box<ContainerNeeds>,
+    /// The variables that the container inherits from the executor.
+    pub environment: Vec<(String, String)>,
+}
 
 /// The part that a task has in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberKind {
+pub enum Purpose {
     /// Does the work of the group.
     #[default]
     Main,
@@ -33,7 +49,7 @@ pub enum Readiness {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberPolicy {
     /// Determines when the task starts and stops.
-    pub kind: MemberKind,
+    pub purpose: Purpose,
     /// Whether the group continues if the task fails or is killed.
     pub may_fail: bool,
     /// Absent if the task is ready as soon as it runs.

@@ -37,30 +37,41 @@ impl BorrowedVolume {
     /// Returns the volumes that a task borrows from the `total` resources of its agent, as its container mounts them.
     ///
     /// # Errors
-    /// A volume is missing or named twice, or the task has an executor of its own.
+    /// A volume is missing or named twice, or the task has a custom executor.
     pub fn resolve(task: &TaskInfo, total: &Resources) -> Result<Resources, Invalid> {
         let mut mounted = Resources::new();
-        for Self { role, id, container_path, read_only } in task.needs.borrowed_volumes.iter().cloned() {
-            let refusal = |reason: &str| Invalid(format!("cannot borrow the volume '{id:.200}': {reason}"));
-            if task.executor.is_some() {
-                return Err(refusal("only a command task can borrow volumes"));
+        for volume in &task.needs.borrowed_volumes {
+            let Self { role, id, .. } = volume;
+            if task.executor.as_ref().is_some_and(|executor| !executor.is_default()) {
+                return Err(volume.refusal("the task has a custom executor"));
             }
-            if mounted.find_volume(&role, &id).or(task.resources.find_volume(&role, &id)).is_some() {
-                return Err(refusal("the task names it twice"));
+            if mounted.find_volume(role, id).or(task.resources.find_volume(role, id)).is_some() {
+                return Err(volume.refusal("the task names it twice"));
             }
-            let mut resource =
-                total.find_volume(&role, &id).ok_or_else(|| refusal("the agent does not have it"))?.clone();
-            if let Some(volume) = resource.disk.as_mut().and_then(|disk| Arc::make_mut(disk).volume.as_mut())
-            {
-                volume.shared = true;
-                volume.container_path = container_path;
-                volume.read_only = read_only;
-            }
-            resource.value = crate::resources::Value::Scalar(total.volume_size(&role, &id));
-            resource.check()?;
-            mounted += Resources::from(resource);
+            mounted += volume.mount_from(total)?;
         }
         Ok(mounted)
+    }
+
+    /// Returns this volume of `total` as a container mounts it.
+    ///
+    /// # Errors
+    /// The volume is missing, or its path is invalid.
+    pub fn mount_from(&self, total: &Resources) -> Result<Resources, Invalid> {
+        let found = total.find_volume(&self.role, &self.id);
+        let mut resource = found.ok_or_else(|| self.refusal("the agent does not have it"))?.clone();
+        if let Some(volume) = resource.disk.as_mut().and_then(|disk| Arc::make_mut(disk).volume.as_mut()) {
+            volume.shared = true;
+            volume.container_path.clone_from(&self.container_path);
+            volume.read_only = self.read_only;
+        }
+        resource.value = crate::resources::Value::Scalar(total.volume_size(&self.role, &self.id));
+        resource.check()?;
+        Ok(resource.into())
+    }
+
+    fn refusal(&self, reason: &str) -> Invalid {
+        Invalid(format!("cannot borrow the volume '{:.200}': {reason}", self.id))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The launcher without a command executor, for the tests of this crate. `meseta launch` is the complete launcher.
 
-use std::process::ExitCode;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitCode, ExitStatus};
 
 fn main() -> ExitCode {
     libactor::panics::abort_unless_contained();
@@ -8,7 +9,7 @@ fn main() -> ExitCode {
 }
 
 #[allow(clippy::print_stderr, reason = "standard error is a file in the sandbox")]
-fn no_command_executor() -> u8 {
+fn no_command_executor() -> ExitStatus {
     eprintln!("this launcher has no command executor: use meseta launch");
-    2
+    ExitStatus::from_raw(2 << 8)
 }

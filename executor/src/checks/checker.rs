@@ -7,9 +7,10 @@ use protocol::check::ReadinessPolicy;
 use protocol::container::TaskRuntime;
 use protocol::wire::convert;
 use protocol::{Check, CheckStatus, Command, HealthCheck, Probe, TaskInfo};
+use serde::{Deserialize, Serialize};
 
 use super::machine::{CheckKind, Checks, Input, Output, ProbeResult};
-use super::probe::{ProbeTarget, RunningProbe};
+use super::probe::{Prober, RunningProbe};
 use crate::error::LaunchFailure;
 
 /// The checks that a task requests.
@@ -63,7 +64,7 @@ impl TaskChecks {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CheckReport {
     /// The result of the health check.
     Health { healthy: bool, message: String },
@@ -76,7 +77,7 @@ pub(crate) enum CheckReport {
 /// Checks a task until it is dropped, which aborts running probes.
 pub(crate) struct Checker {
     machine: Checks,
-    prober: Box<dyn ProbeTarget>,
+    prober: Prober,
     checks: TaskChecks,
     health_probe: Option<RunningProbe>,
     general_probe: Option<RunningProbe>,
@@ -85,14 +86,14 @@ pub(crate) struct Checker {
 
 impl Checker {
     /// Starts checking a task. Returns `None` if the task has no checks.
-    pub(crate) fn start(checks: TaskChecks, prober: impl ProbeTarget + 'static) -> Option<Self> {
+    pub(crate) fn start(checks: TaskChecks, prober: Prober) -> Option<Self> {
         if checks == TaskChecks::default() {
             return None;
         }
         let machine = Checks::new(checks.health.as_ref(), checks.general.as_ref()).with_policy(checks.policy);
         let mut checker = Self {
             machine,
-            prober: Box::new(prober),
+            prober,
             checks,
             health_probe: None,
             general_probe: None,
@@ -111,7 +112,7 @@ impl Checker {
             if let Some(report) = self.reports.pop_front() {
                 return report;
             }
-            let clock = self.prober.clock().clone();
+            let clock = self.prober.clock.clone();
             let deadline = self.machine.deadline();
             let timer = async {
                 match deadline {
@@ -143,7 +144,7 @@ impl Checker {
 
     fn feed(&mut self, input: Input) {
         let mut out = Vec::new();
-        self.machine.handle(self.prober.clock().now(), input, &mut out);
+        self.machine.handle(self.prober.clock.now(), input, &mut out);
         self.execute(out);
     }
 

@@ -17,8 +17,7 @@ mod output;
 mod probe;
 
 pub(crate) use checker::{CheckReport, Checker, TaskChecks};
-pub(crate) use machine::ProbeResult;
-pub(crate) use probe::{ProbeTarget, Prober, RunningProbe, Timeout, command_result};
+pub(crate) use probe::Prober;
 
 #[cfg(test)]
 mod tests;

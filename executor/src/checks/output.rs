@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{ChildStderr, ChildStdout};
 
-use crate::command::TaskOutput;
-use crate::command::launch::LaunchedProcess;
+use crate::container::TaskOutput;
+use crate::container::launch::LaunchedProcess;
 use crate::limits::MAX_CHECK_OUTPUT_BYTES;
 
 /// The end of one stream of a probe.

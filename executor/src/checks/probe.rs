@@ -1,9 +1,7 @@
 //! Probes a task: with a command, an HTTP request or a TCP connection.
 
 use std::net::SocketAddr;
-use std::os::unix::process::ExitStatusExt;
 use std::pin::Pin;
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,14 +15,14 @@ use super::grpc;
 use super::http::{self, Target};
 use super::machine::ProbeResult;
 use super::output::ProbeOutput;
-use crate::command::launch::{LaunchContext, launch_check};
+use crate::container::launch::{LaunchContext, launch_check};
 use crate::limits::CHECK_OUTPUT_TIMEOUT;
 use crate::process::{self, TaskScope};
 
 /// A running probe. Dropping it aborts the probe and kills the processes that it has started.
 pub(crate) type RunningProbe = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
 
-/// Starts the probes of the task of a command executor.
+/// Starts the probes of a task. This process must be in its container.
 #[derive(Clone, Debug)]
 pub(crate) struct Prober {
     pub(crate) task: Arc<TaskInfo>,
@@ -33,28 +31,12 @@ pub(crate) struct Prober {
     pub(crate) clock: Clock,
 }
 
-impl ProbeTarget for Prober {
-    fn clock(&self) -> &Clock {
-        &self.clock
-    }
-
-    fn run_command(&self, info: CommandInfo, timeout: Timeout) -> RunningProbe {
-        Box::pin(run_command(self.clone(), info, timeout))
-    }
-}
-
-/// A task that can be probed. This process must be in its network.
-pub(crate) trait ProbeTarget: Send {
-    fn clock(&self) -> &Clock;
-
-    /// Runs a command in the task's container.
-    fn run_command(&self, info: CommandInfo, timeout: Timeout) -> RunningProbe;
-
+impl Prober {
     /// Starts a probe. Without a timeout, it may run forever.
-    fn probe(&self, probe: &Probe, timeout: Option<Duration>) -> RunningProbe {
-        let timeout = Timeout { clock: self.clock().clone(), duration: timeout };
+    pub(super) fn probe(&self, probe: &Probe, timeout: Option<Duration>) -> RunningProbe {
+        let timeout = Timeout { clock: self.clock.clone(), duration: timeout };
         match probe.clone() {
-            Probe::Command(info) => self.run_command(info, timeout),
+            Probe::Command(info) => Box::pin(run_command(self.clone(), info, timeout)),
             Probe::Grpc { port, service, ipv6 } => Box::pin(timeout.limit(async move {
                 match grpc::check(SocketAddr::new(http::loopback(ipv6), port), &service).await {
                     Ok(()) => ProbeResult::Connected,
@@ -80,20 +62,20 @@ pub(crate) trait ProbeTarget: Send {
     }
 }
 
-pub(crate) struct Timeout {
+struct Timeout {
     clock: Clock,
     duration: Option<Duration>,
 }
 
 impl Timeout {
-    pub(crate) async fn elapsed(&self) {
+    async fn elapsed(&self) {
         match self.duration {
             Some(duration) => self.clock.sleep(duration).await,
             None => std::future::pending().await,
         }
     }
 
-    pub(crate) fn result(&self) -> ProbeResult {
+    fn result(&self) -> ProbeResult {
         ProbeResult::Failed(format!("no response within {}", Span(self.duration.unwrap_or_default())))
     }
 
@@ -115,17 +97,6 @@ impl Drop for KillGroupOnDrop {
     }
 }
 
-/// Returns the result of a command that has ended with this status, or with an unknown one.
-pub(crate) fn command_result(status: Option<ExitStatus>) -> ProbeResult {
-    if let Some(code) = status.and_then(|status| status.code()) {
-        return ProbeResult::Exited(code);
-    }
-    ProbeResult::Failed(match status.and_then(|status| status.signal()) {
-        Some(signal) => format!("Command terminated with signal {}", process::signal_name(signal)),
-        None => "Command terminated with an unknown status".to_owned(),
-    })
-}
-
 async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> ProbeResult {
     // Identifies the processes of the check, also those that have left its process group.
     let mark = ("MESETA_CHECK", format!("{:016x}", seed()));
@@ -140,7 +111,10 @@ async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> Pro
     let result = tokio::select! {
         biased;
         exited = launched.wait() => match exited {
-            Ok(status) => command_result(Some(status)),
+            Ok(status) => match status.code() {
+                Some(code) => ProbeResult::Exited(code),
+                None => ProbeResult::Failed(process::describe_exit(status)),
+            },
             Err(error) => ProbeResult::Failed(format!("Failed to wait for the command: {error}")),
         },
         () = timeout.elapsed() => {

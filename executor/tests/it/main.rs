@@ -8,12 +8,13 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
-use executor::command::{self, CommandConfig, TaskOutput};
+use executor::container::TaskOutput;
 use executor::protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use executor::protocol::{
     AgentInfo, Attributes, CommandInfo, ContainerId, ExecutorInfo, FrameworkInfo, KillPolicy, Reason,
     Resources, Source, TaskInfo, TaskState, TaskStatus,
 };
+use executor::task::{self, CommandConfig};
 use executor::{Executor, ExecutorDriver, SessionConfig, Status};
 use libactor::{Me, Node, NodeConfig, Pid, Receive};
 use tokio::sync::mpsc;
@@ -207,7 +208,7 @@ fn command_executors_can_share_a_process_and_a_node() {
             sandbox: sandbox.path().to_owned(),
             output: TaskOutput::Files { stdout: file("stdout"), stderr: file("stderr") },
         };
-        let executor = command::start(&agent.node, config);
+        let executor = task::start(&agent.node, config);
         agent.launch("echo hello from $MESOS_TASK_ID in $MESOS_CONTAINER_ID").await;
         for state in [TaskState::Starting, TaskState::Running, TaskState::Finished] {
             assert_eq!(agent.update().await.state, state);
@@ -249,7 +250,7 @@ fn as_executor(
 #[test]
 #[ignore = "helper: other tests start it as a command executor"]
 fn as_a_command_executor() {
-    assert_eq!(command::main(command::ProcessContext::current()), 0);
+    assert!(task::main(task::ProcessContext::current()).success());
 }
 
 /// An executor that starts a process, and whose shutdown never returns.

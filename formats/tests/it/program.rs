@@ -27,6 +27,7 @@ pub(crate) fn record() -> FormatRecorder {
     accounting::formats(&mut list);
     agent::formats(&mut list);
     daemon::formats(&mut list);
+    executor::formats(&mut list);
     jobs::formats(&mut list);
     master::formats(&mut list);
     registry::disk::formats(&mut list);

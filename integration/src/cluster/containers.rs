@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use agent::containerizer::{ContainerEvent, Containerizer, all_ended};
 use agent::core::{ContainerEnd, ContainerSpec};
-use executor::command::{self, CommandConfig, CommandExecutor, TaskOutput};
+use executor::container::TaskOutput;
+use executor::task::{self, CommandConfig, CommandExecutor};
 use executor::{ExecutorDriver, SessionConfig, Status};
 use libactor::sync::lock;
 use libactor::{Clock, Node, NodeConfig};
@@ -169,7 +170,7 @@ impl Launch {
             let path = ("PATH".to_owned(), std::env::var("PATH").unwrap_or_else(|_| "/usr/bin:/bin".into()));
             environment.insert(0, path);
             let config = CommandConfig { session, environment, sandbox: self.sandbox.clone(), output };
-            let executor = command::start(&node, config);
+            let executor = task::start(&node, config);
             let ended = executor.clone();
             libactor::task::spawn_local(async move {
                 ended.ended().await;

@@ -66,8 +66,7 @@ impl ClientSession {
         if spec.works_in_upload() && spec.project.is_none() {
             return Err(ApiError::invalid(NO_PROJECT).into());
         }
-        let mut volumes =
-            spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        let mut volumes = spec.all_volumes();
         if volumes.any(|volume| volume.local.is_some() && volume.upload.is_none()) {
             return Err(ApiError::invalid("a volume has 'local' but no 'upload'; use 'meseta submit'").into());
         }

@@ -49,16 +49,16 @@ impl TaskContext<'_> {
         let fields = member.fields;
         let has_preamble = member.is_own && !super::workplace::has_setup(&self.version.spec);
         let preamble = if has_preamble { self.preamble() } else { Preamble::default() };
-        let mut variables = self.variables();
+        let mut variables = self.variables(member);
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
-        if fields.tty && self.version.spec.session.is_some() && self.task.position == 0 {
+        if member.is_own && fields.tty && self.version.spec.session.is_some() && self.task.position == 0 {
             variables.insert(protocol::interactive::TERMINAL_VARIABLE.to_owned(), "attached".to_owned());
         }
         if fields.image.is_some() && self.named_user(fields).is_none() {
             variables.entry(IMAGE_USER_VARIABLE.to_owned()).or_default();
         }
-        if let Some(user) = &self.version.spec.runtime.image_user {
+        if let Some(user) = &member.runtime.image_user {
             variables.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
         }
         let mounted = fields.volumes.iter().filter_map(|volume| volume.upload.as_deref());
@@ -110,8 +110,7 @@ impl TaskContext<'_> {
             Some(directory) => {
                 preamble.add_step("cd -- \"$MESETA_CWD\"");
                 preamble.variables.insert("MESETA_CWD".to_owned(), directory.clone());
-                // In a pod, checks are sessions too, and must stay in the sandbox.
-                if spec.works_in_upload() && spec.sidecars.is_empty() {
+                if spec.works_in_upload() {
                     preamble
                         .variables
                         .insert(protocol::interactive::DIRECTORY_VARIABLE.to_owned(), directory.clone());
@@ -127,7 +126,7 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         // Unlike the arguments of other containers, those of Docker do not start with the name of the
         // program.
-        let skipped = usize::from(spec.docker.is_some() || spec.runtime.docker_defaults);
+        let skipped = usize::from(spec.docker.is_some() || member.runtime.docker_defaults);
         match &member.fields.command {
             Some(CommandLine::Shell(text)) => Command::Shell(format!("{preamble}{text}")),
             Some(CommandLine::Words(words)) if preamble.is_empty() => Command::Argv {

@@ -8,9 +8,9 @@ use protocol::wire::v1::network_info::PortMapping;
 use protocol::wire::v1::tty_info::WindowSize;
 use protocol::wire::v1::volume::source::{self, SandboxPath, sandbox_path};
 use protocol::wire::v1::volume::{Mode, Source};
-use protocol::wire::v1::{ContainerInfo, LinuxInfo, NetworkInfo, Parameter, TtyInfo, Volume};
+use protocol::wire::v1::{ContainerInfo, NetworkInfo, Parameter, TtyInfo, Volume};
 
-use super::runtime::{add_to_container, megabytes, prepared_source};
+use super::runtime::{add_to_container, host_access, megabytes, prepared_source};
 use super::{Member, TaskContext, secret};
 
 /// The image that a container requests.
@@ -81,7 +81,8 @@ pub(super) fn plain_container() -> ContainerInfo {
 impl TaskContext<'_> {
     /// Returns the container of a pod's executor, whose networks and host name all members share.
     pub(super) fn pod_container(&self) -> Option<ContainerInfo> {
-        Some(self.outer_container()).filter(|info| *info != plain_container())
+        let linux_info = host_access(&self.version.spec.runtime);
+        Some(ContainerInfo { linux_info, ..self.outer_container() }).filter(|info| *info != plain_container())
     }
 
     fn outer_container(&self) -> ContainerInfo {
@@ -111,15 +112,16 @@ impl TaskContext<'_> {
         let mut info = if is_pod { plain_container() } else { self.outer_container() };
         info.volumes = volumes;
         info.volumes.extend(self.file_volumes().filter(|_| member.is_own));
-        add_to_container(&spec.runtime, &mut info);
+        add_to_container(member.runtime, &mut info);
         info.mesos = image.map(|image| self.mesos_info(image, member));
         let window_size = spec.session.as_ref().map(|session| WindowSize {
             rows: session.rows.unwrap_or(24).into(),
             columns: session.columns.unwrap_or(80).into(),
         });
         info.tty_info = fields.tty.then_some(TtyInfo { window_size });
-        if is_pod && !(spec.share_cgroups && fields.limits.is_empty()) {
-            info.linux_info = Some(LinuxInfo { share_cgroups: Some(false), ..LinuxInfo::default() });
+        let has_limits = !fields.limits.is_empty() || member.runtime.docker_defaults;
+        if is_pod && (!spec.share_cgroups || has_limits || member.runtime.options().needs_own_cgroups()) {
+            info.linux_info.get_or_insert_default().share_cgroups = Some(false);
         }
         (is_pod || info != plain_container()).then_some(info)
     }

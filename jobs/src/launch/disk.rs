@@ -35,10 +35,10 @@ pub(crate) struct AttachedDisk<'a> {
 }
 
 impl AttachedDisk<'_> {
-    /// Adds the disk to the task of a launch.
+    /// Adds the disk to the job's own container in a launch.
     pub(crate) fn add_to(&self, operation: &mut Operation) {
-        let Operation::Launch { tasks } = operation else { return };
-        for task in tasks {
+        let (Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. }) = operation else { return };
+        if let Some(task) = tasks.first_mut() {
             let mut details = task.details();
             details.container.get_or_insert_with(plain_container).volumes.insert(0, self.to_volume());
             task.set_details(details);

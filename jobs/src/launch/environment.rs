@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::output::{ATTACHED, MODE_VARIABLE};
 
-use super::{SCHEDULED_AT, TaskContext};
+use super::{Member, SCHEDULED_AT, TaskContext};
 use crate::core::JobOrigin;
 use crate::time::{format_time, parse_time};
 
@@ -32,7 +32,7 @@ fn upper(name: &str) -> String {
 }
 
 impl TaskContext<'_> {
-    pub(super) fn variables(&self) -> BTreeMap<String, String> {
+    pub(super) fn variables(&self, member: Member<'_>) -> BTreeMap<String, String> {
         let spec = &self.version.spec;
         let mut all = Variables::default();
         all.set("MESETA_JOB", &spec.name);
@@ -45,11 +45,11 @@ impl TaskContext<'_> {
             all.set("SLURM_RESTART_COUNT", self.restarts);
         }
         // Many images listen on $HOST and $PORT, and have their own values for both.
-        if !spec.runtime.docker_defaults {
+        if !member.runtime.docker_defaults {
             all.set("HOST", &self.task.host);
         }
         all.set("MESETA_HOST_IP", &self.task.ip);
-        self.add_ports(&mut all);
+        self.add_ports(member, &mut all);
         self.add_bound_peers(&mut all);
         if self.version.lease.is_some() {
             all.set(MODE_VARIABLE, ATTACHED);
@@ -85,7 +85,7 @@ impl TaskContext<'_> {
         }
     }
 
-    fn add_ports(&self, all: &mut Variables) {
+    fn add_ports(&self, member: Member<'_>, all: &mut Variables) {
         let mut list = Vec::new();
         let spec = &self.version.spec;
         let numbers = if spec.joins_cluster_network() { self.inner_ports() } else { self.task.ports.clone() };
@@ -106,7 +106,7 @@ impl TaskContext<'_> {
             }
             list.push(number.to_string());
         }
-        if let Some(first) = list.first().filter(|_| !self.version.spec.runtime.docker_defaults) {
+        if let Some(first) = list.first().filter(|_| !member.runtime.docker_defaults) {
             all.set("PORT", first);
             all.set("PORTS", list.join(","));
         }

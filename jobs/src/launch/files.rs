@@ -35,7 +35,7 @@ pub(super) fn validate(spec: &JobSpec, example: &TaskInfo) -> Result<(), SpecErr
         spec.nodes.is_some()
             || name.starts_with("MESETA_PEER")
             || name == super::SCHEDULED_AT
-            || (name == "MESOS_SANDBOX" && spec.sidecars.is_empty())
+            || name == "MESOS_SANDBOX"
             || example.command.iter().flat_map(|command| &command.environment.0).any(|(own, _)| own == name)
     };
     for file in spec.files.iter() {

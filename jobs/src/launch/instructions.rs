@@ -2,21 +2,22 @@
 
 use api::job_file::{AutoscaleSpec, CheckSpec, JobKind, JobSpec, Sidecar};
 use protocol::directory::ServiceMembership;
-use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::pod::{MemberPolicy, Purpose, Readiness};
 use protocol::task::{ContainerNeeds, Execution, OnDrain, Supervision};
+use protocol::volumes::BorrowedVolume;
 
 use super::{Member, TaskContext, runtime};
 
 fn member_policy(fields: &Sidecar) -> MemberPolicy {
-    let kind = if fields.main {
-        MemberKind::Main
+    let purpose = if fields.main {
+        Purpose::Main
     } else if fields.init {
-        MemberKind::Init
+        Purpose::Init
     } else {
-        MemberKind::Sidecar
+        Purpose::Sidecar
     };
     MemberPolicy {
-        kind,
+        purpose,
         may_fail: fields.may_fail,
         readiness: fields.ready.is_some().then_some(Readiness::Check),
     }
@@ -30,6 +31,18 @@ fn on_drain(spec: &JobSpec) -> OnDrain {
     } else {
         OnDrain::Kill
     }
+}
+
+/// Returns a volume of the task as one of its containers mounts it, if that container does.
+fn borrowed_by(spec: &JobSpec, member: Member<'_>, volume: &BorrowedVolume) -> Option<BorrowedVolume> {
+    if !spec.has_named_volumes() {
+        return member.is_own.then(|| volume.clone());
+    }
+    let mounts = member.fields.volumes.iter().filter(|mount| {
+        spec.volume_name(mount).is_some_and(|name| runtime::named_path(spec, &name) == volume.container_path)
+    });
+    let read_only = mounts.map(|mount| mount.read_only).reduce(|all, one| all && one)?;
+    Some(BorrowedVolume { read_only, ..volume.clone() })
 }
 
 impl TaskContext<'_> {
@@ -48,11 +61,19 @@ impl TaskContext<'_> {
     pub(super) fn needs(&self, member: Member<'_>) -> ContainerNeeds {
         let spec = &self.version.spec;
         ContainerNeeds {
-            options: runtime::options(spec),
-            borrowed_volumes: self.borrowed.to_vec(),
+            options: runtime::options(spec, member),
+            borrowed_volumes: self
+                .borrowed
+                .iter()
+                .filter_map(|volume| borrowed_by(spec, member, volume))
+                .collect(),
             disk: None,
-            has_program: spec.steps.is_some() || spec.ingress.is_some(),
-            uses_any_port: spec.ingress.is_some(),
+            has_program: member.is_own && (spec.steps.is_some() || spec.ingress.is_some()),
+            shares_image_user: self.version.sets_image_user
+                && spec.image.is_some()
+                && !spec.sidecars.is_empty()
+                && member.fields.user.is_none(),
+            uses_any_port: member.is_own && spec.ingress.is_some(),
             membership: self.membership(member).unwrap_or_default(),
         }
     }
@@ -62,7 +83,7 @@ impl TaskContext<'_> {
         let statuses = spec.readiness.iter().flat_map(|check| &check.statuses).copied();
         Execution {
             setup: None,
-            has_steps: spec.steps.is_some(),
+            has_steps: member.is_own && spec.steps.is_some(),
             warning: spec.signal.as_deref().copied(),
             readiness: readiness.map(CheckSpec::readiness_policy).unwrap_or_default(),
             serving_statuses: (member.is_own && spec.joins_cluster_network()).then(|| statuses.collect()),

@@ -24,7 +24,7 @@ mod workplace;
 use std::collections::BTreeMap;
 
 use api::allocation::AllocatedNode;
-use api::job_file::{JobId, JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
+use api::job_file::{JobId, JobSpec, RuntimeSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
@@ -78,6 +78,8 @@ struct Member<'a> {
     fields: &'a Sidecar,
     /// Whether this is the job's own container, to which the other fields of the job apply.
     is_own: bool,
+    /// The default for a sidecar.
+    runtime: &'a RuntimeSpec,
 }
 
 /// Returns the ID of the task that runs a sidecar.
@@ -241,8 +243,10 @@ impl TaskContext<'_> {
     pub(crate) fn operation(&self, parts: Vec<Resources>) -> Operation {
         let spec = &self.version.spec;
         let own = own_container(spec);
-        let sidecars = spec.sidecars.iter().map(|fields| Member { fields, is_own: false });
-        let members = [Member { fields: &own, is_own: true }].into_iter().chain(sidecars);
+        let runtime = &RuntimeSpec::default();
+        let sidecars = spec.sidecars.iter().map(|fields| Member { fields, runtime, is_own: false });
+        let members =
+            [Member { fields: &own, runtime: &spec.runtime, is_own: true }].into_iter().chain(sidecars);
         let mut parts = parts.into_iter();
         let tasks = members.zip(&mut parts).map(|(member, resources)| self.task(member, resources)).collect();
         match parts.next() {
@@ -282,7 +286,7 @@ impl TaskContext<'_> {
         let is_announced = name != discovery_name || (member.is_own && !spec.ports.is_empty());
         let mut task = TaskInfo {
             name,
-            limits: limits(&fields.limits, spec.runtime.docker_defaults),
+            limits: limits(&fields.limits, member.runtime.docker_defaults),
             labels: self.labels(&job),
             files: self.files.as_ref().filter(|_| member.is_own).cloned(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
@@ -299,7 +303,9 @@ impl TaskContext<'_> {
             discovery: is_announced.then(|| self.discovery(&discovery_name, member)),
             ..v1::TaskInfo::default()
         });
-        self.add_workplace(&mut task);
+        if member.is_own {
+            self.add_workplace(&mut task);
+        }
         task
     }
 

@@ -7,6 +7,8 @@ use protocol::wire::v1::linux_info::IpcMode;
 use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, SeccompInfo};
 
+use super::Member;
+
 /// Returns the place of a named volume in the sandbox. Each of its paths is a further mount of that place.
 pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
     format!(".meseta-volume-{}", spec.named_volumes().iter().take_while(|other| *other != name).count())
@@ -34,10 +36,10 @@ fn seed(spec: &JobSpec, volume: &VolumeSpec) -> Option<VolumeSeed> {
 }
 
 /// Returns the options of a job's container.
-pub(super) fn options(spec: &JobSpec) -> ContainerOptions {
-    let mut options = spec.runtime.options();
-    if spec.image.is_some() {
-        options.seeds = spec.volumes.iter().filter_map(|volume| seed(spec, volume)).collect();
+pub(super) fn options(spec: &JobSpec, member: Member<'_>) -> ContainerOptions {
+    let mut options = member.runtime.options();
+    if member.fields.image.is_some() {
+        options.seeds = member.fields.volumes.iter().filter_map(|volume| seed(spec, volume)).collect();
         // A directory is no longer empty once it has a subdirectory.
         options.seeds.sort_by(|one, other| one.directory.cmp(&other.directory));
     }
@@ -56,15 +58,20 @@ pub(super) fn add_to_container(runtime: &RuntimeSpec, info: &mut ContainerInfo) 
         let limit = RLimit { r#type, soft: Some(bounds.soft), hard: Some(bounds.hard) };
         info.rlimit_info.get_or_insert_default().rlimits.push(limit);
     }
+    info.linux_info = host_access(runtime);
+    if let Some(size) = runtime.shm_size.as_deref() {
+        info.linux_info.get_or_insert_default().shm_size = Some(megabytes(size));
+    }
+}
+
+/// Returns the settings that a nested container can have only if its pod has them too.
+pub(super) fn host_access(runtime: &RuntimeSpec) -> Option<LinuxInfo> {
     let is_unconfined = runtime.unconfined || runtime.privileged;
     let linux = LinuxInfo {
-        shm_size: runtime.shm_size.as_deref().map(megabytes),
         share_pid_namespace: runtime.host_pid.then_some(true),
         ipc_mode: runtime.host_ipc.then_some(IpcMode::ShareParent.into()),
         seccomp: is_unconfined.then_some(SeccompInfo { unconfined: Some(true), profile_name: None }),
         ..LinuxInfo::default()
     };
-    if linux != LinuxInfo::default() {
-        info.linux_info = Some(linux);
-    }
+    (linux != LinuxInfo::default()).then_some(linux)
 }

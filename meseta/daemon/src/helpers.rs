@@ -10,13 +10,13 @@
 
 use std::ffi::OsString;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{ExitCode, ExitStatus};
 
 use agent::containerizer::host::rootless;
 use agent::launch::CommandExecutorArgs;
 use anyhow::{Result, anyhow};
 use cli::output::print_error;
-use executor::command::ProcessContext;
+use executor::task::ProcessContext;
 
 use crate::discovery::BECOME_HAPROXY;
 use crate::process::journal;
@@ -56,16 +56,18 @@ fn launch(arguments: &[OsString]) -> Result<ExitCode> {
     Ok(match arguments {
         [mode] if mode == "docker" => agent::containerizer::docker::proxy_main(),
         [mode] if mode == "oci" => agent::launch::oci::proxy_main(),
-        _ => agent::launch::launch_main(
-            |CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner }| {
-                let context = ProcessContext { environment, pipe, listener, spawner };
-                match agent_directory {
-                    Some(directory) => executor::pod::main(context, directory),
-                    None => executor::command::main(context),
-                }
-            },
-        ),
+        _ => agent::launch::launch_main(run_executor),
     })
+}
+
+fn run_executor(arguments: CommandExecutorArgs) -> ExitStatus {
+    let CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner, pod_link } = arguments;
+    match pod_link {
+        Some(link) => executor::container::main(link, environment, spawner),
+        None => {
+            executor::task::main(ProcessContext { environment, pipe, listener, spawner, agent_directory })
+        }
+    }
 }
 
 fn inspect_journal(arguments: &[OsString]) -> Result<ExitCode> {

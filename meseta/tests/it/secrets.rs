@@ -226,6 +226,15 @@ fn files_get_every_byte_of_a_secret() {
 
 #[test]
 fn rendered_file_follows_its_secret_and_reaches_no_disk() {
+    rewrite_file_after_a_new_secret("");
+}
+
+#[test]
+fn task_with_sidecars_gets_new_files_and_a_signal() {
+    rewrite_file_after_a_new_secret(crate::support::SIDECARS);
+}
+
+fn rewrite_file_after_a_new_secret(sidecars: &str) {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
     let address = &cluster.address;
@@ -239,6 +248,7 @@ fn rendered_file_follows_its_secret_and_reaches_no_disk() {
     let lines = [
         "name = 'api'",
         "type = 'service'",
+        sidecars,
         "on_change = 'SIGHUP'",
         "update.min_healthy_time = 0",
         r#"command = "trap 'sha256sum <etc/a' HUP; sha256sum <etc/a; while :; do sleep 600 & wait; done""#,

@@ -12,6 +12,9 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+/// The lines of a job file that add an init container and a sidecar.
+pub(crate) const SIDECARS: &str = "sidecars = [{ name = 'first', init = true, command = 'true' }, { name = 'logs', command = 'sleep 600' }]";
+
 /// Time for a single step, long enough for a loaded machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -43,7 +43,7 @@ pub enum OnDrain {
     Stay,
 }
 
-/// The preparations of the containerizer. The needs of a task's first container apply to the container of its executor.
+/// The preparations of the containerizer. The first container of a pod also determines the network of that pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerNeeds {
     /// The options of a container with an image.
@@ -54,6 +54,9 @@ pub struct ContainerNeeds {
     pub disk: Option<DiskAttachment>,
     /// Whether the container gets Meseta's program.
     pub has_program: bool,
+    /// Whether the container has the user of another container's image. If the host does not know that user, both get
+    /// the same unprivileged account. For the first container of a pod, this applies to its executor.
+    pub shares_image_user: bool,
     /// Whether the whole task may listen on any port of its host, as the ingress does. Only for administrators.
     pub uses_any_port: bool,
     /// The part of the whole task in the network `cluster`.

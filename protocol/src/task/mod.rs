@@ -237,6 +237,8 @@ pub struct Task {
     pub supervision: Supervision,
     /// Whether the task has a [`DiskAttachment`].
     pub has_disk: bool,
+    /// The needs of a container that its executor launches, unless they are the default.
+    pub nested_needs: Option<Box<ContainerNeeds>>,
 }
 
 impl Task {
@@ -264,6 +266,8 @@ impl Task {
             kill_policy: info.kill_policy,
             supervision: info.supervision.clone(),
             has_disk: info.needs.disk.is_some(),
+            nested_needs: (info.executor.is_some() && *info.needs != ContainerNeeds::default())
+                .then(|| info.needs.clone()),
             details: Carried::new(&details),
         }
     }

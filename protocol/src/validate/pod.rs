@@ -3,7 +3,7 @@
 use super::container::container;
 use super::{Invalid, excerpt, id, invalid, size, validate_task};
 use crate::limits::{MAX_CONTAINER_LEVELS, MAX_CONTAINER_NAME_BYTES, MAX_TASKS_IN_GROUP};
-use crate::pod::{MemberKind, Readiness};
+use crate::pod::{Purpose, Readiness};
 use crate::wire::convert::READINESS_LABEL;
 use crate::wire::v1::volume::source::sandbox_path;
 use crate::wire::v1::{self, container_info};
@@ -36,7 +36,7 @@ pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid>
     if tasks.len() > MAX_TASKS_IN_GROUP {
         return invalid(format!("The group has {} tasks: at most {MAX_TASKS_IN_GROUP}", tasks.len()));
     }
-    let is_main = |task: &TaskInfo| task.supervision.member.kind == MemberKind::Main;
+    let is_main = |task: &TaskInfo| task.supervision.member.purpose == Purpose::Main;
     if executor.is_default() && !tasks.is_empty() && !tasks.iter().any(is_main) {
         return invalid("The group has only init tasks and sidecars: add a main task".into());
     }
@@ -64,7 +64,7 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
     let policy = task.supervision.member;
     let can_be_ready = match policy.readiness {
         None => true,
-        Some(_) if policy.kind == MemberKind::Init => false,
+        Some(_) if policy.purpose == Purpose::Init => false,
         Some(Readiness::Check) => fields.check.is_some(),
         Some(Readiness::HealthCheck) => fields.health_check.is_some(),
     };
@@ -75,7 +75,8 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
     }
     task.limits.check(&task.resources)?;
     let linux = fields.container.as_ref().and_then(|info| info.linux_info.as_ref());
-    if !task.limits.is_empty() && linux.is_none_or(v1::LinuxInfo::share_cgroups) {
+    let needs_cgroups = !task.limits.is_empty() || task.needs.options.needs_own_cgroups();
+    if needs_cgroups && linux.is_none_or(v1::LinuxInfo::share_cgroups) {
         return invalid(LIMITS_NEED_CGROUPS.into());
     }
     fields.container.as_ref().map_or(Ok(()), |info| nested_container("task", info))

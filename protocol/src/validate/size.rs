@@ -101,6 +101,7 @@ pub fn task_record_size(task: &Task) -> usize {
         + task.name.len()
         + labels(&task.labels)
         + instructions(&task.supervision)
+        + task.nested_needs.as_deref().map_or(0, instructions)
         + list(&task.statuses, status)
         + task.details.as_ref().map_or(0, Carried::len)
 }

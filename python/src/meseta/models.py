@@ -718,10 +718,10 @@ TaskSignal: TypeAlias = Annotated[Literal["SIGHUP", "SIGINT", "SIGQUIT", "SIGABR
 
 
 class JobActionSignal(Model):
-    """Sends a signal to the job's running tasks. Jobs with sidecars do not support this action."""
+    """Sends a signal to the job's running tasks. Sidecars do not receive the signal."""
 
     signal: TaskSignal
-    """Sends a signal to the job's running tasks. Jobs with sidecars do not support this action."""
+    """Sends a signal to the job's running tasks. Sidecars do not receive the signal."""
 
 
 class JobAdjustment(ClosedModel):

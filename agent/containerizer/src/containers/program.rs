@@ -51,7 +51,7 @@ pub(super) fn expose(
     container: &NewContainer<'_>,
     launch: &mut LaunchSpec,
 ) -> Result<(), StartError> {
-    if !container.spec.needs.has_program {
+    if !container.spec.needs.has_program || container.spec.executor.is_default() {
         return Ok(());
     }
     let directory = install(&inner.config.work_dir.join("programs"), || versions_in_use(inner))

@@ -305,6 +305,8 @@ mod tests {
         Heritage {
             origin,
             is_default_executor: false,
+            is_pod_member: false,
+            account: None,
             first_process: None,
             has_init: false,
             has_pid_namespace: false,

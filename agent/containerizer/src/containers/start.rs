@@ -172,7 +172,7 @@ fn fork(
         command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
         environment,
         plan,
-        pipe: Some(pipe::VERSION),
+        pipe: spec.pod().is_none().then_some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
         session_directory: None,
         first_id: 0,

@@ -69,11 +69,8 @@ pub(crate) fn send_descriptors(socket: &UnixStream, message: &[u8], descriptors:
     Ok(())
 }
 
-/// Receives a message of [`send_descriptors`]. Returns its length and the descriptors.
-pub(crate) fn receive_descriptors(
-    socket: &impl AsRawFd,
-    message: &mut [u8],
-) -> io::Result<(usize, Vec<OwnedFd>)> {
+/// Receives a message with up to three descriptors. Returns its length and the descriptors.
+pub fn receive_descriptors(socket: &impl AsRawFd, message: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut parts = [IoSliceMut::new(message)];
     let mut rights = nix::cmsg_space!([RawFd; 3]);
     let received =

@@ -55,11 +55,15 @@ impl NewContainer<'_> {
     }
 
     /// Returns whether only its task gets a volume that a default executor holds: an absolute path may exist only in the task's
-    /// image, and the executor may have a volume of its own at the same path.
+    /// image, the executor may have a volume of its own at the same path, and a borrowed volume must keep its owners.
     pub(super) fn leaves_to_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
         let path = Path::new(&volume.container_path);
         let is_taken = || volumes::volume_paths(&self.spec.executor.resources).any(|own| own == path);
-        self.holds_for_task(volume) && (path.is_absolute() || is_taken())
+        self.holds_for_task(volume) && (path.is_absolute() || is_taken() || self.borrows(volume))
+    }
+
+    fn borrows(&self, volume: &protocol::resources::PersistentVolume) -> bool {
+        self.spec.needs.borrowed_volumes.iter().any(|one| one.id == volume.id)
     }
 
     /// Gives a persistent volume to the user of this container. In a team, the user also gets the files of the previous one.
@@ -70,7 +74,7 @@ impl NewContainer<'_> {
         user: Option<&Account>,
     ) -> Result<(), VolumeError> {
         // A borrowed volume keeps its owners, because its own task may be running.
-        if self.spec.needs.borrowed_volumes.iter().any(|one| one.id == volume.id) {
+        if self.borrows(volume) {
             let mut named = self
                 .spec
                 .resources

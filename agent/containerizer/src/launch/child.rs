@@ -60,6 +60,8 @@ pub(super) struct PreparedContainer {
     has_runtime: bool,
     /// Opened before a mount could hide it.
     pub(super) agent_directory: Option<OwnedFd>,
+    /// The socket to the executor, if the container runs a task of a pod.
+    pub(super) pod_link: Option<UnixStream>,
     /// The socket to the spawner, once that runs.
     pub(super) spawner: Option<UnixStream>,
 }
@@ -127,7 +129,16 @@ pub(super) fn prepare(
     } else if let Some(pipes) = &surroundings.pipes {
         pipes.show_in_proc().map_err(LaunchError::Streams)?;
     }
-    Ok(PreparedContainer { spec, user, confinement, listener, has_runtime, agent_directory, spawner: None })
+    Ok(PreparedContainer {
+        spec,
+        user,
+        confinement,
+        listener,
+        has_runtime,
+        agent_directory,
+        pod_link: surroundings.pod_link,
+        spawner: None,
+    })
 }
 
 pub(super) fn join_cgroups(cgroups: &[PathBuf]) -> Result<(), LaunchError> {

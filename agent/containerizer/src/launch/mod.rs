@@ -58,7 +58,8 @@ pub(crate) mod zygote;
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::process::ExitCode;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitCode, ExitStatus};
 
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
@@ -84,6 +85,8 @@ pub struct CommandExecutorArgs {
     pub agent_directory: Option<OwnedFd>,
     /// Socket to the process that starts the command as process 1, if the task asks for that.
     pub spawner: Option<UnixStream>,
+    /// Socket to the executor of a pod. If it is set, only the supervisor of the container must run.
+    pub pod_link: Option<UnixStream>,
 }
 
 /// Body of the launcher's `main`. Serves the agent at the other end of the standard input until the agent
@@ -91,7 +94,7 @@ pub struct CommandExecutorArgs {
 ///
 /// It also returns, or exits, in every process that it forks. In that of a command executor it exits with the
 /// status that `command_executor` returns.
-pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> ExitCode {
+pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitStatus) -> ExitCode {
     let Ok(Served::Forked { stream, null, mounts, kind }) = server::serve() else {
         return ExitCode::SUCCESS;
     };
@@ -135,19 +138,16 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     };
     let spawner = container.spawner.take();
     let agent_directory = container.agent_directory.take();
+    let pod_link = container.pod_link.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
-            drop(outcome);
             let pipe = pipe.then_some(stream);
-            let status = command_executor(CommandExecutorArgs {
-                environment,
-                pipe,
-                listener,
-                agent_directory,
-                spawner,
-            });
+            let arguments =
+                CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner, pod_link };
+            let status = command_executor(arguments).into_raw();
+            outcome.set_status(status);
             // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
-            syscalls::exit(status);
+            syscalls::exit(identity::exit_status(status) as u8);
         }
         // The socket closes on `exec`, which tells the agent that the executor runs.
         Ok(NextStep::Execute { command, environment }) => child::execute(command, environment),

@@ -55,6 +55,8 @@ pub(crate) struct MonitorSpec {
     pub(crate) stops_with_agent: bool,
     /// Whether the command is a child of the first process.
     pub(crate) has_init: bool,
+    /// Whether the descriptor of the message is the socket to the executor of a pod.
+    pub(crate) has_pod_link: bool,
     /// Size of a terminal to create.
     pub(crate) terminal: Option<TerminalSize>,
     /// Whether a client is about to attach to the terminal, and needs all of its output.
@@ -72,6 +74,8 @@ pub(super) struct Surroundings {
     pub(super) has_streams: bool,
     /// The pipes to the logger, unless the standard streams are set already.
     pub(super) pipes: Option<PipeEnds>,
+    /// The socket to the executor, if the container runs a task of a pod.
+    pub(super) pod_link: Option<UnixStream>,
 }
 
 impl Surroundings {
@@ -234,6 +238,7 @@ impl Monitor {
         let mut message = vec![0; MAX_SPEC_BYTES];
         let (length, mut streams) = terminal::receive_descriptors(stream, &mut message)?;
         let spec: MonitorSpec = serde_json::from_slice(&message[..length])?;
+        let pod_link = streams.pop_if(|_| spec.has_pod_link).map(UnixStream::from);
         os::new_session()?;
         os::adopt_orphans()?;
         // The monitor must not keep the agent's log open. Its standard output is /dev/null.
@@ -266,6 +271,7 @@ impl Monitor {
             parent_pid: spec.parent.unwrap_or_default().0,
             has_streams: !streams.is_empty(),
             pipes,
+            pod_link,
         };
         if spec.flags & syscalls::CLONE_NEWPID == 0 {
             surroundings.join(CloneFlags::CLONE_NEWPID)?;
@@ -293,6 +299,7 @@ impl Monitor {
             self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);
         self.streams.clear();
         self.surroundings.pipes = None;
+        self.surroundings.pod_link = None;
         drop(gate);
         let status = self.wait(first, is_interactive);
         init::kill_remaining();

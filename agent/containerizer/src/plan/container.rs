@@ -19,8 +19,9 @@ pub struct ContainerSpec {
     pub framework_id: FrameworkId,
     /// The team whose IDs, bridge and cached files the container uses.
     pub team: TeamName,
-    /// A custom executor's command is started. For a command task, the built-in command executor is started instead.
+    /// A custom executor's command is started. The command of a task is left to its supervisor.
     pub executor: ExecutorInfo,
+    /// Whether the container runs the command of one task, alone or in a pod.
     pub command_executor: bool,
     /// The sandbox, relative to the agent's work directory:
     /// `slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`.
@@ -43,9 +44,14 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Returns the options of a command task, which the agent has validated. Other containers have none.
+    /// Returns the container of the pod, if this one runs a task of a default executor.
+    pub(crate) fn pod(&self) -> Option<ContainerId> {
+        self.container_id.parent().filter(|_| self.command_executor)
+    }
+
+    /// Returns the options of a task's container, which the agent has validated. Pods and custom executors have none.
     pub(crate) fn options(&self) -> ContainerOptions {
-        if !self.command_executor || self.container_id.parent().is_some() {
+        if !self.command_executor {
             return ContainerOptions::default();
         }
         self.needs.options.clone()

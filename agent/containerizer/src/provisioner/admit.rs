@@ -39,6 +39,8 @@ pub(crate) struct Provision {
     pub(super) first_id: u32,
     /// ID of that user in the stored layers.
     pub(super) stored_first_id: u32,
+    /// The first ID of the user namespace that owns the container's network, if a task may administer that.
+    pub(super) network_owner: Option<u32>,
     pub(super) defaults: RuntimeDefaults,
     /// Steps to add to those of the isolators.
     pub(super) plan: LaunchPlan,
@@ -61,6 +63,7 @@ impl Provisioner {
     /// Returns whether [`Self::admit`] can be skipped for a container.
     pub(crate) fn ignores(&self, spec: &ContainerSpec) -> bool {
         spec.container.is_none()
+            && !spec.needs.shares_image_user
             && !self.settings().docker_only
             && !self.settings().seccomp_for_all
             && !self.settings().networks.replaces_host
@@ -130,6 +133,7 @@ impl Provisioner {
             volumes,
             first_id: 0,
             stored_first_id: 0,
+            network_owner: None,
             defaults: RuntimeDefaults::default(),
             plan,
             images: Vec::new(),
@@ -141,7 +145,10 @@ impl Provisioner {
         provision.admit_options(spec)?;
         if image_name(&provision.info).is_some() {
             self.admit_image(&mut provision, spec)?;
+        } else if spec.needs.shares_image_user {
+            self.map_account(self.id_mapping()?, spec)?;
         }
+        self.admit_network(&mut provision, spec)?;
         Ok(provision)
     }
 
@@ -162,19 +169,26 @@ impl Provisioner {
             }
             command.user = Some(user.to_owned());
         }
-        if mapping == IdMapping::Off {
-            return Ok(());
-        }
-        if mapping == IdMapping::Rootless {
-            // The agent's user is the only account.
-            spec.user = None;
-            return Ok(());
-        }
-        let first_id = lock(&self.id_ranges).first_id(&spec.team)?;
+        let Some(first_id) = self.map_account(mapping, spec)? else { return Ok(()) };
         provision.plan.confinement.user_namespace = Some(UserNamespace::New { first_id });
         provision.first_id = first_id;
         provision.stored_first_id =
             if mapping == IdMapping::SharedLayers { self.settings().first_id } else { first_id };
+        Ok(())
+    }
+
+    /// Replaces the user of a container by its account on the host. Returns the ID on the host of the user 0 of its team's
+    /// images, if they have user namespaces.
+    fn map_account(
+        &self,
+        mapping: IdMapping,
+        spec: &mut ContainerSpec,
+    ) -> Result<Option<u32>, ProvisionError> {
+        if mapping == IdMapping::Rootless {
+            // The agent's user is the only account.
+            spec.user = None;
+        }
+        let Some(first_id) = self.first_id_of(mapping, spec)? else { return Ok(None) };
         // A user that only the image knows has no rights on the host.
         if let Some(Err(AccountError::Unknown { .. })) = spec.user.as_deref().map(Account::find) {
             spec.user = Some(if spec.team.is_default() {
@@ -182,6 +196,22 @@ impl Provisioner {
             } else {
                 Account::unnamed(first_id + NOBODY)
             });
+        }
+        Ok(Some(first_id))
+    }
+
+    fn first_id_of(&self, mapping: IdMapping, spec: &ContainerSpec) -> Result<Option<u32>, ProvisionError> {
+        if matches!(mapping, IdMapping::Off | IdMapping::Rootless) {
+            return Ok(None);
+        }
+        Ok(Some(lock(&self.id_ranges).first_id(&spec.team)?))
+    }
+
+    /// Decides who owns the network. A pod creates the network that the options of its first container describe.
+    fn admit_network(&self, provision: &mut Provision, spec: &ContainerSpec) -> Result<(), ProvisionError> {
+        let options = if spec.executor.is_default() { &spec.needs.options } else { &provision.options };
+        if options.administers_network() && (is_requested(&provision.info) || spec.pod().is_some()) {
+            provision.network_owner = self.first_id_of(self.id_mapping()?, spec)?;
         }
         Ok(())
     }

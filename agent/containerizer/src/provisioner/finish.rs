@@ -65,7 +65,8 @@ impl Provisioner {
             use_runtime(&mut launch.plan, runtime)?;
         }
         let outlives_agent = outlives_agent(&launch.environment);
-        if launch.command.is_none() && outlives_agent && (has_image || launch.plan.network.is_some()) {
+        let uses_pipe = launch.command.is_none() && launch.pipe.is_some();
+        if uses_pipe && outlives_agent && (has_image || launch.plan.network.is_some()) {
             launch.plan.listener = Some(self.directory(&provision.container_id));
         }
         Ok(())

@@ -20,7 +20,7 @@ mod finish;
 mod id_ranges;
 pub mod image;
 pub mod network;
-mod options;
+pub(crate) mod options;
 pub(crate) mod plugins;
 pub(crate) mod provide;
 pub(crate) mod release;

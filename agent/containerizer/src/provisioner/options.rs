@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 
 use nix::sys::resource::Resource;
 use protocol::container::image_name;
@@ -26,7 +27,7 @@ const ANY_PRIORITY: u64 = 40;
 /// The name server in the network `cluster`, without which a container would not find its siblings.
 const CLUSTER_RESOLVER: &str = "nameserver 127.0.0.11";
 
-fn number(capability: Capability) -> u8 {
+pub(crate) fn capability_number(capability: Capability) -> u8 {
     (capability as i32 - ENUM_OFFSET) as u8
 }
 
@@ -63,11 +64,6 @@ impl Provision {
     /// Reports whether the command and the working directory follow Docker's rules.
     pub(super) fn follows_docker(&self) -> bool {
         self.docker_type || self.options.docker_defaults
-    }
-
-    /// Reports whether the container's network namespace belongs to its user namespace.
-    pub(super) fn owns_network(&self) -> bool {
-        self.first_id != 0 && is_requested(&self.info) && self.options.administers_network()
     }
 
     /// Adds the groups of `group_add` to the user of an image.
@@ -114,7 +110,7 @@ impl Provisioner {
         plan.devices.extend(devices::requested(options)?);
         plan.tuning = KernelTuning {
             sysctls: options.sysctls.clone(),
-            owns_network: provision.owns_network(),
+            owns_network: provision.network_owner.is_some() && plan.network.is_some(),
             privileged: options.privileged,
             public_secrets: options.docker_defaults,
             command_is_init: options.docker_defaults && !options.init && plan.namespaces.pid,
@@ -142,18 +138,19 @@ impl Provisioner {
             }
         }
         if let Some(allowed) = &self.config.isolation.capabilities.bounding
-            && let Some(denied) = added.iter().find(|one| !allowed.numbers().contains(&number(**one)))
+            && let Some(denied) =
+                added.iter().find(|one| !allowed.numbers().contains(&capability_number(**one)))
         {
             return Err(ProvisionError::UnboundedCapability { name: denied.as_str_name() });
         }
         let is_root = plan.confinement.user.as_ref().is_some_and(|user| user.uid == 0);
         let Capabilities { effective, bounding } = plan.capabilities.get_or_insert_default();
-        let dropped: Vec<u8> = options.dropped_capabilities().into_iter().map(number).collect();
+        let dropped: Vec<u8> = options.dropped_capabilities().into_iter().map(capability_number).collect();
         bounding.retain(|one| !dropped.contains(one));
-        bounding.extend(added.iter().copied().map(number));
+        bounding.extend(added.iter().copied().map(capability_number));
         if let Some(effective) = effective {
             effective.retain(|one| bounding.contains(one));
-            effective.extend(added.into_iter().filter(|_| is_root).map(number));
+            effective.extend(added.into_iter().filter(|_| is_root).map(capability_number));
         }
         Ok(())
     }
@@ -171,8 +168,8 @@ pub(super) fn edit_name_files(
     options: &ContainerOptions,
     spec: &ContainerSpec,
     network: &ContainerNetwork<'_>,
+    directory: &Path,
 ) -> io::Result<()> {
-    let directory = network.directory;
     let mut hosts = fs::read_to_string(directory.join("hosts"))?;
     for (name, address) in &options.extra_hosts {
         let address =
@@ -186,9 +183,9 @@ pub(super) fn edit_name_files(
 
 /// Returns the address at which a container reaches the host of its agent.
 fn host_address(spec: &ContainerSpec, network: &ContainerNetwork<'_>) -> io::Result<IpAddr> {
-    let variable = spec.environment.iter().rfind(|(name, _)| name == "LIBPROCESS_IP");
-    let agent = variable.and_then(|(_, address)| address.parse::<IpAddr>().ok());
-    let agent = agent.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let variable = spec.environment.iter().rfind(|(name, _)| name == "MESOS_AGENT_ENDPOINT");
+    let agent = variable.and_then(|(_, address)| address.parse::<SocketAddr>().ok());
+    let agent = agent.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |address| address.ip());
     if !agent.is_loopback() && !agent.is_unspecified() {
         return Ok(agent);
     }

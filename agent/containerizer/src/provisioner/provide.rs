@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::ContainerId;
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
+use protocol::container_options::ContainerOptions;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
 use tokio::sync::watch;
@@ -371,13 +372,18 @@ impl Provisioner {
         host_id: &ContainerId,
         directory: &Path,
     ) -> Result<(), ProvisionError> {
-        let network_owner = provision.owns_network().then_some(provision.first_id);
+        let network_owner = provision.network_owner.filter(|_| spec.pod().is_none());
         let Provision { container_id, info, plan, options, .. } = provision;
         let own = ContainerNetwork { container_id: host_id, directory };
         if let Some(first_id) = network_owner {
             own.create_for_users(first_id).during("cannot create a network namespace")?;
         }
         plan.hostname.clone_from(&info.hostname);
+        // The options of a container in a pod apply to the pod's network, and to copies of the pod's name files.
+        let pod =
+            spec.pod().filter(|_| *options != ContainerOptions::default()).map(|id| self.directory(&id));
+        let pod = pod.filter(|directory| directory.join("hostname").exists());
+        let pod = pod.as_deref().map(|directory| ContainerNetwork { container_id: host_id, directory });
         if is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
             let identity = NetworkIdentity { team: &spec.team, membership: &spec.needs.membership };
@@ -402,6 +408,9 @@ impl Provisioner {
                 ["LIBPROCESS_IP", "MESOS_CONTAINER_IP"].map(|name| (name.to_owned(), address.clone())),
             );
             self.containers().entry(container_id.clone()).or_default().networks = networks;
+        } else if let Some(pod) = &pod {
+            plan.hostname = Some(own.copy_name_files(pod)?);
+            plan.network = Some(pod.namespace()).filter(|path| path.exists());
         } else if let Some(hostname) = &plan.hostname {
             own.rename(hostname)?;
         }
@@ -410,7 +419,8 @@ impl Provisioner {
             return Ok(());
         }
         if options.changes_name_files() {
-            edit_name_files(options, spec, &own).during("cannot add host names and name servers")?;
+            edit_name_files(options, spec, pod.as_ref().unwrap_or(&own), directory)
+                .during("cannot add host names and name servers")?;
         }
         for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
             if source.exists() && (plan.root.is_some() || target.exists()) {

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use protocol::notation::Span;
 use protocol::resources::Scalar;
-use protocol::volumes::BorrowedVolume;
 use protocol::{
     Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Resource,
     ResourceLimits, Resources, Role, TaskInfo, TaskSpec, TaskStatus, wire,
@@ -41,10 +40,16 @@ impl Agent {
         let framework = &self.frameworks[framework_id].info;
         let user = info.command.user.clone().or_else(|| Some(framework.user.clone()));
         let user = user.filter(|user| self.config.switch_user && !user.is_empty());
-        let tasks = work.iter().flat_map(TaskSpec::containers).map(|task| &task.resources);
-        // The launch was checked, and no volume is destroyed while an executor has it.
-        let borrowed = BorrowedVolume::resolve(first, self.latest_total()).unwrap_or_default();
-        let resources = tasks.chain([&info.resources, &borrowed]).sum();
+        let tasks = || work.iter().flat_map(TaskSpec::containers);
+        let mut resources: Resources = tasks().map(|task| &task.resources).chain([&info.resources]).sum();
+        let mut needs = first.needs.clone();
+        needs.borrowed_volumes = tasks().flat_map(|task| &task.needs.borrowed_volumes).cloned().collect();
+        for volume in &needs.borrowed_volumes {
+            if resources.find_volume(&volume.role, &volume.id).is_none() {
+                // The launch was checked, and no volume is destroyed while an executor has it.
+                resources += volume.mount_from(self.latest_total()).unwrap_or_default();
+            }
+        }
         let environment = self.environment(framework_id, info, first, container_id);
         let container =
             if first.executor.is_some() { info.details().container } else { first.details().container };
@@ -71,7 +76,7 @@ impl Agent {
             environment,
             resources,
             limits,
-            needs: first.needs.clone(),
+            needs,
             gpus: first.supervision.gpus.clone(),
             container: container.as_ref().or(self.default_container(info)).and_then(Carried::new),
         }

@@ -72,6 +72,7 @@ impl Agent {
             self.counters.invalid_status_updates += 1;
             return;
         }
+        // The executor of a pod reports the end of a task only after its container was removed.
         let has_disk = task.is_some_and(|task| task.command_executor && task.has_disk);
         if !self.admit_update(&framework_id, container_id, &mut status, out) {
             self.counters.invalid_status_updates += 1;

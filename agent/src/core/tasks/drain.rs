@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libactor::Time;
 use protocol::planning::is_resident;
-use protocol::pod::MemberKind;
+use protocol::pod::Purpose;
 use protocol::{ContainerId, FrameworkId, Task, TaskId};
 
 use crate::core::Output;
@@ -37,7 +37,7 @@ impl Agent {
             return;
         }
         self.enforced_drain = self.drain;
-        let is_sidecar = |task: &Task| task.supervision.member.kind == MemberKind::Sidecar;
+        let is_sidecar = |task: &Task| task.supervision.member.purpose == Purpose::Sidecar;
         let frameworks = self.frameworks.iter().filter(|(_, framework)| !framework.removed);
         let mut live: Vec<(bool, FrameworkId, TaskId)> = frameworks
             .flat_map(|(framework_id, framework)| {

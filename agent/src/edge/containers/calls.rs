@@ -113,6 +113,7 @@ fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Ve
         info,
         resources,
         limits,
+        member: None,
     };
     check(&request)?;
     Ok((container_id, Verb::Launch(request)))

@@ -6,7 +6,7 @@
 //! | `rights` | permissions of clients and executors |
 //! | `attach` | streams of input and output |
 //! | `listing` | the containers in the response to GET_CONTAINERS |
-//! | `socket` | the same calls on a socket for default executors |
+//! | `socket` | the calls of default executors, on a socket |
 
 mod attach;
 mod calls;

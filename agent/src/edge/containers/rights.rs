@@ -16,8 +16,10 @@ use access::messages::{EXECUTOR, MASTER};
 use access::{ActionKind, Level, Subject};
 use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use libactor::http::HttpRequest;
+use protocol::pod::MemberLaunch;
+use protocol::task::ContainerNeeds;
 use protocol::wire::v1;
-use protocol::{Carried, CarriedSecrets, ContainerId, Owner, Task};
+use protocol::{Carried, CarriedSecrets, ContainerId, Owner, Resources, Task};
 
 use super::calls::{ContainerCall, Verb};
 use crate::edge::api::Api;
@@ -226,6 +228,33 @@ async fn check_gains(
         tasks.any(|task| task.executor_id == *executor_id && declares(task))
     });
     is_declared.then_some(()).ok_or(rejection)
+}
+
+/// Checks that the master has accepted the needs that an executor claims for a task. Returns the task's borrowed volumes.
+pub(super) async fn check_needs(
+    api: &Api,
+    pod: &ContainerOrigin,
+    launch: &MemberLaunch,
+) -> Result<Resources, ErrorResponse> {
+    let mut borrowed = Resources::new();
+    // The default grants nothing, and most launches need not wait for a snapshot.
+    if *launch.needs == ContainerNeeds::default() {
+        return Ok(borrowed);
+    }
+    let snapshot = api.snapshot().await?;
+    let executor = pod.executor.as_ref().and_then(|(framework_id, executor_id)| {
+        let framework = snapshot.frameworks.get(framework_id)?;
+        let task = framework.tasks.get(&launch.task_id).filter(|task| !task.state.is_terminal())?;
+        let is_declared =
+            task.executor_id == *executor_id && task.nested_needs.as_ref() == Some(&launch.needs);
+        framework.executors.get(executor_id).filter(|_| is_declared)
+    });
+    let executor =
+        executor.ok_or_else(|| ErrorResponse::forbidden("No task of the executor has these needs"))?;
+    for volume in &launch.needs.borrowed_volumes {
+        borrowed += volume.mount_from(&executor.volumes).map_err(ErrorResponse::bad_request)?;
+    }
+    Ok(borrowed)
 }
 
 /// Checks that the owner of an executor could run a task in such a container, for example with this image.

@@ -1,30 +1,30 @@
 //! The socket on which default executors make their calls. Unlike the agent's port, it is reachable from every
 //! network namespace, stays the same after a restart, and needs no token, because the kernel names the calling process.
 //!
-//! A connection carries one call as a record in protobuf. The response is a record with the HTTP status (two bytes, big
-//! endian) and the body; the output of a session follows in further records. Its input is empty.
+//! [`EXECUTOR_SOCKET`] describes the records of a connection.
 
 use std::fs::{self, Permissions};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use containerizer::Relative;
-use containerizer::host::terminal::with_short_path;
+use containerizer::host::terminal::{receive_descriptors, with_short_path};
+use containerizer::{ContainerKind, PodMember, Relative};
 use libactor::http::{HttpBody, HttpResponse};
-use protocol::pod::EXECUTOR_SOCKET;
+use protocol::pod::{EXECUTOR_SOCKET, MemberLaunch};
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::Call;
-use protocol::wire::v1::agent::call::Type;
 use protocol::wire::{self, Format, recordio};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::unix::WriteHalf;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
-use super::{ContainerCall, ContainerClient, respond};
+use super::calls::Verb;
+use super::{ContainerCall, ContainerClient, respond, rights};
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;
 use crate::edge::limits::MAX_RECORD_BYTES;
@@ -67,47 +67,55 @@ async fn serve(api: Arc<Api>, mut stream: UnixStream) -> io::Result<()> {
     let caller = stream.peer_cred()?.pid().and_then(|pid| api.containers.as_ref()?.default_executor(pid));
     let executor = caller.ok_or(io::ErrorKind::PermissionDenied)?;
     let mut decoder = recordio::Decoder::new(MAX_RECORD_BYTES);
-    let record = loop {
+    let (_, mut descriptors) =
+        stream.async_io(Interest::READABLE, || receive_descriptors(&stream, &mut [0])).await?;
+    let link = descriptors.pop();
+    let mut records = Vec::new();
+    while records.len() < 1 + usize::from(link.is_some()) {
         let mut piece = Vec::with_capacity(4096);
         if stream.read_buf(&mut piece).await? == 0 {
             return Ok(());
         }
-        if let Some(record) = decoder.feed(&piece).map_err(io::Error::other)?.pop() {
-            break record;
-        }
-    };
+        records.extend(decoder.feed(&piece).map_err(io::Error::other)?);
+    }
     let (mut reader, writer) = stream.split();
-    let exchange =
-        async { send(writer, execute(&api, &executor, record).await.unwrap_or_else(Into::into)).await };
+    let exchange = async {
+        send(writer, execute(&api, &executor, &records, link).await.unwrap_or_else(Into::into)).await
+    };
     tokio::select! {
         sent = exchange => sent,
         _ = reader.read_u8() => Ok(()),
     }
 }
 
-async fn execute(api: &Arc<Api>, executor: &Relative, record: Bytes) -> Result<HttpResponse, ErrorResponse> {
-    let mut call = wire::decode::<Call>(Format::Protobuf, &record).map_err(ErrorResponse::bad_request)?;
-    let call = ContainerCall::take(&mut call)?.ok_or_else(ErrorResponse::not_implemented)?;
-    let client = ContainerClient::Executor(executor.id.clone());
-    let session = (call.kind == Type::LaunchNestedContainerSession).then(|| call.id.clone());
-    let response = respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await;
-    if let Some((containers, session)) = api.containers.as_ref().zip(session).filter(|_| response.is_ok()) {
-        containers.close_input(&session).await;
+async fn execute(
+    api: &Arc<Api>,
+    executor: &Relative,
+    records: &[Bytes],
+    link: Option<OwnedFd>,
+) -> Result<HttpResponse, ErrorResponse> {
+    let mut call = wire::decode::<Call>(Format::Protobuf, &records[0]).map_err(ErrorResponse::bad_request)?;
+    let mut call = ContainerCall::take(&mut call)?.ok_or_else(ErrorResponse::not_implemented)?;
+    match (&mut call.verb, link) {
+        (Verb::Launch(request), Some(link)) if request.kind != ContainerKind::Session => {
+            let launch: MemberLaunch =
+                serde_json::from_slice(&records[1]).map_err(ErrorResponse::bad_request)?;
+            let borrowed = rights::check_needs(api, &executor.origin, &launch).await?;
+            request.member = Some(Box::new(PodMember { launch, borrowed, link }));
+        }
+        (Verb::Wait | Verb::Kill(_), None) => {}
+        _ => return Err(ErrorResponse::not_implemented()),
     }
+    let client = ContainerClient::Executor(executor.id.clone());
+    let response = respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await;
     // If the whole container is being destroyed, the agent reports the tasks, because only it has the reason.
     executor.pid().map_or_else(|| Err(ErrorResponse::unavailable()), |_| response)
 }
 
 async fn send(mut writer: WriteHalf<'_>, response: HttpResponse) -> io::Result<()> {
-    let mut first = response.status.as_u16().to_be_bytes().to_vec();
+    let mut record = response.status.as_u16().to_be_bytes().to_vec();
     if let HttpBody::Full(body) = &response.body {
-        first.extend(body);
+        record.extend(body);
     }
-    writer.write_all(&recordio::record(&first)).await?;
-    if let HttpBody::Interactive(mut records) = response.body {
-        while let Some(record) = records.recv().await {
-            writer.write_all(&record?).await?;
-        }
-    }
-    Ok(())
+    writer.write_all(&recordio::record(&record)).await
 }

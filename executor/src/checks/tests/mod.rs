@@ -18,9 +18,8 @@ use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
 
 use super::machine::ProbeResult;
 use super::probe::Prober;
-use crate::checks::ProbeTarget;
-use crate::command::TaskOutput;
-use crate::command::launch::LaunchContext;
+use crate::container::TaskOutput;
+use crate::container::launch::LaunchContext;
 use crate::process::{AwaitedChildren, TaskScope};
 
 fn prober() -> Prober {

@@ -116,9 +116,9 @@ impl Jobs {
     pub fn signal(&mut self, part: &JobPart, signal: TaskSignal, scope: SignalScope) -> Result<(), Refusal> {
         let name = &part.name;
         let spec = &self.current(name).spec;
-        if !spec.sidecars.is_empty() || spec.docker.is_some() {
+        if spec.docker.is_some() {
             return Err(Refusal::Conflict(format!(
-                "{} is not forwarded to tasks with sidecars or in Docker; use 'meseta exec' to signal a task",
+                "{} is not forwarded to tasks in Docker; use 'meseta exec' to signal a task",
                 signal.name()
             )));
         }

@@ -1,7 +1,7 @@
 //! Tasks with sidecars.
 
 use protocol::TaskState;
-use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::pod::{MemberPolicy, Purpose, Readiness};
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{ModelCluster, id};
@@ -69,7 +69,7 @@ fn fields_of_containers_reach_their_tasks() {
     assert!(own.limits.mem.is_some());
     assert!(!fields.container.unwrap().linux_info.unwrap().share_cgroups());
 
-    let policy = MemberPolicy { kind: MemberKind::Sidecar, may_fail: true, readiness: None };
+    let policy = MemberPolicy { purpose: Purpose::Sidecar, may_fail: true, readiness: None };
     assert_eq!(sidecar.supervision.member, policy);
     assert_eq!(sidecar.command.as_ref().unwrap().user.as_deref(), Some("app"));
     assert_eq!(sidecar.max_completion_time, None);

@@ -204,6 +204,7 @@ fn reconciliation_does_not_run_ahead_of_status_updates() {
         command_executor: true,
         supervision: Default::default(),
         has_disk: false,
+        nested_needs: None,
         agent_id: "S1".into(),
         state: TaskState::Finished,
         resources: "cpus:1".parse().unwrap(),

@@ -53,13 +53,23 @@ fn kill_network_process(site: &ThreeHosts, host: usize) {
 #[test]
 #[ignore = "system test: needs root, busybox, curl and dig"]
 fn names_and_virtual_addresses_work_without_masters_and_agents() {
+    reach_service_without_daemons("");
+}
+
+#[test]
+#[ignore = "system test: needs root, busybox, curl and dig"]
+fn instances_with_sidecars_are_checked_and_reached_without_masters_and_agents() {
+    reach_service_without_daemons(crate::support::SIDECARS);
+}
+
+fn reach_service_without_daemons(sidecars: &str) {
     let mut site = ThreeHosts::start();
     assert_eq!(site.network_process(0), None);
     let web = r#"name = "shop/web"
 instances = 2
 discovery = { aliases = ["shop_web"] }
 constraints = ["hostname UNLIKE n0", "hostname UNIQUE"]"#;
-    site.submit("--wait", &service(&site, web));
+    site.submit("--wait", &service(&site, &format!("{web}\n{sidecars}")));
     site.submit("--wait", &service(&site, "name = 'shop/client'\nconstraints = ['hostname IS n0']"));
     wait_until("both instances must answer", || responders(&site) == "n1 n2");
 

@@ -2,6 +2,7 @@
 
 mod checks;
 mod containers;
+mod features;
 mod framework;
 mod groups;
 mod paths;

@@ -110,13 +110,20 @@ fn agent_takes_no_mount_that_a_task_has_made() {
         let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "p" } });
         let volume = json!({ "mode": "RW", "container_path": "v", "source": source });
         let container = json!({ "type": "MESOS", "volumes": [volume] });
-        let id = child(&cluster.running("p"), "c");
-        let fields = json!({ "container_id": id, "command": { "value": "ls v" }, "container": container });
-        let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", fields);
-        if has_init {
-            cluster.wait(&id);
-            assert_eq!([listed, cluster.exec("p", "cat containers/c/stdout")], ["real"; 2]);
-        } else {
+        let task = cluster.running("p");
+        let list = |id: &Value| json!({ "container_id": id, "command": { "value": "ls v" }, "container": container });
+        let id = child(&task, "c");
+        assert_eq!(cluster.call("LAUNCH_NESTED_CONTAINER", list(&id)).0, 200);
+        cluster.wait(&id);
+        assert_eq!([listed, cluster.exec("p", "cat containers/c/stdout")], ["real"; 2]);
+        if !has_init {
+            // Unlike a task, this container has no supervisor that stays in the mounts of the agent.
+            let moved = child(&task, "moved");
+            cluster.launch(&moved, "exec unshare -Urm sh -c 'mkdir p; sleep 600'");
+            cluster.exec("p", "until [ -e containers/moved/p ]; do sleep 0.05; done");
+            let session = json!({ "container_id": child(&moved, "s"), "command": { "value": "true" } });
+            let (_, listed) = cluster.call("LAUNCH_NESTED_CONTAINER_SESSION", session);
+            let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", list(&child(&moved, "c")));
             for refusal in [listed, reason] {
                 assert!(refusal.contains("has moved into mounts of its own"), "{refusal}");
             }

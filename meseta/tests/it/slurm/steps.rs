@@ -99,3 +99,11 @@ fn warning_of_the_time_limit_reaches_the_tasks_and_spares_the_script() {
     );
     assert_eq!(output, "0");
 }
+
+#[test]
+fn steps_run_on_two_nodes_beside_sidecars() {
+    let site = site_with("srun sh -c 'echo $SLURM_NODEID' | sort | xargs >nodes");
+    let fields = "type = 'batch'\ncommand = './job'\nnodes = 2\nsteps = {}\nworkplace = 'shared'";
+    site.write("pod.toml", &format!("name = 'pod'\n{fields}\n{}", crate::support::SIDECARS));
+    assert_eq!(site.run("meseta run --job_file=pod.toml >&2; cat nodes"), "0 1");
+}

@@ -70,6 +70,16 @@ fn write_profiles(root: &Path) -> String {
 #[test]
 #[ignore = "system test: needs root, loop devices and Python's grpc"]
 fn disk_follows_its_job_after_a_drain_and_after_the_death_of_its_agent() {
+    move_disk("");
+}
+
+#[test]
+#[ignore = "system test: needs root, loop devices and Python's grpc"]
+fn disk_follows_a_job_with_sidecars() {
+    move_disk(crate::support::SIDECARS);
+}
+
+fn move_disk(sidecars: &str) {
     let directory = DiskDirectory(tempfile::tempdir().unwrap());
     let root = directory.0.path();
     fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();
@@ -91,7 +101,7 @@ fn disk_follows_its_job_after_a_drain_and_after_the_death_of_its_agent() {
     };
 
     let one = start_node(root, &address, "one");
-    fs::write(root.join("db.toml"), JOB).unwrap();
+    fs::write(root.join("db.toml"), format!("{JOB}{sidecars}")).unwrap();
     run(&format!("submit --wait {}/db.toml", root.display()));
     await_history("history start");
     let id = run("volume list -o name");

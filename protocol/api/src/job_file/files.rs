@@ -163,7 +163,7 @@ impl JobSpec {
     /// Returns the secrets of variables and volumes, which a task gets only at its start.
     pub fn startup_secrets(&self) -> impl Iterator<Item = &String> {
         let of_sidecars = self.sidecars.iter().flat_map(|sidecar| sidecar.secrets.values());
-        let volumes = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        let volumes = self.all_volumes();
         self.secrets.values().chain(of_sidecars).chain(volumes.filter_map(|volume| volume.secret.as_ref()))
     }
 
@@ -199,16 +199,6 @@ impl JobSpec {
             "files",
             &format!("can have at most {MAX_LIST_ITEMS} entries"),
         )?;
-        require(
-            self.docker.is_none(),
-            "files",
-            "do not work with 'docker': remove that table to run the image without Docker",
-        )?;
-        require(
-            self.sidecars.is_empty() || !self.on_change.rewrites(),
-            "on_change",
-            "can only be \"update\" or \"ignore\" in a job with sidecars",
-        )?;
         let mut paths: BTreeSet<&String> =
             self.volumes.iter().map(|volume| &volume.path).chain(self.scripts.keys()).collect();
         for file in self.files.iter() {
@@ -217,11 +207,6 @@ impl JobSpec {
                 paths.insert(&file.path),
                 "files.path",
                 "must differ from the other files, the scripts and the volumes",
-            )?;
-            require(
-                self.sidecars.is_empty() || (file.mode.is_none() && file.uid.or(file.gid).is_none()),
-                "files",
-                "cannot have mode, uid or gid in a job with sidecars",
             )?;
         }
         let needs = self.file_needs();

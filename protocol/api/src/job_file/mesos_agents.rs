@@ -5,7 +5,7 @@ use super::{CheckSpec, JobSpec, PortSpec, Sidecar, TaskSize, VolumeSpec, is_defa
 impl JobSpec {
     /// Reports whether the job uses a feature that is supported only on agents of Meseta.
     pub fn needs_meseta_agent(&self) -> bool {
-        let mut checks = [&self.ready, &self.health, &self.readiness].into_iter().flatten();
+        let mut checks = [&self.health, &self.readiness].into_iter().flatten();
         self.extends_execution()
             || self.extends_image()
             || self.resources.needs_meseta_agent()
@@ -26,6 +26,7 @@ impl JobSpec {
             || self.autoscale.is_some()
             || self.every_agent
             || self.signal.is_some()
+            || self.ready.is_some()
             || !self.retry_on.is_empty()
             || self.has_uploaded_image()
             || !self.files.is_empty()
@@ -46,9 +47,13 @@ impl JobSpec {
 
 impl Sidecar {
     fn needs_meseta_agent(&self) -> bool {
-        self.resources.needs_meseta_agent()
+        // The default executor of Mesos starts all containers at once, runs each to its end, and lets none fail.
+        !self.main
+            || self.may_fail
+            || self.ready.is_some()
+            || self.resources.needs_meseta_agent()
             || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
-            || self.ready.iter().chain(&self.health).any(|check| check.needs_meseta_agent())
+            || self.health.as_ref().is_some_and(|check| check.needs_meseta_agent())
     }
 }
 
@@ -111,7 +116,14 @@ mod tests {
             (r#"{"resources": {"gpus": 0.5}}"#, true),
             (r#"{"ports": [{"loopback": true}]}"#, true),
             (r#"{"readiness": {"from_image": true}}"#, true),
-            (r#"{"sidecars": [{"name": "s", "volumes": [{"path": "a", "subpath": "b"}]}]}"#, true),
+            (r#"{"sidecars": [{"name": "s"}]}"#, true),
+            (r#"{"sidecars": [{"name": "s", "init": true}]}"#, true),
+            (r#"{"sidecars": [{"name": "s", "main": true}]}"#, false),
+            (r#"{"sidecars": [{"name": "s", "main": true, "may_fail": true}]}"#, true),
+            (
+                r#"{"sidecars": [{"name": "s", "main": true, "volumes": [{"path": "a", "subpath": "b"}]}]}"#,
+                true,
+            ),
         ] {
             assert_eq!(
                 serde_json::from_str::<JobSpec>(json).unwrap().needs_meseta_agent(),

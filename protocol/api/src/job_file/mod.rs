@@ -16,6 +16,7 @@ mod balancing;
 mod calendar;
 mod constraint;
 pub(crate) mod diagnose;
+mod docker;
 mod effects;
 mod error;
 mod file_pattern;

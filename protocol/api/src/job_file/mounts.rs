@@ -92,6 +92,11 @@ impl VolumeSpec {
 }
 
 impl JobSpec {
+    /// Returns the volumes of the job's own container, and then those of its sidecars.
+    pub fn all_volumes(&self) -> impl Iterator<Item = &VolumeSpec> {
+        self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes))
+    }
+
     /// Returns the full name of a named volume: `shop/data@ml` for the volume `data` of the job `shop/db@ml`.
     pub fn volume_name(&self, volume: &VolumeSpec) -> Option<JobId> {
         let name = volume.name.as_deref()?;
@@ -102,33 +107,26 @@ impl JobSpec {
 
     /// Returns the full names of the job's named volumes.
     pub fn named_volumes(&self) -> BTreeSet<JobId> {
-        self.volumes.iter().filter_map(|volume| self.volume_name(volume)).collect()
+        self.all_volumes().filter_map(|volume| self.volume_name(volume)).collect()
     }
 
     /// Returns the mounts of the volume with a full name.
     pub fn mounts_of<'a>(&'a self, name: &'a JobId) -> impl Iterator<Item = &'a VolumeSpec> {
-        self.volumes.iter().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
+        self.all_volumes().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
     }
 
     /// Reports whether the job mounts a named volume.
     pub fn has_named_volumes(&self) -> bool {
-        self.volumes.iter().any(|volume| volume.name.is_some())
+        self.all_volumes().any(|volume| volume.name.is_some())
     }
 
     /// Reports whether the job is a service that writes to a named volume, as a database does.
     pub fn serves_named_volume(&self) -> bool {
         self.kind() == JobKind::Service
-            && self.volumes.iter().any(|volume| volume.name.is_some() && !volume.read_only)
+            && self.all_volumes().any(|volume| volume.name.is_some() && !volume.read_only)
     }
 
     pub(super) fn validate_mounts(&self) -> Validity {
-        let is_prepared = |volume: &VolumeSpec| volume.name.is_some() || volume.scratch;
-        let mut all = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
-        require(
-            !all.any(is_prepared) || (self.sidecars.is_empty() && self.docker.is_none()),
-            "volumes",
-            "with 'name' or 'scratch' do not work with sidecars or 'docker': use 'size' or 'shared'",
-        )?;
         if !self.has_named_volumes() {
             return Ok(());
         }
@@ -142,9 +140,14 @@ impl JobSpec {
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
         )?;
+        let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
+        let of_sidecars = self
+            .sidecars
+            .iter()
+            .filter(|sidecar| sidecar.image.is_none())
+            .flat_map(|sidecar| &sidecar.volumes);
         require(
-            self.image.is_some()
-                || self.volumes.iter().all(|volume| volume.name.is_none() || volume.local.is_none()),
+            !self.volumes.iter().filter(|_| self.image.is_none()).chain(of_sidecars).any(is_filled),
             "volumes.local",
             "can fill a named volume only in a job with an image",
         )?;

@@ -22,7 +22,7 @@ impl JobSpec {
     /// Returns the project, and the uploads that the job's containers fetch, mount or run.
     pub fn uploads(&self) -> impl Iterator<Item = ChunkHash> + '_ {
         let files = self.fetch.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.fetch));
-        let volumes = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+        let volumes = self.all_volumes();
         let mounted = volumes.filter_map(|volume| volume.upload.as_deref().copied());
         let uris = files.map(|file| file.uri.as_str()).chain(self.images());
         uris.filter_map(ChunkHash::in_uri).chain(mounted).chain(self.project.as_deref().copied())

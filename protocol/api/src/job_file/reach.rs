@@ -128,11 +128,6 @@ impl JobSpec {
             &format!("must be \"*\", or at most {MAX_LIST_ITEMS} names of teams"),
         )?;
         require(
-            !is_member || self.docker.is_none(),
-            "docker",
-            "cannot join the network \"cluster\": remove it to run the image without Docker",
-        )?;
-        require(
             !self.extra_networks.iter().any(|name| name == CLUSTER_NETWORK),
             "extra_networks",
             "cannot contain \"cluster\": make that the job's 'network'",

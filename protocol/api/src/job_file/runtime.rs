@@ -173,15 +173,12 @@ impl JobSpec {
                 "image",
                 "needs the hash of an upload after upload://",
             )?;
-            require(self.docker.is_none(), "docker", "cannot run an uploaded image: remove the table")?;
         }
         let runtime: &RuntimeSpec = &self.runtime;
         if runtime == &RuntimeSpec::default() {
             return Ok(());
         }
         require(self.image.is_some(), "runtime", "needs an image")?;
-        require(self.docker.is_none(), "runtime", "does not work with 'docker': use 'docker.parameters'")?;
-        require(self.sidecars.is_empty(), "runtime", "does not work with sidecars: make them separate jobs")?;
         runtime.validate_values()?;
         let options = runtime.options();
         options.validate().map_err(|invalid| SpecError {

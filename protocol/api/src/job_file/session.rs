@@ -45,8 +45,6 @@ impl JobSpec {
         for (is_set, field) in [
             (self.array.is_some(), "array"),
             (self.retries > 0, "retries"),
-            (!self.sidecars.is_empty(), "sidecars"),
-            (self.docker.is_some(), "docker"),
             (session.input && has_input_file, "streams.stdin"),
         ] {
             require(

@@ -54,11 +54,6 @@ impl JobSpec {
         require(self.nodes.is_some(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
         let nodes = self.members();
         require(nodes <= MAX_STEP_NODES, "nodes", &format!("can be at most {MAX_STEP_NODES} with 'steps'"))?;
-        require(
-            self.docker.is_none() && self.sidecars.is_empty(),
-            "steps",
-            "does not work with 'docker' or 'sidecars': remove them",
-        )?;
         for (field, count, most) in [
             ("steps.tasks", steps.tasks, MAX_TASKS_PER_NODE * MAX_STEP_NODES),
             ("steps.tasks_per_node", steps.tasks_per_node, MAX_TASKS_PER_NODE),

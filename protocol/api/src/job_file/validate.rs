@@ -14,7 +14,7 @@ use super::{
 
 /// The effect that the result of a check has.
 #[derive(Clone, Copy)]
-enum Purpose {
+enum CheckEffect {
     /// Failures kill the task.
     Health,
     /// The scheduler decides whether the task gets traffic.
@@ -102,6 +102,7 @@ impl JobSpec {
         self.validate_lifecycle()?;
         self.validate_queue_options()?;
         self.validate_containers()?;
+        self.validate_docker()?;
         self.validate_mounts()?;
         self.validate_runtime()?;
         self.validate_workplace()?;
@@ -132,9 +133,9 @@ impl JobSpec {
             "must be the name of a user, or USER:GROUP for an image",
         )?;
         require(
-            !protocol::container::has_group(&self.user) || (self.image.is_some() && self.sidecars.is_empty()),
+            !protocol::container::has_group(&self.user) || self.image.is_some(),
             "user",
-            "can name a group only in a job with an image and without sidecars: name a user of the agents",
+            "can name a group only in a job with an image: name a user of the agents",
         )
     }
 
@@ -277,25 +278,15 @@ impl JobSpec {
             &format!("need plain file names, and at most {MAX_SCRIPT_BYTES} bytes each"),
         )?;
         require(self.image.is_some() || self.docker.is_none(), "image", "is missing: 'docker' needs one")?;
-        require(
-            self.docker.is_none() || self.sidecars.is_empty(),
-            "docker",
-            "cannot run sidecars: remove it to run the image without Docker",
-        )?;
         let has_image = self.images().next().is_some();
         require(!self.force_pull || has_image, "force_pull", "needs an image")?;
         for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
-            require(
-                !is_set || (has_image && self.docker.is_none()),
-                field,
-                "needs an image, and does not work with 'docker'",
-            )?;
+            require(!is_set || has_image, field, "needs an image")?;
         }
         self.validate_volumes("volumes", &self.volumes)?;
         self.validate_bindings()?;
-        self.validate_check("health", self.health.as_deref(), Purpose::Health)?;
-        self.validate_check("readiness", self.readiness.as_deref(), Purpose::Traffic)?;
-        require(!self.tty || self.docker.is_none(), "tty", "does not work with 'docker'")
+        self.validate_check("health", self.health.as_deref(), CheckEffect::Health)?;
+        self.validate_check("readiness", self.readiness.as_deref(), CheckEffect::Traffic)
     }
 
     fn validate_pod(&self) -> Validity {
@@ -311,7 +302,7 @@ impl JobSpec {
             "ready",
             "cannot be combined with 'readiness', because a task has only one such check",
         )?;
-        self.validate_check("ready", self.ready.as_deref(), Purpose::Start)?;
+        self.validate_check("ready", self.ready.as_deref(), CheckEffect::Start)?;
         require(
             are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
             "sidecars.name",
@@ -353,8 +344,13 @@ impl JobSpec {
             "sidecars.volumes.size",
             "is only for the job's own volumes",
         )?;
-        self.validate_check("sidecars.health", sidecar.health.as_deref(), Purpose::Health)?;
-        self.validate_check("sidecars.ready", sidecar.ready.as_deref(), Purpose::Start)
+        require(
+            sidecar.volumes.iter().all(|volume| volume.from.is_none()),
+            "sidecars.volumes.from",
+            "is only for the job's own volumes",
+        )?;
+        self.validate_check("sidecars.health", sidecar.health.as_deref(), CheckEffect::Health)?;
+        self.validate_check("sidecars.ready", sidecar.ready.as_deref(), CheckEffect::Start)
     }
 
     /// Checks that all volumes of a task can be on one agent.
@@ -368,12 +364,9 @@ impl JobSpec {
                 "must be the job's only volume with 'size' or 'from'",
             )?;
             require(
-                self.array.is_none()
-                    && self.nodes.is_none()
-                    && self.sidecars.is_empty()
-                    && self.docker.is_none(),
+                self.array.is_none() && self.nodes.is_none(),
                 "volumes.profile",
-                "does not work with 'array', 'nodes', 'sidecars' or 'docker'",
+                "does not work with 'array' or 'nodes'",
             )?;
         }
         require(
@@ -381,14 +374,9 @@ impl JobSpec {
             "volumes.size",
             "is not for arrays and gangs: let another job own the volume, and mount it with 'from'",
         )?;
-        let all = self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
-        let mut lenders = all.filter_map(|volume| volume.from.as_ref());
+        let mut lenders = self.volumes.iter().filter_map(|volume| volume.from.as_ref());
         let Some(first) = lenders.next() else { return Ok(()) };
-        require(
-            self.sidecars.is_empty() && self.nodes.is_none(),
-            "volumes.from",
-            "does not work with sidecars or 'nodes'",
-        )?;
+        require(self.nodes.is_none(), "volumes.from", "does not work with 'nodes'")?;
         require(
             !first.job.is_empty() && !first.job.contains(['@', ':']) && first.job != self.name.base(),
             "volumes.from.job",
@@ -411,7 +399,7 @@ impl JobSpec {
         )
     }
 
-    fn validate_check(&self, field: &str, check: Option<&CheckSpec>, purpose: Purpose) -> Validity {
+    fn validate_check(&self, field: &str, check: Option<&CheckSpec>, effect: CheckEffect) -> Validity {
         let Some(check) = check else { return Ok(()) };
         let within = |name| format!("{field}.{name}");
         require(
@@ -426,14 +414,11 @@ impl JobSpec {
             field,
             "can have only one of http, https, grpc, command, program and from_image",
         )?;
-        let can_use_image = matches!(purpose, Purpose::Traffic)
-            && self.image.is_some()
-            && self.sidecars.is_empty()
-            && self.docker.is_none();
+        let can_use_image = matches!(effect, CheckEffect::Traffic) && self.image.is_some();
         require(
             !check.from_image || can_use_image,
             &within("from_image"),
-            "is only for the readiness check of a job with an image, and without sidecars or 'docker': use 'command'",
+            "is only for the readiness check of a job with an image: use 'command'",
         )?;
         require(
             check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),
@@ -450,19 +435,19 @@ impl JobSpec {
         let default = CheckSpec::default();
         require(
             check.readiness_policy() == default.readiness_policy()
-                || (matches!(purpose, Purpose::Traffic) && check.statuses.is_empty()),
+                || (matches!(effect, CheckEffect::Traffic) && check.statuses.is_empty()),
             field,
             "cannot have unready_interval and tolerated_failures, which are for readiness checks without statuses",
         )?;
         let can_kill = check.grace != default.grace || check.failures != default.failures;
         let is_for_health = can_kill || check.https.is_some() || check.grpc.is_some();
         require(
-            !is_for_health || matches!(purpose, Purpose::Health),
+            !is_for_health || matches!(effect, CheckEffect::Health),
             field,
             "cannot have https, grpc, grace and failures, which are for health checks",
         )?;
         require(
-            check.statuses.is_empty() || matches!(purpose, Purpose::Traffic),
+            check.statuses.is_empty() || matches!(effect, CheckEffect::Traffic),
             &within("statuses"),
             "is only for readiness checks",
         )
@@ -475,9 +460,9 @@ impl JobSpec {
             "is that of the host by default: remove it",
         )?;
         require(
-            self.extra_networks.is_empty() || (self.network.is_some() && self.docker.is_none()),
+            self.extra_networks.is_empty() || self.network.is_some(),
             "extra_networks",
-            "need a first one in 'network', and do not work with 'docker'",
+            "need a first one in 'network'",
         )
     }
 

@@ -92,11 +92,6 @@ impl JobSpec {
                 field,
                 "is not for services: remove it, and use 'cwd', 'env' and 'meseta logs'",
             )?;
-            require(
-                !is_set || (self.sidecars.is_empty() && self.docker.is_none()),
-                field,
-                "does not work with sidecars or 'docker': remove it, and use 'cwd', 'env' and 'meseta logs'",
-            )?;
         }
         require(
             self.streams.is_none() || !self.tty,

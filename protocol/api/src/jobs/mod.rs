@@ -340,7 +340,7 @@ pub enum JobAction {
     },
     /// Starts a run of a scheduled job now.
     Trigger,
-    /// Sends a signal to the job's running tasks. Jobs with sidecars do not support this action.
+    /// Sends a signal to the job's running tasks. Sidecars do not receive the signal.
     Signal(TaskSignal),
     /// Changes an active job's settings without restarting its tasks.
     Set(JobAdjustment),

@@ -2,14 +2,14 @@
 
 use super::{labels_to_wire, task_info_to_wire};
 use crate::planning::LaunchConflict;
-use crate::pod::{MemberKind, MemberPolicy, Readiness};
+use crate::pod::{MemberPolicy, Purpose, Readiness};
 use crate::recovery::{Epoch, TaskOrigin, Work};
 use crate::task::{OnDrain, Supervision};
 use crate::validate::{Invalid, excerpt};
 use crate::wire::v1;
 use crate::{Label, Operation, TaskInfo, TaskStatus, UnixTime};
 
-/// Label with the [`MemberKind`] of a task: `main`, `init` or `sidecar`.
+/// Label with the [`Purpose`] of a task: `main`, `init` or `sidecar`.
 const KIND_LABEL: &str = "meseta.pod.kind";
 /// Label with the effect of a task's failure or kill on its group: `kill_group` or `continue`.
 const ON_FAILURE_LABEL: &str = "meseta.pod.on_failure";
@@ -54,9 +54,9 @@ pub fn read_task_labels(operation: &mut Operation) {
 pub fn member_policy(mut policy: MemberPolicy, labels: &[Label]) -> Result<MemberPolicy, Invalid> {
     for label in labels.iter().filter(|label| label.key.starts_with("meseta.pod.")) {
         match (label.key.as_str(), label.value.as_deref().unwrap_or_default()) {
-            (KIND_LABEL, "main") => policy.kind = MemberKind::Main,
-            (KIND_LABEL, "init") => policy.kind = MemberKind::Init,
-            (KIND_LABEL, "sidecar") => policy.kind = MemberKind::Sidecar,
+            (KIND_LABEL, "main") => policy.purpose = Purpose::Main,
+            (KIND_LABEL, "init") => policy.purpose = Purpose::Init,
+            (KIND_LABEL, "sidecar") => policy.purpose = Purpose::Sidecar,
             (ON_FAILURE_LABEL, "kill_group") => policy.may_fail = false,
             (ON_FAILURE_LABEL, "continue") => policy.may_fail = true,
             (READINESS_LABEL, "check") => policy.readiness = Some(Readiness::Check),

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::console::{self, InputAttachment};
 use super::error::ContainerCallError;
-use super::inherit::{check_parent, command_process};
+use super::inherit::{check_parent, command_group, command_process};
 use super::origin::{ContainerKind, ContainerOrigin, ContainerRequest};
 use super::relative::{Relative, Stage};
 use super::streams::OutputChunk;
@@ -119,7 +119,7 @@ impl ContainerApi {
         }
         match relative.record().filter(|_| signal != Signal::SIGKILL) {
             Some(record) => {
-                let group = command_process(&record).ok_or_else(gone)?;
+                let group = command_group(&record).ok_or_else(gone)?;
                 killpg(Pid::from_raw(group), signal).map_err(|_| gone())?;
             }
             None => inner.actor.tell(ContainerMessage::Destroy(relative.id.clone())),
@@ -153,13 +153,6 @@ impl ContainerApi {
         link.map(|link| console::watch_terminal(relative, link)).transpose()
     }
 
-    /// Closes the input of a session, if that still exists.
-    pub async fn close_input(&self, id: &ContainerId) {
-        if let Ok(session) = self.find(id) {
-            session.console.close_input().await;
-        }
-    }
-
     /// Returns the input of a container, which one client at a time can have.
     pub async fn attach_input<'a>(
         &self,
@@ -184,18 +177,22 @@ async fn running(relative: &Relative) -> Result<Arc<ContainerRecord>, ContainerC
     }
 }
 
-/// Describes a requested container like that of a custom executor.
+/// Describes a requested container like that of a custom executor, or of a lone command if it runs a task.
 fn describe(
     inner: &Inner,
     request: ContainerRequest,
     parent: Option<&Relative>,
 ) -> Result<(Arc<Relative>, ContainerSpec), ContainerCallError> {
-    let ContainerRequest { id, kind, is_elevated, mut command, info, resources, limits } = request;
+    let ContainerRequest { id, kind, is_elevated, mut command, info, resources, limits, member } = request;
     let variables = command.variables().map_err(|_| {
         Invalid("Only masters resolve references to secrets: pass the value of the secret instead".into())
     })?;
-    let variables = variables.into_iter().chain([("MESOS_CONTAINER_ID", id.as_str())]);
-    let environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let mut environment = match &member {
+        // The supervisor adds the variables of the command.
+        Some(member) => member.launch.environment.clone(),
+        None => variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+    };
+    environment.push(("MESOS_CONTAINER_ID".to_owned(), id.to_string()));
     // Downloads find their credentials among the secrets.
     if command.uris.is_empty() {
         command.remove_secret_values();
@@ -206,7 +203,7 @@ fn describe(
     let is_elevated = is_elevated || parent.is_some_and(|parent| parent.origin.is_elevated);
     let user = command.user.clone().or_else(|| parent?.origin.user.clone());
     let team = parent.map(|parent| parent.origin.team.clone()).unwrap_or_default();
-    let spec = ContainerSpec {
+    let mut spec = ContainerSpec {
         container_id: id.clone(),
         framework_id: executor
             .as_ref()
@@ -223,10 +220,16 @@ fn describe(
         limits,
         container: info.as_ref().and_then(Carried::new),
     };
-    Ok((
-        Relative::new(id, ContainerOrigin { kind, executor, team, user, is_elevated }, sandbox, resources),
-        spec,
-    ))
+    let relative =
+        Relative::new(id, ContainerOrigin { kind, executor, team, user, is_elevated }, sandbox, resources);
+    if let Some(member) = member {
+        spec.command_executor = true;
+        spec.executor.executor_id = member.launch.task_id.as_str().into();
+        spec.needs = member.launch.needs;
+        spec.resources += member.borrowed;
+        lock(&relative.streams).push(member.link);
+    }
+    Ok((relative, spec))
 }
 
 /// Checks that there is room for a new container.

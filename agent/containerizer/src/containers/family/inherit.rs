@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use linux::procfs::Stat;
 use protocol::container::image_name;
+use protocol::container_options::{ContainerOptions, is_network_sysctl};
 use protocol::gpus;
 use protocol::wire::v1::ContainerInfo;
 use protocol::wire::v1::linux_info::IpcMode;
@@ -20,7 +21,9 @@ use crate::host::volumes::volume_paths;
 use crate::isolation::links;
 use crate::launch::init::command_of;
 use crate::launch::spawner::inner_init;
+use crate::plan::layout::NAME_FILES;
 use crate::plan::{Confinement, ContainerSpec, LaunchPlan, LaunchSpec, Mount};
+use crate::provisioner::options::capability_number;
 
 const SHARED_MEMORY: &str = "/dev/shm";
 
@@ -32,6 +35,16 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
         return None;
     }
     command_of(first, record.heritage.has_init)
+}
+
+/// Returns the process group of a container's command. In a pod, that is the first child of a supervisor.
+pub(super) fn command_group(record: &ContainerRecord) -> Option<i32> {
+    let process = command_process(record)?;
+    if record.heritage.is_pod_member {
+        inner_init(process).or_else(|| command_of(process, true))
+    } else {
+        Some(process)
+    }
 }
 
 /// Returns the process whose namespaces the children of a container join. The command may have moved into namespaces of its
@@ -130,7 +143,7 @@ pub(crate) fn inherit(
             )?;
             secrets.extend(heritage.secrets.iter().cloned());
         } else {
-            restrict(&mut launch.plan, &heritage.plan);
+            restrict(&mut launch.plan, &heritage.plan, &spec.options());
             if origin.kind.shares_cgroups() {
                 share_gpus(heritage, launch);
             }
@@ -151,6 +164,8 @@ pub(crate) fn inherit(
     Ok(Heritage {
         origin,
         is_default_executor: launch.agent_directory.is_some(),
+        is_pod_member: spec.pod().is_some(),
+        account: launch.user.clone(),
         first_process: None,
         has_init: launch.has_init(),
         has_pid_namespace: launch.plan.namespaces.pid,
@@ -196,7 +211,9 @@ fn inherit_volumes(
     let mut volumes = heritage.volumes.clone();
     volumes.retain(|volume| is_shared(&volume.target));
     if launch.plan.root.is_some() {
-        adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(info));
+        // The parent's IPC namespace may be that of the host, which no sysctl of a task may change.
+        let tunes_ipc = launch.plan.tuning.sysctls.keys().any(|name| !is_network_sysctl(name));
+        adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(info) && !tunes_ipc);
     }
     share_volumes(&mut launch.plan, inside, &parent.sandbox, volumes);
     let linked = volume_paths(&parent.resources).filter(|path| is_shared(path));
@@ -249,6 +266,10 @@ fn shared_mounts(LaunchSpec { plan, sandbox, .. }: &LaunchSpec) -> Vec<SharedMou
 /// Removes the defaults of an image that a nested container must take from its parent: IPC, and files such as `/etc/hosts`.
 fn adapt_to_image(plan: &mut LaunchPlan, volumes: &mut Vec<SharedMount>, shares_ipc: bool) {
     volumes.retain(|volume| volume.target != Path::new("/proc"));
+    if plan.hostname.is_some() {
+        // The container has its own copies of these files.
+        volumes.retain(|volume| NAME_FILES.iter().all(|name| volume.target != Path::new("/etc").join(name)));
+    }
     if shares_ipc {
         plan.namespaces.ipc = false;
         volumes.push(SharedMount { target: SHARED_MEMORY.into(), ..Default::default() });
@@ -258,16 +279,20 @@ fn adapt_to_image(plan: &mut LaunchPlan, volumes: &mut Vec<SharedMount>, shares_
 }
 
 /// Applies the restrictions of a parent, so that no process escapes from them through a nested container.
-fn restrict(plan: &mut LaunchPlan, parent: &LaunchPlan) {
+fn restrict(plan: &mut LaunchPlan, parent: &LaunchPlan, options: &ContainerOptions) {
     plan.confinement.seccomp = plan.confinement.seccomp.take().or_else(|| parent.confinement.seccomp.clone());
     let is_unset = |number: u32| plan.rlimits.iter().all(|own| own.0 != number);
     let inherited: Vec<_> = parent.rlimits.iter().filter(|limit| is_unset(limit.0)).copied().collect();
     plan.rlimits.extend(inherited);
     plan.no_new_privileges |= parent.no_new_privileges;
-    if let Some(allowed) = &parent.capabilities {
+    // The master has authorized the capabilities that the options of a task add.
+    if let Some(allowed) = &parent.capabilities
+        && !options.privileged
+    {
+        let added: Vec<u8> = options.added_capabilities().into_iter().map(capability_number).collect();
         let own = plan.capabilities.get_or_insert_with(|| allowed.clone());
         for set in own.effective.iter_mut().chain([&mut own.bounding]) {
-            set.retain(|capability| allowed.bounding.contains(capability));
+            set.retain(|capability| allowed.bounding.contains(capability) || added.contains(capability));
         }
     }
 }

@@ -135,7 +135,7 @@ pub(crate) fn instruct_monitor(
         .transpose()?;
     let streams =
         inner.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
-    let size = record.heritage.terminal.filter(|_| streams.is_empty());
+    let size = record.heritage.terminal.filter(|_| record.heritage.origin.kind != ContainerKind::Session);
     let awaits_client = size.is_some()
         && record
             .heritage
@@ -148,6 +148,7 @@ pub(crate) fn instruct_monitor(
         status_link: status_link(inner, record),
         stops_with_agent: stops_with_agent(inner, id),
         has_init: record.heritage.has_init,
+        has_pod_link: record.heritage.is_pod_member,
         terminal: size,
         awaits_client,
     };

@@ -1,5 +1,8 @@
 //! The kinds of containers, their origins and their results.
 
+use std::os::fd::OwnedFd;
+
+use protocol::pod::MemberLaunch;
 use protocol::wire::v1::ContainerInfo;
 use protocol::{
     CommandInfo, ContainerId, ExecutorId, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
@@ -60,4 +63,16 @@ pub struct ContainerRequest {
     pub info: Option<ContainerInfo>,
     pub resources: Resources,
     pub limits: ResourceLimits,
+    /// Present if a default executor requests the container for a task.
+    pub member: Option<Box<PodMember>>,
+}
+
+/// A task of a pod. Its container starts like that of a lone command, but its supervisor obeys the pod's executor.
+pub struct PodMember {
+    /// The caller has checked the needs.
+    pub launch: MemberLaunch,
+    /// The volumes that the task borrows.
+    pub borrowed: Resources,
+    /// The supervisor's end of its socket to the executor.
+    pub link: OwnedFd,
 }

@@ -43,6 +43,9 @@ pub(super) fn plan(
     launch.environment.extend(spec.environment.iter().cloned());
     add_program_to_path(&mut launch.environment);
     let RootKind::Image { working_dir, first_id } = &root else {
+        if spec.user == parent.origin.user {
+            launch.user.clone_from(&parent.account);
+        }
         launch.session_directory = Some(launch.sandbox.clone());
         return Ok(root);
     };

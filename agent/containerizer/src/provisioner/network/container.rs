@@ -229,6 +229,18 @@ impl ContainerNetwork<'_> {
         self.write_name_files([format!("{hosts}\n127.0.1.1 {hostname}\n"), format!("{hostname}\n"), resolver])
     }
 
+    /// Copies the name files of a pod. Returns its host name.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    pub(crate) fn copy_name_files(&self, pod: &ContainerNetwork<'_>) -> Result<String, StepError> {
+        let [hosts, hostname, resolver] = NAME_FILES.map(|name| {
+            fs::read_to_string(pod.directory.join(name))
+                .during(format_args!("cannot read /etc/{name} of the pod"))
+        });
+        let hostname = hostname?;
+        self.write_name_files([hosts?, hostname.clone(), resolver?])?;
+        Ok(hostname.trim_end().to_owned())
+    }
+
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn write_name_files(&self, contents: [String; 3]) -> Result<(), StepError> {
         NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {

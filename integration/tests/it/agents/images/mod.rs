@@ -17,6 +17,7 @@ mod pulls;
 mod quotas;
 mod registry;
 mod room;
+mod sidecars;
 mod teams;
 mod volumes;
 

@@ -88,7 +88,7 @@ impl TemplateView<'_> {
         }
         let can_mount =
             self.fleet.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
-        let are_mounted = can_mount || spec.image.is_some() || !spec.sidecars.is_empty();
+        let are_mounted = can_mount || spec.image.is_some();
         Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, &spec.file_needs()) }))
     }
 

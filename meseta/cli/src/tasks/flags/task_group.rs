@@ -9,7 +9,7 @@ use api::job_file::{
     CheckSpec, CommandLine, FetchSpec, JobSpec, PortSpec, Sidecar, TaskLimits, TaskSize, VolumeSpec, Written,
 };
 use protocol::notation::Span;
-use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::pod::{MemberPolicy, Purpose, Readiness};
 use protocol::resources::Value;
 use protocol::wire::v1::volume::source::sandbox_path;
 use protocol::wire::{self, Format, convert, v1};
@@ -100,8 +100,8 @@ fn import_task(task: v1::TaskInfo) -> anyhow::Result<Member> {
     );
     let mut container = Sidecar {
         name: task.task_id.value,
-        init: policy.kind == MemberKind::Init,
-        main: policy.kind == MemberKind::Main,
+        init: policy.purpose == Purpose::Init,
+        main: policy.purpose == Purpose::Main,
         may_fail: policy.may_fail,
         limits: import_limits(task.limits)?,
         health: task.health_check.as_ref().map(import_health_check).transpose()?.map(Box::new),

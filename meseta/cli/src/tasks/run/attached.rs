@@ -323,7 +323,7 @@ impl AttachedJob<'_> {
                 let _ =
                     io::stderr().lock().write_all(for_stderr(&printable(&format!("{change}\n"))).as_bytes());
             }
-            if is_connected {
+            if is_connected && change.sandbox.task_id == report.id {
                 self.connection.start(&change.sandbox);
             }
             if has_terminal {

@@ -156,6 +156,7 @@ fn task(wire: v1::Task) -> Result<Task, Invalid> {
         labels,
         supervision,
         has_disk: false,
+        nested_needs: None,
         kill_policy: wire.kill_policy.map(kill_policy),
         details: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
     })

@@ -141,6 +141,7 @@ fn check_task(recorded: &v1::Task) {
         command_executor: recorded.executor_id.is_none(),
         supervision: Default::default(),
         has_disk: false,
+        nested_needs: None,
         agent_id: recorded.agent_id.clone().into(),
         state: TaskState::from_number(recorded.state).unwrap(),
         resources: resources(&recorded.resources).unwrap(),

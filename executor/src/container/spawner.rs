@@ -2,9 +2,8 @@
 //!
 //! They are children of the executor, but in a PID namespace that it cannot enter. See [`SpawnRequest`] for the messages.
 
-use std::io::{self, IoSlice, Read, Write};
-use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::ExitStatus;
@@ -12,7 +11,6 @@ use std::time::Duration;
 
 use nix::sys::stat::{Mode, umask};
 use protocol::container::SpawnRequest;
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::process::{ChildStderr, ChildStdout};
 use tokio::signal::unix::{SignalKind, signal};
@@ -42,7 +40,7 @@ pub(super) fn spawn(
     if !courier.wait()?.success() {
         return Err(io::ErrorKind::Interrupted.into());
     }
-    send(spawner, &[0], &[remote.as_fd()])?;
+    process::send_descriptors(spawner, &[0], &[remote.as_fd()])?;
     drop(remote);
     let pid = read_number(&mut channel)?;
     if pid <= 0 {
@@ -61,21 +59,13 @@ pub(super) fn spawn(
 fn send_streams(spawner: UnixStream, mut command: std::process::Command) -> io::Result<std::process::Child> {
     let deliver = move || -> io::Result<()> {
         let streams = [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()];
-        send(&spawner, &umask(Mode::empty()).bits().to_le_bytes(), &streams)?;
+        process::send_descriptors(&spawner, &umask(Mode::empty()).bits().to_le_bytes(), &streams)?;
         // SAFETY: takes a number only.
         unsafe { nix::libc::_exit(0) }
     };
     // SAFETY: the closure makes three system calls, and neither allocates memory nor takes a lock.
     unsafe { command.pre_exec(deliver) };
     command.spawn()
-}
-
-fn send(socket: &UnixStream, bytes: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    control.push(SendAncillaryMessage::ScmRights(descriptors));
-    sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?;
-    Ok(())
 }
 
 fn read_number(channel: &mut UnixStream) -> io::Result<i32> {

@@ -1,15 +1,16 @@
-//! Scripts for the group machine. Each line is an input, and the outputs that it must cause.
+//! Scripts for the lifecycle. Each line is an input, and the outputs that it must cause.
 
 use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::time_limit::NewTimeLimit;
 use protocol::wire::convert::member_policy;
-use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::{CheckStatus, CommandInfo, Label, Resources, TaskInfo};
 
-use super::group::{Input, MemberEvent, Output, PodGroup};
 use crate::checks::CheckReport;
+use crate::container::end::CommandEnd;
+use crate::container::link::{CommandEvent, CommandOrder};
+use crate::task::lifecycle::{Input, Lifecycle, Output};
 
 /// Parses a name with properties, such as `a kind=init`.
 fn task(text: &str) -> TaskInfo {
@@ -41,15 +42,15 @@ fn input(words: &[&str]) -> Input {
         ["kill", name, ..] => {
             return Input::Kill { task_id: name.into(), grace: words.get(2).copied().map(seconds) };
         }
-        ["launched", _] => MemberEvent::Launched,
-        ["rejected", _] => MemberEvent::LaunchFailed { message: "no".to_owned(), cause: None },
+        ["launched", _] => CommandEvent::Started { networks: None },
+        ["exiting", _] => CommandEvent::Exited,
+        ["message"] => return Input::Message(Default::default()),
+        ["rejected", _] => CommandEvent::NotStarted { message: "no".to_owned(), cause: None },
         ["checked", _, code] => {
-            MemberEvent::Checked(CheckReport::Check(CheckStatus::Command(code.parse().ok())))
+            CommandEvent::Checked(CheckReport::Check(CheckStatus::Command(code.parse().ok())))
         }
-        ["unhealthy", _] => MemberEvent::Checked(CheckReport::Kill { message: String::new() }),
-        ["exited", _, status] => {
-            MemberEvent::Exited(WaitContainer { exit_status: status.parse().ok(), ..Default::default() })
-        }
+        ["unhealthy", _] => CommandEvent::Checked(CheckReport::Kill { message: String::new() }),
+        ["exited", _, status] => CommandEvent::Ended(Box::new(CommandEnd::new(Ok(status.parse().unwrap())))),
         _ => panic!("unknown input {words:?}"),
     };
     Input::Container { container_id: words[1].into(), event }
@@ -57,7 +58,7 @@ fn input(words: &[&str]) -> Input {
 
 #[track_caller]
 fn run(tasks: &str, script: &str) {
-    let mut group = PodGroup::new(tasks.split(", ").map(task).map(|task| (task.name.as_str().into(), task)));
+    let mut group = Lifecycle::new(tasks.split(", ").map(task).map(|task| (task.name.as_str().into(), task)));
     let mut now = Time::default();
     for line in script.lines() {
         let (cause, expected) = line.split_once(':').unwrap();
@@ -73,8 +74,14 @@ fn run(tasks: &str, script: &str) {
         group.check();
         let describe = |output| match output {
             Output::Launch { container_id, .. } => format!("launch {container_id}"),
-            Output::Signal { container_id, signal } => format!("signal {container_id} {}", signal as i32),
-            Output::Warn { container_id, warning } => format!("warn {container_id} {}", warning.name),
+            Output::Order { container_id, order } => match order {
+                CommandOrder::Terminate | CommandOrder::Expire => format!("signal {container_id} 15"),
+                CommandOrder::Kill => format!("signal {container_id} 9"),
+                CommandOrder::Warn(warning) => format!("warn {container_id} {}", warning.name),
+                CommandOrder::Message(_) => format!("message {container_id}"),
+            },
+            Output::Reply(_) => "reply".to_owned(),
+            Output::EndServing(task_id) => format!("withdraw {task_id}"),
             Output::Update(status) => format!("{} {:?}", status.task_id, status.state),
         };
         assert_eq!(out.into_iter().map(describe).collect::<Vec<_>>().join(", "), expected.trim(), "{line}");
@@ -229,4 +236,28 @@ fn only_tasks_with_a_time_limit_are_warned_before_it() {
         exited a 15: a Failed, s Killing, signal s 15
         exited s 15: s Killed";
     run("a limit=60 warn=USR1@10, s kind=sidecar warn=USR1@10", script);
+}
+
+#[test]
+fn kill_after_the_exit_of_a_command_does_not_change_its_result() {
+    let script = "start: a Starting, launch a
+        launched a: a Running
+        exiting a: withdraw a
+        kill a:
+        after 3: signal a 9
+        exited a 0: a Finished";
+    run("a", script);
+}
+
+#[test]
+fn messages_reach_only_the_first_task_while_it_runs() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        launched b: b Running
+        message:
+        launched a: a Running
+        message: message a
+        exited a 0: a Finished
+        message:
+        exited b 0: b Finished";
+    run("a, b", script);
 }

@@ -13,7 +13,6 @@ use std::thread::JoinHandle;
 
 use protocol::output::Stream;
 use protocol::setup::{OutputFile, TaskSetup, WriteMode};
-use protocol::{Reason, TaskState, TaskStatus};
 use tokio::sync::oneshot;
 
 use super::credential_mask::CredentialMask;
@@ -21,9 +20,6 @@ use super::launch::TaskOutput;
 use super::setup::SetupError;
 use crate::limits::{OUTPUT_CHUNK_BYTES, OUTPUT_FILE_TIMEOUT};
 use crate::process;
-
-/// Exit status of a task whose command has succeeded, but whose output is incomplete. Source: `sysexits.h`.
-const IO_ERROR: i32 = 74;
 
 /// The output files of a command.
 #[derive(Debug, Default)]
@@ -101,15 +97,13 @@ impl OutputFiles {
         std::thread::Builder::new().name("notice".to_owned()).spawn(move || target.write_all(&line))
     }
 
-    /// Waits until the output of an ended command is durable, and adds any loss to its terminal status.
-    pub(super) async fn finish(self, mut status: TaskStatus) -> TaskStatus {
-        // Otherwise the reader of the file would see it end without a cause.
-        let needs_cause =
-            matches!(status.reason, Some(Reason::CommandExecutorFailed | Reason::MaxCompletionTimeReached));
-        for RunningCopy { path, streams, pipe, last_line, result } in self.0 {
-            let message = status.message.get_or_insert_default();
-            if needs_cause && streams.contains(&Stream::Stderr) {
-                last_line.get_or_init(|| format!("meseta: {message}\n"));
+    /// Waits until the output of an ended command is durable. Returns a sentence for each incomplete file. `cause` explains
+    /// to the reader of the standard error why it ends.
+    pub(super) async fn finish(&mut self, cause: Option<&str>) -> Vec<String> {
+        let mut losses = Vec::new();
+        for RunningCopy { path, streams, pipe, last_line, result } in std::mem::take(&mut self.0) {
+            if let Some(cause) = cause.filter(|_| streams.contains(&Stream::Stderr)) {
+                last_line.get_or_init(|| format!("meseta: {cause}\n"));
             }
             drop(pipe);
             let error = match tokio::time::timeout(OUTPUT_FILE_TIMEOUT, result).await {
@@ -118,14 +112,12 @@ impl OutputFiles {
                 Ok(Err(ended)) => io::Error::other(ended),
                 Err(elapsed) => elapsed.into(),
             };
-            *message +=
-                &format!(". The output file '{}' is incomplete: {error}; see 'meseta logs'", path.display());
-            if status.state == TaskState::Finished {
-                status.state = TaskState::Failed;
-                status.exit_status = Some(IO_ERROR);
-            }
+            losses.push(format!(
+                "The output file '{}' is incomplete: {error}; see 'meseta logs'",
+                path.display()
+            ));
         }
-        status
+        losses
     }
 }
 

@@ -1,4 +1,5 @@
-//! Decides when the tasks of a group start and stop, and which states they report.
+//! Decides when the containers of a task start and stop, and which states they report. Mesos calls each container a
+//! task, and all of them a group. A lone command is a group with one member.
 //!
 //! ```text
 //!          earlier init tasks have ended      launched           all tasks are ready
@@ -9,22 +10,19 @@
 //! A task that fails or is killed stops all others, unless its policy allows it to fail. Sidecars are stopped last, when
 //! the main tasks have ended.
 
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use libactor::{Machine, Time};
-use protocol::pod::{MemberKind, MemberPolicy, Readiness};
-use protocol::task::StatusCause;
-use protocol::time_limit::{NewTimeLimit, WarningSignal};
+use protocol::pod::{MemberPolicy, Purpose, Readiness};
+use protocol::time_limit::NewTimeLimit;
 use protocol::wire::v1;
-use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::{Carried, CheckStatus, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus};
 
+use super::countdown::Countdown;
 use crate::checks::{CheckReport, TaskChecks};
-use crate::command::runner::{TerminationReason, terminal_status};
-use crate::countdown::Countdown;
+use crate::container::end::{CommandEnd, ExceededLimit, TerminationReason};
+use crate::container::link::{CommandEvent, CommandOrder};
 
 /// Facts and requests. A group ignores those about tasks of other groups.
 #[derive(Clone, Debug)]
@@ -32,7 +30,7 @@ pub(super) enum Input {
     Start,
     Container {
         container_id: ContainerId,
-        event: MemberEvent,
+        event: CommandEvent,
     },
     /// The framework kills a task. `grace` overrides the kill policies.
     Kill {
@@ -41,6 +39,8 @@ pub(super) enum Input {
     },
     /// The framework changes the time limit of the main tasks.
     TimeLimit(NewTimeLimit),
+    /// The framework sends a message to the command of the first task.
+    Message(Bytes),
     /// All tasks must have ended within this time.
     Shutdown {
         within: Duration,
@@ -48,43 +48,26 @@ pub(super) enum Input {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum MemberEvent {
-    Launched,
-    LaunchFailed { message: String, cause: Option<StatusCause> },
-    Checked(CheckReport),
-    Exited(WaitContainer),
-}
-
-#[derive(Clone, Debug)]
 pub(super) enum Output {
-    /// Launch a container, run the checks of its task, and report its events.
+    /// Start the command of a container, and report its events.
     Launch {
         container_id: ContainerId,
-        task: Arc<TaskInfo>,
+        task: Box<TaskInfo>,
     },
-    /// Signal a container and stop its checks.
-    Signal {
+    Order {
         container_id: ContainerId,
-        signal: StopSignal,
-    },
-    /// Signal a container that its time limit is near. Its checks continue.
-    Warn {
-        container_id: ContainerId,
-        warning: WarningSignal,
+        order: CommandOrder,
     },
     Update(TaskStatus),
-}
-
-/// Signals with their numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopSignal {
-    Kill = 9,
-    Terminate = 15,
+    /// Send a message to the framework.
+    Reply(Bytes),
+    /// Remove a task whose command has exited from its service.
+    EndServing(TaskId),
 }
 
 #[derive(Debug)]
-pub(super) struct PodGroup {
-    members: Vec<PodMember>,
+pub(super) struct Lifecycle {
+    members: Vec<TaskMember>,
     /// Set when all tasks must stop.
     ending: Option<StopCause>,
     /// Overrides the kill policies of tasks that stop with the group.
@@ -94,9 +77,17 @@ pub(super) struct PodGroup {
 }
 
 #[derive(Debug)]
-struct PodMember {
-    task: Arc<TaskInfo>,
+struct TaskMember {
+    task_id: TaskId,
     container_id: ContainerId,
+    /// The description of the task, until its launch.
+    waiting: Option<Box<TaskInfo>>,
+    /// The grace period of the task's kill policy.
+    grace: Duration,
+    /// The addresses that the Docker runtime has reported.
+    networks: Option<Carried<v1::ContainerStatus>>,
+    /// Whether the first process has exited, so that a kill can no longer change the result.
+    has_exited: bool,
     policy: MemberPolicy,
     phase: MemberPhase,
     /// The time limit of the task, which counts from its launch.
@@ -130,17 +121,23 @@ enum StopCause {
     Sibling(TaskId),
     /// The task is a sidecar that is no longer needed.
     MainTasksEnded,
+    /// The command had exited by itself. The stop only limits the time for the rest of its container.
+    AfterExit,
 }
 
-impl PodGroup {
+impl Lifecycle {
     pub(super) fn new(tasks: impl IntoIterator<Item = (ContainerId, TaskInfo)>) -> Self {
         let member = |(container_id, task): (ContainerId, TaskInfo)| {
             let policy = task.supervision.member;
-            PodMember {
+            TaskMember {
                 // The launch reports invalid checks.
                 check: TaskChecks::from_task(&task).ok().and_then(|checks| checks.initial_status()),
                 countdown: Countdown::start(&task, Time::default()),
-                task: Arc::new(task),
+                task_id: task.task_id.clone(),
+                grace: task.kill_policy.unwrap_or_default().grace(),
+                waiting: Some(Box::new(task)),
+                networks: None,
+                has_exited: false,
                 container_id,
                 policy,
                 phase: MemberPhase::Waiting,
@@ -163,7 +160,7 @@ impl PodGroup {
         self.members.iter().all(|member| member.phase == MemberPhase::Ended)
     }
 
-    fn live(&mut self) -> impl Iterator<Item = &mut PodMember> {
+    fn live(&mut self) -> impl Iterator<Item = &mut TaskMember> {
         self.members.iter_mut().filter(|member| member.phase != MemberPhase::Ended)
     }
 
@@ -171,19 +168,29 @@ impl PodGroup {
         &mut self,
         now: Time,
         container_id: &ContainerId,
-        event: MemberEvent,
+        event: CommandEvent,
         out: &mut Vec<Output>,
     ) {
         let Some(member) = self.live().find(|member| member.container_id == *container_id) else { return };
         let status = match event {
-            MemberEvent::Launched => return member.launched(now),
-            MemberEvent::Checked(report) => return member.checked(now, report, out),
-            MemberEvent::LaunchFailed { .. } if member.stopping.is_some() => member.stopped_before_start(),
-            MemberEvent::LaunchFailed { message, cause } => {
-                TaskStatus { cause, ..member.status(TaskState::Failed) }
-                    .because(Reason::ContainerLaunchFailed, message)
+            CommandEvent::Started { networks } => return member.launched(now, networks),
+            CommandEvent::Reply(message) => return out.push(Output::Reply(message)),
+            CommandEvent::Exited => {
+                member.has_exited = true;
+                return out.push(Output::EndServing(member.task_id.clone()));
             }
-            MemberEvent::Exited(end) => member.exit_status(end),
+            CommandEvent::Checked(report) => return member.checked(now, report, out),
+            CommandEvent::NotStarted { .. } if member.stopping.is_some() => member.stopped_before_start(),
+            CommandEvent::NotStarted { message, cause } => {
+                // Source: Mesos.
+                let reason = if member.is_nested() {
+                    Reason::ContainerLaunchFailed
+                } else {
+                    Reason::CommandExecutorFailed
+                };
+                TaskStatus { cause, ..member.status(TaskState::Failed) }.because(reason, message)
+            }
+            CommandEvent::Ended(end) => member.exit_status(*end),
         };
         member.phase = MemberPhase::Ended;
         if status.state != TaskState::Finished && !member.policy.may_fail {
@@ -194,11 +201,11 @@ impl PodGroup {
 
     fn kill(&mut self, now: Time, task_id: TaskId, grace: Option<Duration>, out: &mut Vec<Output>) {
         let others_stop = self.live().all(|member| member.is_sidecar() || member.stopping.is_some());
-        let Some(member) = self.live().find(|member| member.task.task_id == task_id) else { return };
+        let Some(member) = self.live().find(|member| member.task_id == task_id) else { return };
         if member.is_sidecar() && member.stopping.is_none() && (others_stop || !member.policy.may_fail) {
             member.deferred_kill = Some(grace);
         } else {
-            member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out);
+            member.stop(now, &StopCause::Own(TerminationReason::Killed), grace.or(Some(member.grace)), out);
         }
         if !member.policy.may_fail {
             self.ending.get_or_insert(StopCause::Sibling(task_id));
@@ -207,7 +214,7 @@ impl PodGroup {
     }
 
     fn change_time_limit(&mut self, now: Time, change: NewTimeLimit) {
-        for member in self.live().filter(|member| member.policy.kind == MemberKind::Main) {
+        for member in self.live().filter(|member| member.policy.purpose == Purpose::Main) {
             member.countdown.change(change, now);
         }
     }
@@ -215,6 +222,18 @@ impl PodGroup {
     fn shut_down(&mut self, now: Time, within: Duration) {
         self.ending = Some(StopCause::Own(TerminationReason::Killed));
         self.shutdown_deadline.get_or_insert(now + within);
+        for member in self.live() {
+            member.shorten_grace(member.grace.min(within));
+        }
+    }
+
+    /// Drops a message while the command does not run. The framework repeats those that need a reply.
+    fn forward(&self, message: Bytes, out: &mut Vec<Output>) {
+        if let Some(first) = self.members.first()
+            && matches!(first.phase, MemberPhase::Launched | MemberPhase::Running)
+        {
+            out.push(first.order(CommandOrder::Message(message)));
+        }
     }
 
     /// Stops, launches and announces the tasks whose turn has come.
@@ -225,14 +244,14 @@ impl PodGroup {
             let others = self.live().filter(|member| !member.is_sidecar());
             others.for_each(|member| member.stop(now, cause, grace, out));
         }
-        if self.live().all(|member| member.policy.kind != MemberKind::Main) {
+        if self.live().all(|member| member.policy.purpose != Purpose::Main) {
             let cause = ending.unwrap_or(StopCause::MainTasksEnded);
             return self.live().for_each(|member| match member.deferred_kill {
                 Some(grace) => member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out),
                 None => member.stop(now, &cause, grace, out),
             });
         }
-        if let Some(init) = self.live().find(|member| member.policy.kind == MemberKind::Init) {
+        if let Some(init) = self.live().find(|member| member.policy.purpose == Purpose::Init) {
             return init.advance(true, out);
         }
         let ready = self.live().all(|member| member.ready);
@@ -242,7 +261,7 @@ impl PodGroup {
     }
 }
 
-impl Machine for PodGroup {
+impl Machine for Lifecycle {
     type Input = Input;
     type Output = Output;
 
@@ -254,6 +273,7 @@ impl Machine for PodGroup {
             Input::Container { container_id, event } => self.container_event(now, &container_id, event, out),
             Input::Kill { task_id, grace } => self.kill(now, task_id, grace, out),
             Input::TimeLimit(change) => self.change_time_limit(now, change),
+            Input::Message(message) => self.forward(message, out),
             Input::Shutdown { within } => self.shut_down(now, within),
         }
         self.advance(now, out);
@@ -264,7 +284,7 @@ impl Machine for PodGroup {
 
     fn deadline(&self) -> Option<Time> {
         let live = self.members.iter().filter(|member| member.phase != MemberPhase::Ended);
-        live.filter_map(PodMember::deadline).min()
+        live.filter_map(TaskMember::deadline).min()
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -274,9 +294,10 @@ impl Machine for PodGroup {
             }
             if member.stopping.is_some() {
                 member.kill_at = None;
-                out.push(member.signal(StopSignal::Kill));
+                tracing::warn!(task_id = %member.task_id, "killing a task that did not terminate in time");
+                out.push(member.order(CommandOrder::Kill));
             } else if let Some(warning) = member.countdown.take_warning() {
-                out.push(Output::Warn { container_id: member.container_id.clone(), warning });
+                out.push(member.order(CommandOrder::Warn(warning)));
             } else {
                 member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out);
             }
@@ -285,35 +306,39 @@ impl Machine for PodGroup {
 
     fn check(&self) {
         let is_active =
-            |member: &&PodMember| (MemberPhase::Launching..MemberPhase::Ended).contains(&member.phase);
+            |member: &&TaskMember| (MemberPhase::Launching..MemberPhase::Ended).contains(&member.phase);
         let active: Vec<_> = self.members.iter().filter(is_active).collect();
-        let initializes = active.iter().any(|member| member.policy.kind == MemberKind::Init);
+        let initializes = active.iter().any(|member| member.policy.purpose == Purpose::Init);
         assert!(!initializes || active.len() == 1, "an init task must run alone");
         assert!(self.has_ended() || !active.is_empty(), "a group must make progress");
     }
 }
 
-impl PodMember {
+impl TaskMember {
     fn is_sidecar(&self) -> bool {
-        self.policy.kind == MemberKind::Sidecar
+        self.policy.purpose == Purpose::Sidecar
+    }
+
+    fn is_nested(&self) -> bool {
+        self.container_id.parent().is_some()
     }
 
     fn advance(&mut self, group_is_ready: bool, out: &mut Vec<Output>) {
-        match self.phase {
-            MemberPhase::Waiting => {
-                self.phase = MemberPhase::Launching;
-                out.push(Output::Launch { container_id: self.container_id.clone(), task: self.task.clone() });
-            }
-            MemberPhase::Launched if group_is_ready && self.stopping.is_none() => {
-                self.phase = MemberPhase::Running;
-                out.push(Output::Update(self.status(TaskState::Running)));
-            }
-            _ => {}
+        if let Some(task) = self.waiting.take() {
+            self.phase = MemberPhase::Launching;
+            out.push(Output::Launch { container_id: self.container_id.clone(), task });
+        } else if self.phase == MemberPhase::Launched && group_is_ready && self.stopping.is_none() {
+            self.phase = MemberPhase::Running;
+            out.push(Output::Update(self.status(TaskState::Running)));
         }
     }
 
-    fn launched(&mut self, now: Time) {
+    fn launched(&mut self, now: Time, networks: Option<Carried<v1::ContainerStatus>>) {
+        if self.phase != MemberPhase::Launching {
+            return;
+        }
         self.phase = MemberPhase::Launched;
+        self.networks = networks;
         self.countdown.restart(now);
     }
 
@@ -340,6 +365,7 @@ impl PodMember {
                 (Reason::TaskCheckStatusUpdated, None)
             }
             CheckReport::Kill { message } => {
+                tracing::warn!(task_id = %self.task_id, %message, "killing an unhealthy task");
                 return self.stop(now, &StopCause::Own(TerminationReason::Unhealthy(message)), None, out);
             }
         };
@@ -354,26 +380,41 @@ impl PodMember {
 
     /// Sends SIGTERM and schedules SIGKILL. Further calls can only shorten the grace period.
     fn stop(&mut self, now: Time, cause: &StopCause, grace: Option<Duration>, out: &mut Vec<Output>) {
-        if let Some((_, since)) = self.stopping {
-            self.kill_at =
-                self.kill_at.map(|kill_at| grace.map_or(kill_at, |grace| kill_at.min(since + grace)));
+        if self.stopping.is_some() {
+            if let Some(grace) = grace {
+                self.shorten_grace(grace);
+            }
             return;
         }
+        let cause = if self.has_exited { &StopCause::AfterExit } else { cause };
         self.stopping = Some((cause.clone(), now));
         if self.phase == MemberPhase::Waiting {
             self.phase = MemberPhase::Ended;
             return out.push(Output::Update(self.stopped_before_start()));
         }
-        if !matches!(cause, StopCause::MainTasksEnded | StopCause::Own(TerminationReason::MaxCompletionTime))
-        {
-            out.push(Output::Update(self.status(TaskState::Killing)));
+        self.kill_at = Some(now + grace.unwrap_or(self.grace));
+        match cause {
+            StopCause::AfterExit => {}
+            StopCause::MainTasksEnded => out.push(self.order(CommandOrder::Terminate)),
+            StopCause::Own(TerminationReason::MaxCompletionTime) => {
+                out.push(self.order(CommandOrder::Expire))
+            }
+            StopCause::Own(_) | StopCause::Sibling(_) => {
+                out.push(Output::Update(self.status(TaskState::Killing)));
+                out.push(self.order(CommandOrder::Terminate));
+            }
         }
-        self.kill_at = Some(now + grace.unwrap_or(self.task.kill_policy.unwrap_or_default().grace()));
-        out.push(self.signal(StopSignal::Terminate));
     }
 
-    fn signal(&self, signal: StopSignal) -> Output {
-        Output::Signal { container_id: self.container_id.clone(), signal }
+    /// Limits the grace period of a task that is being stopped. It counts from SIGTERM.
+    fn shorten_grace(&mut self, grace: Duration) {
+        if let Some((_, since)) = self.stopping {
+            self.kill_at = self.kill_at.map(|kill_at| kill_at.min(since + grace));
+        }
+    }
+
+    fn order(&self, order: CommandOrder) -> Output {
+        Output::Order { container_id: self.container_id.clone(), order }
     }
 
     fn stopped_before_start(&self) -> TaskStatus {
@@ -383,23 +424,17 @@ impl PodMember {
         })
     }
 
-    fn exit_status(&self, end: WaitContainer) -> TaskStatus {
-        let unknown = || std::io::Error::other(end.message.as_deref().unwrap_or("its status is unknown"));
-        let result = end.exit_status.map(ExitStatus::from_raw).ok_or_else(unknown);
-        let reason = self.stopping.as_ref().map(|(cause, _)| match cause {
-            StopCause::Own(reason) => reason.clone(),
-            StopCause::Sibling(_) | StopCause::MainTasksEnded => TerminationReason::Killed,
+    fn exit_status(&self, mut end: CommandEnd) -> TaskStatus {
+        let reason = self.stopping.as_ref().and_then(|(cause, _)| match cause {
+            StopCause::Own(reason) => Some(reason.clone()),
+            StopCause::Sibling(_) | StopCause::MainTasksEnded => Some(TerminationReason::Killed),
+            StopCause::AfterExit => None,
         });
-        let status = terminal_status(self.status(TaskState::Running), &result, reason);
-        let Some(exceeded) = end.reason.and_then(Reason::from_number) else { return self.with_cause(status) };
-        let details = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
-        TaskStatus {
-            state: TaskState::Failed,
-            reason: Some(exceeded),
-            message: end.message,
-            details,
-            ..status
-        }
+        let exceeded = end.exceeded.take();
+        let status = end.terminal_status(self.status(TaskState::Running), reason);
+        let Some(ExceededLimit { fault, resources }) = exceeded else { return self.with_cause(status) };
+        let details = Carried::new(&v1::TaskStatus { limitation: resources, ..self.carried() });
+        TaskStatus { state: TaskState::Failed, details, ..status }.because(fault.reason, fault.message)
     }
 
     /// Explains the terminal status of a task that its group has stopped.
@@ -416,20 +451,27 @@ impl PodMember {
                     Some(format!("Task stopped because the main tasks of its group have ended. {exit}"));
                 TaskStatus { state: TaskState::Finished, message, exit_status: Some(0), ..status }
             }
-            Some((StopCause::Own(_), _)) | None => status,
+            Some((StopCause::Own(_) | StopCause::AfterExit, _)) | None => status,
         }
     }
 
     /// Returns a status with the container and the last check results.
     fn status(&self, state: TaskState) -> TaskStatus {
-        let status = TaskStatus::new(self.task.task_id.clone(), state, Source::Executor);
+        let status = TaskStatus::new(self.task_id.clone(), state, Source::Executor);
         TaskStatus { healthy: self.healthy, details: Carried::new(&self.carried()), ..status }
     }
 
     fn carried(&self) -> v1::TaskStatus {
-        let container_id = Some((&self.container_id).into());
+        let container_status = if self.is_nested() {
+            Some(v1::ContainerStatus {
+                container_id: Some((&self.container_id).into()),
+                ..Default::default()
+            })
+        } else {
+            self.networks.as_ref().map(Carried::read)
+        };
         v1::TaskStatus {
-            container_status: Some(v1::ContainerStatus { container_id, ..Default::default() }),
+            container_status,
             check_status: self.check.map(CheckStatus::to_wire),
             ..Default::default()
         }

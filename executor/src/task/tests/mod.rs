@@ -2,6 +2,7 @@
 
 mod checks;
 mod kills;
+mod lifecycle;
 mod setup;
 
 use std::fs::File;
@@ -22,9 +23,10 @@ use tempfile::TempDir;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-use super::launch::{LaunchContext, TaskOutput};
-use super::runner::{DeferredUpdate, Runner};
+use super::runner::{Runner, TaskSite};
 use crate::ExecutorDriver;
+use crate::container::launch::{LaunchContext, TaskOutput};
+use crate::container::supervisor::CommandSite;
 use crate::core::{Callback, Input};
 use crate::process::{self, AwaitedChildren, TaskScope};
 
@@ -53,12 +55,8 @@ impl TestRunner {
         let environment = vec![variable("PATH"), ("MESOS_CONTAINER_ID".into(), mark.clone().into())];
         let file = |name| File::create(sandbox.path().join(name)).unwrap();
         let output = TaskOutput::Files { stdout: file("stdout"), stderr: file("stderr") };
-        let runner = Runner {
-            serving: Default::default(),
-            driver,
-            callbacks: receiver,
-            destroy: destroy.clone(),
-            clock,
+        let site = CommandSite {
+            clock: clock.clone(),
             context: Arc::new(LaunchContext {
                 spawner: None,
                 runtime: Default::default(),
@@ -68,11 +66,9 @@ impl TestRunner {
                 awaited: AwaitedChildren::default(),
             }),
             scope: scope(format!("MESOS_CONTAINER_ID={mark}")),
-            shutdown_grace,
-            reports_killing: false,
-            deferred: DeferredUpdate::default(),
         };
-        let work = tokio::spawn(runner.run());
+        let runner = Runner::new(driver, TaskSite::Own(site), "c".into(), shutdown_grace, clock);
+        let work = tokio::spawn(runner.run(receiver, destroy.clone()));
         Self { callbacks, calls, destroy, work, sandbox }
     }
 
@@ -398,7 +394,7 @@ async fn a_destroyed_task_reports_nothing() {
 #[test]
 fn a_subreaper_kills_orphans_of_its_task() {
     let output = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "command::tests::as_a_subreaper", "--ignored", "--nocapture"])
+        .args(["--exact", "task::tests::as_a_subreaper", "--ignored", "--nocapture"])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

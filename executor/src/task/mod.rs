@@ -1,7 +1,17 @@
-//! The command executor: runs one command as one task.
+//! The built-in executor: starts and stops the containers of a task, and reports their states.
 //!
-//! It reports TASK_STARTING and TASK_RUNNING after the launch. The exit of the command's first process determines the
-//! terminal state:
+//! | module | purpose |
+//! |---|---|
+//! | `lifecycle`, `countdown` | decide when each container starts and stops, as plain data |
+//! | `runner` | connects them with the session and with the [supervisor](crate::container) of each container |
+//! | `nested`, `client` | launch the containers of a pod through the agent |
+//! | `serving` | reports whether the task should get traffic |
+//!
+//! Mesos knows it under two names. The *command executor* runs a lone command in its own container. The *default
+//! executor* runs pods, with a nested container for each command, and exits when its last pod has ended.
+//!
+//! Each container reports TASK_STARTING and TASK_RUNNING after the launch. The exit of the command's first process
+//! determines the terminal state:
 //!
 //! | cause | state | message |
 //! |---|---|---|
@@ -11,7 +21,7 @@
 //! | kill or shutdown | TASK_KILLED | as above |
 //! | failed health check | TASK_KILLED, `healthy` false, REASON_TASK_HEALTH_CHECK_STATUS_UPDATED | the check, the number of failures and the last error, then as above |
 //! | `max_completion_time` | TASK_FAILED, REASON_MAX_COMPLETION_TIME_REACHED | as above |
-//! | launch failure | TASK_FAILED, REASON_COMMAND_EXECUTOR_FAILED | the error |
+//! | launch failure | TASK_FAILED, REASON_COMMAND_EXECUTOR_FAILED, or REASON_CONTAINER_LAUNCH_FAILED in a pod | the error |
 //!
 //! A kill sends SIGTERM to the processes of the task, and SIGKILL when the grace period is over. No process of the task
 //! is running when the terminal state is reported, not even one that has forked twice and left its session.
@@ -19,42 +29,37 @@
 //! While the task is running, further TASK_RUNNING updates report the results of its health check (`healthy`) and its
 //! check (`check_status`).
 
-mod client_input;
-pub(crate) mod config_files;
-mod credential_mask;
-mod docker;
-pub(crate) mod launch;
-mod output_files;
-pub(crate) mod runner;
-pub(crate) mod setup;
-mod spawner;
-mod step_server;
+mod client;
+mod countdown;
+mod lifecycle;
+mod nested;
+mod runner;
+mod serving;
 #[cfg(test)]
 mod tests;
 
-use std::ffi::OsString;
+use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
+use std::process::ExitStatus;
 use std::sync::Arc;
 
 use driver::{Calls, Outcome, seed, with_node};
 use libactor::{Clock, Node};
 use protocol::container::TaskRuntime;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
 
-pub use launch::TaskOutput;
-
+use crate::container::launch::{LaunchContext, TaskOutput};
+use crate::container::supervisor::CommandSite;
 use crate::core::{Input, Session, SessionConfig};
 use crate::edge::{self, Callbacks, Watchdog};
 use crate::error::ExecutorFailure;
 use crate::piped::{self, PipeEnd};
-use crate::process::{self, AwaitedChildren, TaskScope};
-use crate::serving::ServingReporter;
-use crate::{ExecutorDriver, Status};
-use launch::LaunchContext;
-use runner::{DeferredUpdate, Runner};
+use crate::process::{AwaitedChildren, TaskScope};
+use crate::{ExecutorDriver, Status, own_process};
+use nested::PodSite;
+use runner::{Runner, TaskSite};
 
 /// The configuration of a command executor that shares its process with others, as in test clusters.
 #[derive(Debug)]
@@ -109,13 +114,14 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
         runtime: TaskRuntime::Host,
         spawner: None,
     };
+    let site = TaskSite::Own(CommandSite { context: context.into(), scope, clock: node.clock().clone() });
     let transport = Transport::SharedNode(node.clone());
-    let (executor, run) = prepare(transport, node.clock().clone(), config.session, context, scope);
+    let (executor, run) = prepare(transport, node.clock().clone(), config.session, site);
     libactor::task::spawn_local(run);
     executor
 }
 
-/// The environment and the socket that the agent passes to the process of a command executor.
+/// The environment and the sockets that the agent passes to the process of an executor.
 #[derive(Debug)]
 pub struct ProcessContext {
     /// The environment of the process: the configuration of the session, and the environment of the task.
@@ -127,90 +133,57 @@ pub struct ProcessContext {
     pub listener: Option<UnixListener>,
     /// A socket to the process that starts the command as process 1, and the checks beside it.
     pub spawner: Option<UnixStream>,
+    /// The directory with the agent's [socket](protocol::pod::EXECUTOR_SOCKET). Only a default executor has it.
+    pub agent_directory: Option<OwnedFd>,
 }
 
 impl ProcessContext {
     /// Returns the environment of this process, without a socket.
     pub fn current() -> Self {
-        Self { environment: std::env::vars().collect(), pipe: None, listener: None, spawner: None }
-    }
-}
-
-/// Runs a command executor as the only work of this process, and returns the exit status of the process. The task
-/// inherits standard output and standard error.
-#[allow(clippy::print_stderr, reason = "users look for errors in the sandbox's stderr")]
-pub fn main(context: ProcessContext) -> u8 {
-    match run(context) {
-        Ok(()) => 0,
-        Err(message) => {
-            eprintln!("command executor failed: {message}");
-            1
+        Self {
+            environment: std::env::vars().collect(),
+            pipe: None,
+            listener: None,
+            spawner: None,
+            agent_directory: None,
         }
     }
 }
 
-fn run(context: ProcessContext) -> Result<(), ExecutorFailure> {
-    let ProcessContext { mut environment, pipe, listener, spawner } = context;
-    let variable =
-        |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
-    let session = SessionConfig::from_variables(variable, seed())?;
-    let runtime = variable(TaskRuntime::VARIABLE).map(|text| serde_json::from_str(&text)).transpose();
-    let runtime = runtime.map_err(ExecutorFailure::TaskRuntime)?.unwrap_or_default();
-    environment.retain(|(name, _)| name != TaskRuntime::VARIABLE);
-    process::become_subreaper().map_err(ExecutorFailure::Subreaper)?;
-    let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-    let awaited = AwaitedChildren::default();
-    let context = LaunchContext {
-        environment,
-        sandbox: None,
-        output: TaskOutput::Inherited,
-        awaited: awaited.clone(),
-        runtime,
-        spawner,
-    };
-    let work = async {
-        let orphans = awaited.reap_orphans();
+/// Runs an executor as the only work of this process, and returns the exit status of the process. A lone command
+/// inherits standard output and standard error. SIGTERM and SIGINT shut the executor down.
+pub fn main(context: ProcessContext) -> ExitStatus {
+    let ProcessContext { environment, pipe, listener, spawner, agent_directory } = context;
+    own_process::run(async |awaited, mut signals| {
+        let variable = |wanted: &str| {
+            environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone())
+        };
+        let session = SessionConfig::from_variables(variable, seed())?;
+        let clock = Clock::real();
+        let site = match agent_directory {
+            Some(directory) => TaskSite::Nested(PodSite::new(directory, environment, clock.clone()).into()),
+            None => TaskSite::Own(CommandSite {
+                context: LaunchContext::of_process(environment, spawner, awaited)?.into(),
+                scope: TaskScope::AllDescendants,
+                clock: clock.clone(),
+            }),
+        };
         let transport = pipe.map_or(Transport::OwnNode, |pipe| Transport::Pipe(pipe, listener));
-        let (executor, run) = prepare(transport, Clock::real(), session, context, TaskScope::AllDescendants);
-        let signals = shut_down_on_signals(executor.driver.clone())?;
-        tokio::select! {
-            () = run => {}
-            () = signals => {}
-            Err(error) = orphans => return Err(ExecutorFailure::Orphans(error)),
-        }
-        executor.driver.error().map(ExecutorFailure::Session).map_or(Ok(()), Err)
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(ExecutorFailure::Runtime)?;
-    let result = runtime.block_on(work);
-    // The process exits now: the kernel releases everything faster than destructors do.
-    std::mem::forget(runtime);
-    result
-}
-
-/// Shuts the executor down on SIGTERM and SIGINT, as if the agent had requested it. The future never completes. SIGHUP is
-/// ignored: operators send it to all processes of the program to reopen log files.
-pub(crate) fn shut_down_on_signals(
-    driver: ExecutorDriver,
-) -> Result<impl Future<Output = ()>, ExecutorFailure> {
-    let listen = |kind| signal(kind).map_err(ExecutorFailure::Signals);
-    let mut term = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut hangup = listen(SignalKind::hangup())?;
-    Ok(async move {
+        let (executor, run) = prepare(transport, clock, session, site);
+        tokio::pin!(run);
         loop {
             tokio::select! {
-                _ = hangup.recv() => continue,
-                _ = term.recv() => {}
-                _ = interrupt.recv() => {}
+                () = &mut run => break,
+                () = signals.next() => {}
             }
-            driver.shut_down();
+            executor.driver.shut_down();
         }
+        executor.driver.error().map(ExecutorFailure::Session).map_or(Ok(ExitStatus::default()), Err)
     })
 }
 
 /// The connection between an executor and its agent.
-pub(crate) enum Transport {
+enum Transport {
     /// A node that other actors use too.
     SharedNode(Node),
     /// A node of its own. The process belongs to the executor.
@@ -224,40 +197,35 @@ fn prepare(
     transport: Transport,
     clock: Clock,
     session: SessionConfig,
-    context: LaunchContext,
-    scope: TaskScope,
+    site: TaskSite,
 ) -> (CommandExecutor, impl Future<Output = ()>) {
     let (driver, calls) = ExecutorDriver::without_thread();
     let handle = driver.handle().clone();
     handle.start();
     let destroy = Arc::new(Notify::new());
     let (callbacks, receiver) = Callbacks::channel(handle.clone());
-    let runner = Runner {
-        driver: driver.clone(),
-        callbacks: receiver,
-        destroy: destroy.clone(),
-        clock: clock.clone(),
-        context: Arc::new(context),
-        scope,
-        shutdown_grace: session.shutdown_grace,
-        reports_killing: false,
-        deferred: DeferredUpdate::default(),
-        serving: ServingReporter::default(),
-    };
+    let runner = Runner::new(
+        driver.clone(),
+        site,
+        session.container_id.clone(),
+        session.shutdown_grace,
+        clock.clone(),
+    );
+    let runner = Box::pin(runner.run(receiver, destroy.clone()));
     let watchdog = match transport {
         Transport::SharedNode(_) => Watchdog::Disabled,
         Transport::OwnNode | Transport::Pipe(..) => Watchdog::Enabled,
     };
     let run = async move {
         let session = run_session(transport, &clock, Session::new(session), callbacks, watchdog, calls);
-        let (outcome, ()) = tokio::join!(session, Box::pin(runner.run()));
+        let (outcome, ()) = tokio::join!(session, runner);
         handle.terminate(outcome);
     };
     (CommandExecutor { driver, destroy }, run)
 }
 
 /// Runs a session until it is over.
-pub(crate) async fn run_session(
+async fn run_session(
     transport: Transport,
     clock: &Clock,
     session: Session,
@@ -289,6 +257,3 @@ pub(crate) async fn run_session(
     // Boxed, because most executors never get here, and should not need the stack for it.
     Box::pin(LocalSet::new().run_until(on_node)).await
 }
-
-/// Environment variables, as `std::process` takes them.
-type Variables = Vec<(OsString, OsString)>;

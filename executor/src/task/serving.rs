@@ -21,7 +21,6 @@ struct ServedTask {
     has_health_check: bool,
     /// The HTTP statuses that mean ready; empty for the default.
     statuses: Vec<u32>,
-    is_observable: bool,
     state: watch::Sender<Serving>,
 }
 
@@ -35,7 +34,6 @@ impl ServingReporter {
             id: task.task_id.clone(),
             has_health_check: task.details().health_check.is_some(),
             statuses,
-            is_observable: true,
             state,
         });
     }
@@ -59,28 +57,14 @@ impl ServingReporter {
         }
     }
 
-    /// Closes the connection, which also removes the name of the instance.
-    pub(crate) fn end(&mut self) {
-        self.0 = None;
-    }
-
-    /// Records whether the executor would notice the exit of the task. That of a pod needs the agent for it.
-    pub(crate) fn set_observable(&mut self, is_observable: bool) {
-        if let Some(task) = &mut self.0 {
-            task.is_observable = is_observable;
-            let state = *task.state.borrow();
-            task.set(state);
-        }
+    /// Closes the connection if this is the served task, which also removes the name of the instance.
+    pub(crate) fn end(&mut self, task_id: &TaskId) {
+        self.0.take_if(|task| task.id == *task_id);
     }
 }
 
 impl ServedTask {
     fn set(&self, state: Serving) {
-        let state = match state {
-            Serving::Ready | Serving::Unconfirmed if self.is_observable => Serving::Ready,
-            Serving::Ready | Serving::Unconfirmed => Serving::Unconfirmed,
-            Serving::NotReady | Serving::Withdrawn => state,
-        };
         self.state
             .send_if_modified(|old| *old != Serving::Withdrawn && std::mem::replace(old, state) != state);
     }
@@ -116,13 +100,7 @@ mod tests {
 
     fn reporter() -> (ServingReporter, watch::Receiver<Serving>) {
         let (state, changes) = watch::channel(Serving::NotReady);
-        let task = ServedTask {
-            id: "t".into(),
-            has_health_check: true,
-            statuses: vec![401],
-            is_observable: true,
-            state,
-        };
+        let task = ServedTask { id: "t".into(), has_health_check: true, statuses: vec![401], state };
         (ServingReporter(Some(task)), changes)
     }
 
@@ -155,12 +133,11 @@ mod tests {
     }
 
     #[test]
-    fn task_is_unconfirmed_while_its_exit_would_go_unnoticed() {
+    fn only_the_exit_of_the_served_task_ends_the_reports() {
         let (mut reporter, state) = reporter();
-        reporter.observe(&running(Some(true), Some(401)));
-        reporter.set_observable(false);
-        assert_eq!(*state.borrow(), Serving::Unconfirmed);
-        reporter.set_observable(true);
-        assert_eq!(*state.borrow(), Serving::Ready);
+        reporter.end(&"sidecar".into());
+        assert!(state.has_changed().is_ok());
+        reporter.end(&"t".into());
+        assert!(state.has_changed().is_err());
     }
 }

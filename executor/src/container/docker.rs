@@ -13,10 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::container::{ProxyReport, ProxyRequest};
 use protocol::wire::v1;
-use protocol::{Carried, Reason, TaskState, TaskStatus};
+use protocol::{Carried, Reason};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
+use super::end::ContainerFault;
 use crate::error::LaunchFailure;
 
 /// Delay between two checks whether a killed container has exited.
@@ -39,7 +40,7 @@ pub(super) struct DockerTask {
     reports: Lines<BufReader<UnixStream>>,
     /// ID and start time of the first process of the container.
     process: Option<(i32, u64)>,
-    networks: Option<v1::ContainerStatus>,
+    networks: Option<Carried<v1::ContainerStatus>>,
 }
 
 impl DockerTask {
@@ -66,7 +67,7 @@ impl DockerTask {
         match self.next_report().await {
             Some(ProxyReport::Started { process, networks }) => {
                 self.process = process;
-                self.networks = networks.as_ref().map(Carried::read);
+                self.networks = networks;
             }
             Some(ProxyReport::Failed(error)) => return Err(LaunchFailure::ProxyFailed(error)),
             _ => return Err(LaunchFailure::ProxyExited),
@@ -83,27 +84,28 @@ impl DockerTask {
         }
     }
 
-    /// Adds the addresses of the container to a status.
-    pub(super) fn describe(&self, status: &mut TaskStatus) {
-        let carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
-        status.details = Carried::new(&v1::TaskStatus { container_status: self.networks.clone(), ..carried });
+    /// Returns the addresses of the container.
+    pub(super) fn networks(&self) -> Option<Carried<v1::ContainerStatus>> {
+        self.networks.clone()
     }
 
-    /// Kills a container whose proxy has exited, without the daemon, and adds the cause of a failure to the terminal status.
-    pub(super) async fn finish(&mut self, status: TaskStatus) -> TaskStatus {
+    /// Kills a container whose proxy has exited, without the daemon. Returns the cause of a failure.
+    pub(super) async fn finish(&mut self) -> Option<ContainerFault> {
         for _ in 0..MAX_POLLS {
             let Some(pid) = self.running_process() else { break };
             // An error means that the process has exited.
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        match self.next_report().await.filter(|_| status.state == TaskState::Failed) {
-            Some(ProxyReport::OutOfMemory) => status.because(
-                Reason::ContainerLimitationMemory,
-                "Memory limit exceeded: request more of the resource 'mem'",
-            ),
-            Some(ProxyReport::Failed(error)) => status.because(Reason::CommandExecutorFailed, error),
-            _ => status,
+        match self.next_report().await? {
+            ProxyReport::OutOfMemory => Some(ContainerFault {
+                reason: Reason::ContainerLimitationMemory,
+                message: "Memory limit exceeded: request more of the resource 'mem'".to_owned(),
+            }),
+            ProxyReport::Failed(message) => {
+                Some(ContainerFault { reason: Reason::CommandExecutorFailed, message })
+            }
+            ProxyReport::Started { .. } => None,
         }
     }
 }

@@ -17,7 +17,7 @@ use super::docker::{self, DockerTask};
 use super::setup::CommandPlace;
 use super::spawner::{self, SpawnedChild};
 use super::step_server::StepServer;
-use crate::error::LaunchFailure;
+use crate::error::{ExecutorFailure, LaunchFailure};
 use crate::process::{self, AwaitedChild, AwaitedChildren};
 
 pub(super) const SHELL: &str = "/bin/sh";
@@ -42,7 +42,7 @@ pub enum TaskOutput {
 #[derive(Debug)]
 pub(crate) struct LaunchContext {
     /// Variables of the task itself override these.
-    pub(crate) environment: super::Variables,
+    pub(crate) environment: Vec<(OsString, OsString)>,
     /// The working directory of the task. The default is that of this process.
     pub(crate) sandbox: Option<PathBuf>,
     pub(crate) output: TaskOutput,
@@ -53,6 +53,20 @@ pub(crate) struct LaunchContext {
 }
 
 impl LaunchContext {
+    /// Returns the context of a command that inherits the directory and the streams of this process.
+    pub(crate) fn of_process(
+        environment: Vec<(String, String)>,
+        spawner: Option<UnixStream>,
+        awaited: AwaitedChildren,
+    ) -> Result<Self, ExecutorFailure> {
+        let variable = environment.iter().rfind(|(name, _)| name == TaskRuntime::VARIABLE);
+        let runtime = variable.map(|(_, text)| serde_json::from_str(text)).transpose();
+        let runtime = runtime.map_err(ExecutorFailure::TaskRuntime)?.unwrap_or_default();
+        let others = environment.into_iter().filter(|(name, _)| name != TaskRuntime::VARIABLE);
+        let environment = others.map(|(name, value)| (name.into(), value.into())).collect();
+        Ok(Self { environment, sandbox: None, output: TaskOutput::Inherited, awaited, runtime, spawner })
+    }
+
     /// Returns the spawner that starts the processes of a task. The command of a step server cannot be process 1.
     pub(crate) fn spawner_for(&self, task: &TaskInfo) -> Option<&UnixStream> {
         self.spawner.as_ref().filter(|_| !task.execution.has_steps)
@@ -111,7 +125,7 @@ pub(super) fn launch(
     let wrapped = server.as_ref().map(|server| server.wrap(info));
     let info = wrapped.as_ref().unwrap_or(info);
     let docker = matches!(context.runtime, TaskRuntime::Docker { .. }).then(DockerTask::new).transpose();
-    let (docker, reports) = docker.map_err(LaunchFailure::ProxySocket)?.unzip();
+    let (docker, reports) = docker.map_err(LaunchFailure::Socket)?.unzip();
     let has_terminal = task.details.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some();
     let spawner = context.spawner_for(task);
     if let Some(unused) = context.spawner.as_ref().filter(|_| spawner.is_none()) {

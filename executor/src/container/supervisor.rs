@@ -1,0 +1,202 @@
+//! Starts the command of a container, carries out the orders of its executor, and reports the command's events.
+
+use std::os::unix::process::ExitStatusExt;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use bytes::Bytes;
+use libactor::Clock;
+use protocol::TaskInfo;
+use protocol::container::TaskRuntime;
+use protocol::idle::NOTICE_PREFIX;
+use protocol::steps::ServerOrder;
+
+use super::config_files::WrittenFiles;
+use super::docker::DockerTask;
+use super::end::{CommandEnd, TerminationReason};
+use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
+use super::link::{CommandEvent, CommandOrder, ExecutorLink};
+use super::setup::CommandPlace;
+use crate::checks::{Checker, Prober, TaskChecks};
+use crate::error::LaunchFailure;
+use crate::process::{self, TaskScope};
+
+/// The container in which this process starts a command.
+#[derive(Clone, Debug)]
+pub(crate) struct CommandSite {
+    pub(crate) context: Arc<LaunchContext>,
+    pub(crate) scope: TaskScope,
+    pub(crate) clock: Clock,
+}
+
+/// Supervises a command that has started.
+pub(crate) struct CommandSupervisor {
+    task: Arc<TaskInfo>,
+    site: CommandSite,
+    process: LaunchedProcess,
+    place: CommandPlace,
+    files: WrittenFiles,
+    /// Dropping it kills the commands of running checks.
+    checker: Option<Checker>,
+    /// Set when the stop signal is sent.
+    termination: Option<TerminationReason>,
+    /// The writer of the last notice.
+    notice: Option<JoinHandle<std::io::Result<()>>>,
+}
+
+impl CommandSupervisor {
+    /// Prepares the files and streams of a command, and starts the command and its checks.
+    ///
+    /// # Errors
+    /// The message for the task's terminal status.
+    pub(crate) async fn start(task: TaskInfo, site: CommandSite) -> Result<Box<Self>, String> {
+        let mut place = CommandPlace::default();
+        let message = match Self::start_in(&mut place, task, site).await {
+            Ok(supervisor) => return Ok(supervisor),
+            Err(error) => error.to_string(),
+        };
+        let losses = place.output.finish(Some(&message)).await;
+        Err([vec![message], losses].concat().join(". "))
+    }
+
+    /// Leaves the output files in `place` if it fails.
+    async fn start_in(
+        place: &mut CommandPlace,
+        mut task: TaskInfo,
+        site: CommandSite,
+    ) -> Result<Box<Self>, LaunchFailure> {
+        let CommandSite { context, scope, clock } = site.clone();
+        let mut files = WrittenFiles::default();
+        files.prepare(&mut task, &context)?;
+        place.prepare(&mut task, &context)?;
+        let checks = TaskChecks::from_task(&task)?.with_image_check(&context.runtime)?;
+        let mut process = launch(&task, &context, place)?;
+        if let Some(docker) = &mut process.docker {
+            docker.wait_for_start().await?;
+        }
+        tracing::info!(task_id = %task.task_id, pid = process.pid, "task running");
+        let task = Arc::new(task);
+        let checker = Checker::start(checks, Prober { task: task.clone(), context, scope, clock });
+        let place = std::mem::take(place);
+        Ok(Box::new(Self { task, site, process, place, files, checker, termination: None, notice: None }))
+    }
+
+    /// Returns the event that must precede those of [`Self::run`].
+    pub(crate) fn started(&self) -> CommandEvent {
+        CommandEvent::Started { networks: self.process.docker.as_ref().and_then(DockerTask::networks) }
+    }
+
+    /// Runs until all processes of the command have exited. Returns the command's wait status, if that is known.
+    pub(crate) async fn run(mut self: Box<Self>, link: &mut impl ExecutorLink) -> Option<i32> {
+        let mut is_abandoned = false;
+        let result = loop {
+            tokio::select! {
+                biased;
+                result = self.process.wait() => break result,
+                order = link.next_order(), if !is_abandoned => {
+                    is_abandoned = order.is_none();
+                    self.execute(order.unwrap_or(CommandOrder::Kill), link).await;
+                }
+                Some(report) = async { Some(self.checker.as_mut()?.next().await) } => {
+                    link.report(CommandEvent::Checked(report)).await;
+                }
+            }
+        };
+        link.report(CommandEvent::Exited).await;
+        self.checker = None;
+        process::kill_remaining(self.process.pid, &self.site.scope).await;
+        let result = result.map(ExitStatusExt::into_raw).map_err(|error| error.to_string());
+        if !is_abandoned {
+            let end = self.finish(CommandEnd::new(result.clone())).await;
+            link.report(CommandEvent::Ended(Box::new(end))).await;
+        }
+        result.ok()
+    }
+
+    /// Waits for the runtime and for the output of a command that has exited.
+    async fn finish(&mut self, mut end: CommandEnd) -> CommandEnd {
+        if let Some(docker) = &mut self.process.docker {
+            end.fault = docker.finish().await;
+        }
+        let has_expired = self.termination == Some(TerminationReason::MaxCompletionTime);
+        let cause = has_expired.then(|| end.describe(self.termination.as_ref()));
+        end.output_losses = self.place.output.finish(cause.as_deref()).await;
+        if matches!(self.site.context.output, TaskOutput::Inherited) {
+            process::wait_for_stored_output().await;
+        }
+        end
+    }
+
+    async fn execute(&mut self, order: CommandOrder, link: &mut impl ExecutorLink) {
+        match order {
+            CommandOrder::Terminate => self.terminate(TerminationReason::Killed, ServerOrder::Stop),
+            CommandOrder::Expire => self.terminate(TerminationReason::MaxCompletionTime, ServerOrder::Expire),
+            CommandOrder::Kill => {
+                self.checker = None;
+                process::kill_tree(self.process.pid, &self.site.scope).await;
+            }
+            CommandOrder::Warn(warning) => self.signal(ServerOrder::Warn(&format!("SIG{}", warning.name))),
+            CommandOrder::Message(message) => {
+                if let Some(reply) = self.handle_message(&message) {
+                    link.report(CommandEvent::Reply(reply)).await;
+                }
+            }
+        }
+    }
+
+    /// Returns the reply to a message of the framework, if it needs one.
+    fn handle_message(&mut self, message: &[u8]) -> Option<Bytes> {
+        if message.starts_with(NOTICE_PREFIX.as_bytes()) {
+            self.write_notice(message);
+        } else if let Some(order) = ServerOrder::from_message(message) {
+            self.signal(order);
+        } else if let Ok(order) = serde_json::from_slice(message) {
+            let receipt = self.files.rewrite(order, self.process.pid);
+            return Some(serde_json::to_vec(&receipt).expect("a receipt must be valid JSON").into());
+        }
+        None
+    }
+
+    /// Passes a warning of the scheduler to the user, unless nobody has read the previous one.
+    fn write_notice(&mut self, line: &[u8]) {
+        if self.notice.as_ref().is_none_or(JoinHandle::is_finished) {
+            match self.place.output.add_notice(line.to_vec(), &self.site.context.output) {
+                Ok(thread) => self.notice = Some(thread),
+                Err(error) => tracing::warn!(%error, "cannot add a notice to the output of the task"),
+            }
+        }
+    }
+
+    /// Has the step server deliver a signal, or else sends it to the command's process group. Not in Mesos.
+    fn signal(&self, order: ServerOrder<'_>) {
+        if let Some(server) = &self.process.server {
+            server.send(order);
+        } else if let ServerOrder::SignalAll(name) | ServerOrder::Warn(name) = order {
+            process::send_named_signal(self.process.pid, name);
+        }
+    }
+
+    /// Sends the stop signal, or `order` to a step server. Only the first call has an effect.
+    fn terminate(&mut self, reason: TerminationReason, order: ServerOrder<'_>) {
+        if self.termination.is_some() {
+            return;
+        }
+        self.termination = Some(reason);
+        if let Some(checker) = &mut self.checker {
+            checker.stop();
+        }
+        if let Some(server) = &self.process.server {
+            return server.send(order);
+        }
+        let pid = self.process.pid;
+        match &self.site.context.runtime {
+            TaskRuntime::Host => process::terminate(pid, &self.site.scope, None),
+            TaskRuntime::Image(image) if self.task.needs.options.docker_defaults => {
+                process::terminate_first(pid, image.stop_signal)
+            }
+            TaskRuntime::Image(image) => process::terminate(pid, &self.site.scope, image.stop_signal),
+            // The proxy passes the signal on. Its descendants belong to the runtime, which must outlive the task.
+            TaskRuntime::Docker { .. } => process::send_named_signal(pid, "SIGTERM"),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Launches a container of a pod through the agent, and relays the messages of its supervisor.
+//!
+//! The supervisor gets one end of a socket with the launch, so signals and checks continue while the agent restarts.
+
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::Arc;
+
+use libactor::Clock;
+use linux::task_dir::{Create, TaskDir};
+use protocol::pod::MemberLaunch;
+use protocol::wire::convert;
+use protocol::wire::v1::agent::call::LaunchContainer;
+use protocol::{ContainerId, Reason, TaskInfo};
+
+use super::client::AgentClient;
+use crate::container::end::{CommandEnd, ContainerFault, ExceededLimit};
+use crate::container::link::{CommandEvent, CommandOrder, ExecutorLink, LinkSocket};
+use crate::error::LaunchFailure;
+use crate::limits::SUPERVISOR_KILL_TIMEOUT;
+
+/// Variables of the executor that its tasks do not inherit.
+const OWN_VARIABLES: [&str; 6] = [
+    "PATH",
+    "HOME",
+    "MESOS_DIRECTORY",
+    "MESOS_SANDBOX",
+    "MESOS_CONTAINER_ID",
+    "MESOS_EXECUTOR_AUTHENTICATION_TOKEN",
+];
+
+/// The container of a default executor, in which the containers of its tasks are nested.
+pub(super) struct PodSite {
+    agent: AgentClient,
+    clock: Clock,
+    /// Variables that all tasks inherit.
+    environment: Vec<(String, String)>,
+}
+
+impl PodSite {
+    pub(super) fn new(
+        agent_directory: OwnedFd,
+        mut environment: Vec<(String, String)>,
+        clock: Clock,
+    ) -> Self {
+        environment.retain(|(name, _)| !OWN_VARIABLES.contains(&name.as_str()));
+        Self { agent: AgentClient::new(agent_directory, clock.clone()), clock, environment }
+    }
+
+    pub(super) fn container(self: &Arc<Self>, id: ContainerId) -> NestedContainer {
+        NestedContainer { id, pod: self.clone() }
+    }
+}
+
+pub(super) struct NestedContainer {
+    id: ContainerId,
+    pod: Arc<PodSite>,
+}
+
+impl NestedContainer {
+    /// Runs a task until the agent has removed its container, or the executor has abandoned it.
+    pub(super) async fn run(self, task: Box<TaskInfo>, mut link: impl ExecutorLink) {
+        if let Some(last) = Box::pin(self.supervise(*task, &mut link)).await {
+            link.report(last).await;
+        }
+    }
+
+    /// Returns the last event of the task.
+    async fn supervise(&self, task: TaskInfo, link: &mut impl ExecutorLink) -> Option<CommandEvent> {
+        let mut is_stopped = false;
+        let interrupt = async {
+            // Before the start, every order is a stop. The agent may receive the kill before the launch.
+            is_stopped = link.next_order().await.is_some();
+            if is_stopped {
+                unless_abandoned(link, self.pod.agent.kill_repeatedly(&self.id)).await;
+            }
+        };
+        let launched = tokio::select! {
+            launched = self.launch(&task) => launched,
+            () = interrupt => return None,
+        };
+        let reported = match launched {
+            Err(LaunchFailure::Rejected { message, cause }) => {
+                return Some(CommandEvent::NotStarted { message, cause });
+            }
+            Err(error) => return Some(CommandEvent::NotStarted { message: error.to_string(), cause: None }),
+            Ok(socket) if is_stopped => {
+                // The supervisor exits when its socket is closed.
+                drop(socket);
+                Some(CommandEvent::NotStarted { message: "the task was stopped".to_owned(), cause: None })
+            }
+            Ok(mut socket) => {
+                socket.queue(&TaskInfo { executor: None, ..task });
+                self.relay(socket, link).await
+            }
+        };
+        unless_abandoned(link, self.wait(reported)).await
+    }
+
+    /// Launches the container, whose supervisor then waits for its task.
+    async fn launch(&self, task: &TaskInfo) -> Result<LinkSocket, LaunchFailure> {
+        task.check_secret_values()?;
+        self.link_sandbox(task).map_err(LaunchFailure::LinkSandbox)?;
+        let mut command = task.command.clone().ok_or(LaunchFailure::NoCommand)?;
+        if protocol::container::retains_image_user(&command) {
+            command.user = None;
+        }
+        let mut environment = self.pod.environment.clone();
+        environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
+        let member = MemberLaunch { task_id: task.task_id.clone(), needs: task.needs.clone(), environment };
+        let call = LaunchContainer {
+            container_id: (&self.id).into(),
+            command: Some(convert::command_to_wire(&command)),
+            resources: convert::resources_to_wire(&task.resources, None, true),
+            container: task.details().container,
+            limits: task.limits.to_wire(),
+        };
+        let (own, remote) = UnixStream::pair().map_err(LaunchFailure::Socket)?;
+        let socket = LinkSocket::new(own).map_err(LaunchFailure::Socket)?;
+        self.pod.agent.launch(call, &member, remote.as_fd()).await?;
+        Ok(socket)
+    }
+
+    /// Makes the sandbox of a task available as `tasks/<task ID>` in that of the executor. Source: Mesos.
+    fn link_sandbox(&self, task: &TaskInfo) -> io::Result<()> {
+        // The executor may be root, and its tasks may share its sandbox.
+        let tasks = TaskDir::open(Path::new("."))?.resolve("tasks", Create::Directories)?.into_directory()?;
+        let name = task.task_id.as_str();
+        // An earlier task may have had the same ID.
+        if tasks.read_link(name).is_ok() {
+            tasks.remove_file(name)?;
+        }
+        tasks.create_symlink(name, &Path::new("../containers").join(self.id.name()))
+    }
+
+    /// Passes orders and events on until the supervisor exits or ignores a kill. Holds back its last event, and returns it.
+    async fn relay(&self, mut socket: LinkSocket, link: &mut impl ExecutorLink) -> Option<CommandEvent> {
+        let clock = &self.pod.clock;
+        let mut last = None;
+        let mut deadline = None;
+        loop {
+            tokio::select! {
+                event = socket.next() => match event {
+                    Some(event @ (CommandEvent::NotStarted { .. } | CommandEvent::Ended(_))) => last = Some(event),
+                    Some(event) => link.report(event).await,
+                    None => return last,
+                },
+                order = link.next_order() => {
+                    let order = order?;
+                    if matches!(order, CommandOrder::Kill) {
+                        deadline = Some(clock.now() + SUPERVISOR_KILL_TIMEOUT);
+                    }
+                    socket.queue(&order);
+                }
+                () = clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => return last,
+            }
+        }
+    }
+
+    /// Waits until the agent has released the volumes and cgroups of the container, and completes its last event.
+    async fn wait(&self, reported: Option<CommandEvent>) -> CommandEvent {
+        // The task has the rights of its supervisor, and may have stopped it.
+        let enforce_end = async {
+            self.pod.clock.sleep(SUPERVISOR_KILL_TIMEOUT).await;
+            self.pod.agent.kill_repeatedly(&self.id).await
+        };
+        let result = tokio::select! {
+            result = self.pod.agent.wait(&self.id) => result,
+            never = enforce_end => match never {},
+        };
+        let message = result.message.unwrap_or_else(|| "its status is unknown".to_owned());
+        let mut end = match reported {
+            // Only the agent may blame the cluster.
+            Some(CommandEvent::NotStarted { message, .. }) => {
+                return CommandEvent::NotStarted { message, cause: None };
+            }
+            Some(CommandEvent::Ended(end)) => end,
+            _ => Box::new(CommandEnd::new(result.exit_status.ok_or_else(|| message.clone()))),
+        };
+        if let Some(reason) = result.reason.and_then(Reason::from_number) {
+            end.exceeded = Some(ExceededLimit {
+                fault: ContainerFault { reason, message },
+                resources: result.limitation,
+            });
+        }
+        CommandEvent::Ended(end)
+    }
+}
+
+/// Ignores orders while it waits for a result. Returns `None` if the executor abandons the container first.
+async fn unless_abandoned<T>(link: &mut impl ExecutorLink, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        result = work => Some(result),
+        () = async { while link.next_order().await.is_some() {} } => None,
+    }
+}
