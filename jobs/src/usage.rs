@@ -17,7 +17,7 @@ pub(crate) fn seconds(time: Time) -> f64 {
 /// Returns the scalar resources of a task with its sidecars. A task with a whole agent has more than its job requests.
 pub(crate) fn size_of_instance(spec: &JobSpec, task: &Attempt) -> Resources {
     let size: Resources = launch::sizes(spec).iter().sum();
-    match task.special_resources.as_ref().filter(|_| spec.queue.exclusive) {
+    match task.special_resources.as_ref().filter(|_| spec.placement.queue.exclusive) {
         Some(exact) => raised_to(&size, exact),
         None => size,
     }
@@ -51,13 +51,13 @@ pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Attempt, now:
         index: spec.index(task.position),
         team: spec.name.team(),
         submitter: version.principal.clone(),
-        account: user_of(None, &spec.user).to_owned(),
+        account: user_of(None, &spec.task.user).to_owned(),
         kind: spec.kind(),
         class: spec.class(),
-        priority: spec.priority,
+        priority: spec.placement.priority,
         role: spec.role(),
-        nodes: spec.nodes,
-        time_limit_secs: spec.time_limit.as_ref().map(|limit| limit.0.as_secs_f64()),
+        nodes: spec.gang().map(|gang| gang.nodes),
+        time_limit_secs: spec.time_limit().map(|limit| limit.as_secs_f64()),
         resources: (&size_of_instance(spec, task)).into(),
         agent_id: task.agent_id.clone(),
         host: task.host.clone(),

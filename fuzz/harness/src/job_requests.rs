@@ -1,6 +1,6 @@
 //! Job files, and requests for the APIs of Marathon and Chronos.
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use libactor::HttpRequest;
 use libactor::http::Method;
 use serde_json::json;
@@ -26,9 +26,9 @@ pub fn job_files(input: &[u8]) -> Verdict {
     let mut requests = Vec::new();
     for record in records(input) {
         let Ok(file) = str::from_utf8(record) else { return Verdict::Rejected };
-        let Ok(spec) = JobSpec::parse(file) else { return Verdict::Rejected };
+        let Ok(spec) = JobFile::parse(file) else { return Verdict::Rejected };
         let printed = spec.to_json();
-        let again = JobSpec::parse(&printed.to_string()).expect("a printed job must be valid");
+        let again = JobFile::parse(&printed.to_string()).expect("a printed job must be valid");
         assert_eq!(again.to_json(), printed);
         let body = json!({ "job": printed }).to_string();
         requests.extend(request("POST /meseta/v1/jobs/plan", body.as_bytes()));

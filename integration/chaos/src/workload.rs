@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use anyhow::{Result, anyhow, ensure};
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::jobs::{JobState, JobSummary, SubmitRequest};
 use ureq::http::{Method, StatusCode};
 
@@ -54,7 +54,7 @@ impl LabWorkload {
         let command = format!("exec sh {} {arguments}", self.script.display());
         let file = format!("name='{name}'\nuser='root'\ncommand='{command}'\nresources.cpus=0.2\n{lines}");
         let token = Some(format!("submission-{}", self.submissions));
-        let request = SubmitRequest { token, ..SubmitRequest::new(JobSpec::parse(&file)?) };
+        let request = SubmitRequest { token, ..SubmitRequest::new(JobFile::parse(&file)?) };
         let body = serde_json::to_string(&request)?;
         eventually(|| {
             let address = cluster.hosts[cluster.leader()?].address();

@@ -288,6 +288,7 @@ impl JobsHost {
                 let variables = [("INHERITED".to_owned(), "password".to_owned())].into();
                 let environment = submission
                     .spec
+                    .task
                     .is_shared()
                     .then_some(api::jobs::SubmitterEnvironment { variables, umask: None });
                 let parts = submission.inherit(environment).expect("the environment must be valid");

@@ -2,16 +2,18 @@
 
 use std::sync::LazyLock;
 
-use api::job_file::JobId;
+use api::job_file::{
+    BatchSpec, CommandLine, FetchSpec, JobId, JobSpec, Overlap, RetryPolicy, Schedule, TaskTemplate, Workload,
+};
 use jobs::core::{JobOrigin, JobResult, Refusal};
 use jobs::http::DefaultUser;
 use jobs::time::format_time;
 use libactor::http::{HttpResponse, Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::json::{items, merged, text};
+use crate::json::{items, merged, read, read_each, text};
 use crate::shape::{conform, template};
-use crate::v2::{constraint, docker_parameters, fetch, volume};
+use crate::v2::{constraints, docker_settings, fetch, resources, volume};
 use crate::{ApiCall, document, status_of};
 
 static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("chronos.json")));
@@ -75,48 +77,59 @@ fn java_offset(name: &str) -> Option<String> {
     (matches!(sign, "+" | "-") && !hours.is_empty()).then(|| format!("{sign}{hours:0>2}:{minutes}"))
 }
 
-fn job_file(job: &Value, parents: &[String]) -> Value {
+fn task(job: &Value) -> Result<TaskTemplate, Refusal> {
     let container = &job["container"];
-    let words: Vec<&str> = [&job["command"]].into_iter().chain(items(&job["arguments"])).map(text).collect();
-    let uses_entrypoint = job["command"] == "";
-    let mut env = json!({ "CHRONOS_JOB_NAME": job["name"], "CHRONOS_JOB_OWNER": job["owner"] });
+    let mode = container["network"].as_str().filter(|mode| *mode != "HOST").map(str::to_lowercase);
+    let download = |uri| FetchSpec { uri: text(uri).to_owned(), ..FetchSpec::default() };
+    let mut task = TaskTemplate {
+        args: read(&job["arguments"])?,
+        user: text(&job["runAsUser"]).to_owned(),
+        resources: resources(job)?,
+        fetch: items(&job["fetch"]).iter().map(fetch).collect(),
+        image: read(&container["image"])?,
+        force_pull: container["forcePullImage"] == true,
+        docker: text(&container["type"]).eq_ignore_ascii_case("docker").then(|| docker_settings(container)),
+        network: container["networkName"].as_str().map(str::to_owned).or(mode),
+        volumes: read_each(&container["volumes"], volume)?,
+        ..TaskTemplate::default()
+    };
+    task.fetch.extend(items(&job["uris"]).iter().map(download));
+    if job["command"] != "" {
+        let mut words = vec![text(&job["command"]).to_owned()];
+        words.append(&mut task.args);
+        let is_shell = job["shell"] == true;
+        task.command =
+            Some(if is_shell { CommandLine::Shell(words.join(" ")) } else { CommandLine::Words(words) });
+    }
+    task.env.insert("CHRONOS_JOB_NAME".to_owned(), read(&job["name"])?);
+    task.env.insert("CHRONOS_JOB_OWNER".to_owned(), read(&job["owner"])?);
     for (name, field) in [("CPU", "cpus"), ("MEM", "mem"), ("DISK", "disk")] {
-        env[format!("CHRONOS_RESOURCE_{name}")] = job[field].to_string().into();
+        task.env.insert(format!("CHRONOS_RESOURCE_{name}"), job[field].to_string());
     }
     for variable in items(&job["environmentVariables"]) {
-        env[text(&variable["name"])] = variable["value"].clone();
+        task.env.insert(read(&variable["name"])?, read(&variable["value"])?);
     }
-    let mode = container["network"].as_str().filter(|mode| *mode != "HOST").map(str::to_lowercase);
-    json!({
-        "name": job["name"],
-        "type": "scheduled",
-        "command": (!uses_entrypoint).then(|| if job["shell"] == true { json!(words.join(" ")) } else { json!(words) }),
-        "args": uses_entrypoint.then_some(&job["arguments"]),
-        "user": job["runAsUser"],
-        "env": env,
-        "resources": { "cpus": job["cpus"], "mem": job["mem"], "disk": job["disk"] },
-        "priority": u8::from(job["highPriority"] == true),
-        "constraints": items(&job["constraints"]).iter().map(constraint).collect::<Value>(),
-        "fetch": items(&job["fetch"]).iter().map(fetch).chain(items(&job["uris"]).iter().map(|uri| json!({
-            "uri": uri,
-        }))).collect::<Value>(),
-        "image": container["image"],
-        "force_pull": container["forcePullImage"],
-        "docker": text(&container["type"]).eq_ignore_ascii_case("docker").then(|| json!({
-            "parameters": docker_parameters(container),
-        })),
-        "network": container["networkName"].as_str().or(mode.as_deref()),
-        "volumes": items(&container["volumes"]).iter().map(volume).collect::<Value>(),
-        "retries": job["retries"],
-        "restart": { "delay": RETRY_SECONDS, "factor": 1 },
-        "schedule": {
-            "interval": job["schedule"],
-            "parents": parents,
-            "time_zone": job["scheduleTimeZone"].as_str().filter(|zone| !zone.is_empty()).map(time_zone),
-            "overlap": if job["concurrent"] == true { "allow" } else { "queue" },
-            "paused": job["disabled"],
-        },
-    })
+    Ok(task)
+}
+
+fn job_spec(job: &Value, parents: impl Iterator<Item = String>) -> Result<JobSpec, Refusal> {
+    let zone = job["scheduleTimeZone"].as_str().filter(|zone| !zone.is_empty());
+    let schedule = Box::new(Schedule {
+        interval: read(&job["schedule"])?,
+        parents: parents.map(|parent| parent.parse()).collect::<Result<_, _>>()?,
+        time_zone: zone.map(|zone| time_zone(zone).parse()).transpose()?,
+        overlap: if job["concurrent"] == true { Overlap::Allow } else { Overlap::Queue },
+        paused: job["disabled"] == true,
+        ..Schedule::default()
+    });
+    let retry = RetryPolicy { retries: read(&job["retries"])?, retry_on: Vec::new() };
+    let workload = Workload::Scheduled { schedule, run: BatchSpec { retry, ..BatchSpec::default() } };
+    let mut spec = JobSpec { name: read(&job["name"])?, task: task(job)?, workload, ..JobSpec::default() };
+    spec.placement.priority = i32::from(job["highPriority"] == true);
+    spec.placement.constraints = constraints(items(&job["constraints"]))?;
+    spec.lifecycle.restart.delay = RETRY_SECONDS.to_string().parse()?;
+    spec.lifecycle.restart.factor = "1".parse()?;
+    Ok(spec)
 }
 
 impl ApiCall<'_> {
@@ -249,9 +262,9 @@ impl ApiCall<'_> {
             .map(text)
             .filter(|name| seen.insert(*name))
             .map(|name| format!("{}:{name}", if is_soft(name) { "any" } else { "ok" }));
-        let file = job_file(&job, &parents.collect::<Vec<_>>());
+        let spec = job_spec(&job, parents)?;
         let submission =
-            self.submission(file, JobOrigin::Chronos(job.to_string()), DefaultUser::Submitter(None))?;
+            self.submission(spec, JobOrigin::Chronos(job.to_string()), DefaultUser::Submitter(None))?;
         self.caller.jobs.submit(vec![submission])
     }
 

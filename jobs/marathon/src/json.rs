@@ -1,6 +1,18 @@
 //! Access to JSON values whose parts may be absent.
 
+use jobs::core::Refusal;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+/// Converts a value to the type of a job's field. Null becomes `None`.
+pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, Refusal> {
+    T::deserialize(value).map_err(|error| Refusal::Invalid(error.to_string()))
+}
+
+/// Converts each item of an array.
+pub(crate) fn read_each<T, E>(list: &Value, convert: impl Fn(&Value) -> Result<T, E>) -> Result<Vec<T>, E> {
+    items(list).iter().map(convert).collect()
+}
 
 /// Returns the items of an array; none for any other value.
 pub(crate) fn items(value: &Value) -> &[Value] {

@@ -1,6 +1,6 @@
 //! The APIs of Marathon, Chronos and Metronome, as an adapter for Meseta's scheduler of jobs.
 //!
-//! Each of their apps, pods and jobs becomes a job file, and is submitted together with its original JSON,
+//! Each of their apps, pods and jobs becomes a `JobSpec`, and is submitted together with its original JSON,
 //! from which the responses are rendered. That JSON stays untyped here, because clients expect to get back
 //! exactly the fields and the errors that Marathon would send.
 //!
@@ -148,14 +148,14 @@ impl<'a> ApiCall<'a> {
             .then(|| &self.caller.jobs.current(name).origin)
     }
 
-    /// Converts and checks a job file that was derived from the JSON in `origin`.
+    /// Completes and checks a job that was derived from the JSON in `origin`.
     fn submission(
         &self,
-        file: Value,
+        mut spec: JobSpec,
         origin: JobOrigin,
         default_user: DefaultUser<'_>,
     ) -> Result<Submission, Refusal> {
-        let mut spec = JobSpec { team: Some(self.team.clone()), ..spec_from(file)? };
+        spec.team = Some(self.team.clone());
         virtual_ips::adapt(&mut spec, &origin)?;
         self.caller.submission(spec, origin, default_user)
     }
@@ -211,11 +211,6 @@ fn status_of(refusal: &Refusal) -> StatusCode {
 /// Returns the JSON with which a job was submitted.
 fn document(origin: &JobOrigin) -> Value {
     serde_json::from_str(origin.document()).unwrap_or_default()
-}
-
-/// Converts a job file that was derived from such JSON.
-fn spec_from(file: Value) -> Result<JobSpec, Refusal> {
-    serde_json::from_value(json::without_nulls(file)).map_err(|error| Refusal::Invalid(error.to_string()))
 }
 
 /// Returns the ID of an app or pod, as responses show it.

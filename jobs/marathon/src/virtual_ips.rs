@@ -1,6 +1,6 @@
 //! Maps the overlay network and the virtual IPs of DC/OS to the network `cluster`.
 
-use api::job_file::{DockerSpec, JobSpec, SpecError};
+use api::job_file::{DockerSpec, JobSpec, SpecError, Workload};
 use jobs::core::JobOrigin;
 use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK};
 use protocol::directory::VIP_DOMAIN;
@@ -14,23 +14,25 @@ const FIRST_DYNAMIC_PORT: u16 = 20_001;
 /// only there.
 pub(crate) fn adapt(spec: &mut JobSpec, origin: &JobOrigin) -> Result<(), SpecError> {
     spec.validate_vips()?;
-    let has_plain_docker = spec.docker.as_ref().is_none_or(|docker| *docker == DockerSpec::default());
+    let has_plain_docker = spec.task.docker.as_ref().is_none_or(|docker| *docker == DockerSpec::default());
     let is_client = origin.document().contains(VIP_DOMAIN) && has_plain_docker;
-    let joins = match spec.network.as_deref() {
+    let joins = match spec.task.network.as_deref() {
         None | Some(BRIDGE_NETWORK) => is_client,
         Some(name) => [DCOS_NETWORK, CLUSTER_NETWORK].contains(&name),
     };
     if joins {
-        spec.network = Some(CLUSTER_NETWORK.to_owned());
-        spec.docker.take_if(|_| has_plain_docker);
-        for (port, number) in spec.ports.iter_mut().zip(FIRST_DYNAMIC_PORT..u16::MAX) {
+        spec.task.network = Some(CLUSTER_NETWORK.to_owned());
+        spec.task.docker.take_if(|_| has_plain_docker);
+        for (port, number) in spec.task.ports.iter_mut().zip(FIRST_DYNAMIC_PORT..u16::MAX) {
             // Marathon's clients expect a host port for each port.
             port.on_host = true;
             port.container_port = port.inner_number().or(Some(number));
         }
     }
-    if joins || spec.ports.iter().any(|port| port.vips().next().is_some()) {
-        spec.shutdown_delay = None;
+    if let Workload::Service(service) = &mut spec.workload
+        && (joins || spec.task.ports.iter().any(|port| port.vips().next().is_some()))
+    {
+        service.shutdown_delay = None;
     }
     Ok(())
 }

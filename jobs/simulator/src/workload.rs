@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::job_file::limits::MAX_DURATION;
-use api::job_file::{JobKind, JobSpec, TaskSize, ValueError};
+use api::job_file::{JobFile, JobKind, JobSpec, TaskSize, ValueError};
 use api::usage::EndedTask;
 use protocol::JobClass;
 
@@ -55,7 +55,7 @@ impl RecordedJob {
             gpus: self.gpus.to_string().parse()?,
             ..TaskSize::default()
         };
-        Ok(JobSpec {
+        let file = JobFile {
             name: name.into(),
             kind: Some(if self.class == JobClass::Service { JobKind::Service } else { JobKind::Batch }),
             command: Some(api::job_file::CommandLine::Shell("true".to_owned())),
@@ -69,8 +69,9 @@ impl RecordedJob {
                 .time_limit
                 .map(|limit| format!("{}s", limit.as_secs().max(1)).parse())
                 .transpose()?,
-            ..JobSpec::default()
-        })
+            ..JobFile::default()
+        };
+        Ok(file.draft())
     }
 }
 

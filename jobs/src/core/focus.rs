@@ -33,7 +33,7 @@ impl JobFocus {
     /// Panics if both the operator and the job request a panic at this place.
     pub(super) fn panic_if_planted(&self, tables: &Tables, name: &JobId, site: PanicSite) {
         let Some(variable) = &self.planted_variable else { return };
-        let requested = tables.find_current(name).and_then(|version| version.spec.env.get(variable));
+        let requested = tables.find_current(name).and_then(|version| version.spec.task.env.get(variable));
         assert!(requested.is_none_or(|value| value != site.name()), "planted panic: {}", site.name());
     }
 }

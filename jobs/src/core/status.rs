@@ -29,6 +29,11 @@ pub struct Explainer<'v> {
 }
 
 impl Explainer<'_> {
+    /// Returns the reason why a job that was just accepted will not start.
+    pub(crate) fn submission_warning(&self, name: &JobId) -> Option<String> {
+        self.recovery.notice(name).or_else(|| self.queue.why_impossible(name))
+    }
+
     /// Explains why a job does not have all its tasks, or why it has failed. Empty if there is nothing to
     /// explain.
     pub fn explain(&self, name: &JobId) -> String {
@@ -56,7 +61,7 @@ impl Explainer<'_> {
         if let Some(message) = job.version.why_disowned(self.policy) {
             return Some(Wait::new(WaitReason::SubmitterLeft, message));
         }
-        if let Some(schedule) = &job.spec.schedule {
+        if let Some(schedule) = job.spec.schedule() {
             return Some(Wait::new(WaitReason::Schedule, job.explain_schedule(schedule)));
         }
         job.explain_hold()
@@ -74,7 +79,7 @@ impl Explainer<'_> {
 
     fn explain_preparation(&self, name: &JobId) -> Option<Wait> {
         let job = &self.tables.jobs[name];
-        if job.released || self.tables.current(name).spec.before_update.is_none() {
+        if job.released || self.tables.current(name).spec.service()?.before_update.is_none() {
             return None;
         }
         if let Some(failure) = &job.rollout.as_ref()?.failure {
@@ -117,7 +122,7 @@ impl Explainer<'_> {
         row.waiting = self.queue.reason_in_queue(name).or_else(|| Some(self.why_waiting(name)?.reason));
         row.queue = self.queue.queue_place(name);
         row.dependencies.extend(job.unmet_dependencies().take(MAX_LIST_ITEMS).map(|one| job.by_number(one)));
-        if spec.queue.singleton && !job.record.released {
+        if spec.placement.queue.singleton && !job.record.released {
             row.dependencies.push("singleton".to_owned());
         }
         job.waiting_rows(&row, elements)
@@ -125,7 +130,8 @@ impl Explainer<'_> {
 
     /// Returns the end of a sentence about a version whose update fails.
     pub(super) fn describe_failure(&self, name: &JobId, failure: &RolloutFailure) -> String {
-        let deadline = &self.tables.current(name).spec.update.deadline;
+        let service = self.tables.current(name).spec.service();
+        let deadline = service.map(|service| service.update.deadline.to_string()).unwrap_or_default();
         match failure {
             RolloutFailure::Stalled => {
                 format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name))
@@ -135,6 +141,37 @@ impl Explainer<'_> {
             RolloutFailure::LatePreparation(run) => {
                 format!("its task before the update did not start in {deadline}: it {}", self.explain(run))
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::reconcile::tests::SampleState;
+    use crate::core::store::Mandate;
+
+    #[test]
+    fn hold_is_named_before_a_dependency() {
+        for (hold, reason) in [(None, WaitReason::Dependency), (Some(Mandate::Member), WaitReason::Held)] {
+            let mut state = SampleState::new("type='batch';after=['first']");
+            let job = state.tables.jobs.edit(&"sample".into());
+            job.released = false;
+            job.hold = hold;
+            let memory = Default::default();
+            let wait = state.with_queue(|queue, inputs| {
+                let explainer = Explainer {
+                    tables: &state.tables,
+                    snapshot: state.snapshot(),
+                    queue,
+                    recovery: RecoveryView::sample(&memory, queue.sites, inputs),
+                    catalog: &JobCatalog::default(),
+                    policy: inputs.policy,
+                    focus: inputs.focus,
+                };
+                explainer.why_waiting(&"sample".into())
+            });
+            assert_eq!(wait.unwrap().reason, reason);
         }
     }
 }

@@ -60,7 +60,8 @@ pub(crate) fn job_label(job: &JobId) -> String {
 /// Returns the first labels of the DNS names of a job and its sidecars. Different jobs can share one.
 pub(crate) fn dns_labels(spec: &JobSpec, origin: &JobOrigin) -> impl Iterator<Item = String> {
     let job = &spec.name;
-    let sidecars = spec.sidecars.iter().map(move |sidecar| label(&sidecar_discovery_name(job, sidecar), 0));
+    let sidecars =
+        spec.task.sidecars.iter().map(move |sidecar| label(&sidecar_discovery_name(job, sidecar), 0));
     let own = if *origin == JobOrigin::Native { job_label(job) } else { label(&job.discovery_name(), 0) };
     sidecars.chain([own])
 }

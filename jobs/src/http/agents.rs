@@ -33,7 +33,8 @@ impl Caller<'_> {
             } else {
                 format!("moving {name}")
             };
-            let moving = self.jobs.tasks(name).filter(|task| self.jobs.job(name).must_move(task));
+            let job = self.jobs.job(name);
+            let moving = self.jobs.tasks(name).filter(|task| job.must_move(task));
             for id in moving.map(|task| &task.agent_id).collect::<BTreeSet<_>>() {
                 notices.moves.push(MoveNotice { agent_id: id.clone(), message: message.clone() });
             }

@@ -181,11 +181,7 @@ impl Caller<'_> {
         for job in
             jobs.iter().filter(|job| matches!(job.effect, MemberEffect::Started | MemberEffect::Updated))
         {
-            let warning = self
-                .jobs
-                .recovery()
-                .notice(&job.name)
-                .or_else(|| self.jobs.queue_view().why_impossible(&job.name));
+            let warning = self.jobs.explainer().submission_warning(&job.name);
             warnings.extend(warning.map(|warning| format!("{}: {warning}", job.name)));
         }
         Ok(SecretsToCheck { response: ApplicationReceipt { name, jobs, volumes, warnings }, secrets })

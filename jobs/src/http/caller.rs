@@ -48,7 +48,7 @@ pub enum DefaultUser<'a> {
 
 /// Reports whether a client may see a job with this version.
 pub fn may_view(policy: &AccessPolicy, subject: &Subject, version: &JobVersion) -> bool {
-    let user = user_of(None, &version.spec.user);
+    let user = user_of(None, &version.spec.task.user);
     let team = responsible_team(&version.spec.name, version.principal.as_deref());
     may_view_as(policy, subject, user, &team)
 }
@@ -245,17 +245,20 @@ impl<'a> Caller<'a> {
         let team = spec.name.team();
         // The account under which the job runs already is that of a teammate, and no user of the image.
         let is_of_image = |user: &str| {
-            running.is_none_or(|running| running.spec.user != user)
+            running.is_none_or(|running| running.spec.task.user != user)
                 && protocol::validate::user_in_image(user).is_ok()
                 && self.require(ActionKind::RunTask, Some(user), &team).is_err()
         };
         let mut of_job = None;
-        if spec.image.is_some() && !spec.env.contains_key(IMAGE_USER_VARIABLE) && is_of_image(&spec.user) {
-            let user = std::mem::take(&mut spec.user);
-            spec.env.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
+        if spec.task.image.is_some()
+            && !spec.task.env.contains_key(IMAGE_USER_VARIABLE)
+            && is_of_image(&spec.task.user)
+        {
+            let user = std::mem::take(&mut spec.task.user);
+            spec.task.env.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
             of_job = Some(user);
         }
-        for sidecar in &mut spec.sidecars {
+        for sidecar in &mut spec.task.sidecars {
             if sidecar.image.is_some()
                 && !sidecar.env.contains_key(IMAGE_USER_VARIABLE)
                 && let Some(user) = sidecar.user.clone().or_else(|| of_job.clone())
@@ -275,12 +278,12 @@ impl<'a> Caller<'a> {
         running: Option<&JobVersion>,
     ) -> Result<bool, Refusal> {
         let is_member = self.policy.separates_teams() && !self.subject.is_admin();
-        spec.user = match (default, running) {
+        spec.task.user = match (default, running) {
             (DefaultUser::Submitter(_), _) | (_, None) if is_member => self.account_in(&spec.name.team())?,
             (DefaultUser::Submitter(Some(user)), _) => user.to_owned(),
             (_, None) => self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default(),
             (_, Some(running)) => {
-                let user = user_of(None, &running.spec.user);
+                let user = user_of(None, &running.spec.task.user);
                 if is_member && self.require(ActionKind::RunTask, Some(user), &spec.name.team()).is_err() {
                     return Err(Refusal::Forbidden(format!(
                         "the job '{}' runs as '{user}', whose account you may not use; to take it over, set 'user' or \
@@ -288,7 +291,7 @@ impl<'a> Caller<'a> {
                         spec.name
                     )));
                 }
-                spec.user.clone_from(&running.spec.user);
+                spec.task.user.clone_from(&running.spec.task.user);
                 return Ok(running.sets_image_user);
             }
         };
@@ -300,7 +303,7 @@ impl<'a> Caller<'a> {
         let first = self.policy.directory.roles(&name.team()).first()?.to_string();
         let with_data =
             self.jobs.tables().find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
-        with_data.and_then(|version| version.spec.role.clone()).or(Some(first))
+        with_data.and_then(|version| version.spec.placement.role.clone()).or(Some(first))
     }
 
     /// Completes a job with its team, its role and its user, and checks it.
@@ -319,12 +322,12 @@ impl<'a> Caller<'a> {
         self.adopt_submission(&mut spec)?;
         self.require_team(&spec.name.team())?;
         // The role `*` would give a team a second share of the cluster.
-        if spec.role.as_deref().is_none_or(|role| role == "*") {
-            spec.role = self.default_role(&spec.name).or(spec.role);
+        if spec.placement.role.as_deref().is_none_or(|role| role == "*") {
+            spec.placement.role = self.default_role(&spec.name).or(spec.placement.role);
         }
         let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
         self.confine_users(&mut spec, running);
-        let is_named = !spec.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
+        let is_named = !spec.task.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
         self.authorize(&spec)?;
         if let Some(running) = running
             && origin != JobOrigin::Native
@@ -332,10 +335,10 @@ impl<'a> Caller<'a> {
         {
             return Err(Refusal::Conflict(format!("a job of another kind has the name '{}'", spec.name)));
         }
-        let sets_image_user = (is_named || has_group(&spec.user)) && spec.images().next().is_some();
+        let sets_image_user = (is_named || has_group(&spec.task.user)) && spec.task.images().next().is_some();
         // The fields that an administrator leaves unchanged are a member's, and may name the administrators' secrets.
         let is_partial = matches!(default_user, DefaultUser::Unchanged) && self.policy.separates_teams();
-        let amended = running.filter(|running| is_partial && running.spec.user == spec.user);
+        let amended = running.filter(|running| is_partial && running.spec.task.user == spec.task.user);
         let principal = self.principal().or_else(|| amended?.principal.clone());
         let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
         self.check_ingress_use(&spec, &owner)?;
@@ -358,12 +361,12 @@ impl<'a> Caller<'a> {
         {
             self.may_replace_creator(&team, claim.reserver.principal.as_deref())?;
         }
-        if spec.is_stateful() || spec.has_named_volumes() {
+        if spec.task.is_stateful() || spec.task.has_named_volumes() {
             self.require(ActionKind::ReserveResources, Some(role.as_str()), &team)?;
             self.require(ActionKind::CreateVolume, Some(role.as_str()), &team)?;
         }
         let labels = Owner { team, submitter: None }.labels();
-        let framework = FrameworkInfo { user: spec.user.clone(), labels, ..FrameworkInfo::new("") };
+        let framework = FrameworkInfo { user: spec.task.user.clone(), labels, ..FrameworkInfo::new("") };
         let launch = launch::example(spec);
         let executor =
             if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };

@@ -96,7 +96,7 @@ impl Errand {
     /// Returns how much longer the errand waits for an event or for a change of its job, unless it is due.
     pub(crate) fn remaining_wait(&self, jobs: &Jobs, waited: Duration) -> Option<Duration> {
         if let Some(after) = self.timing.after_event {
-            let timeout = if jobs.last_event() == after { EVENT_WAIT } else { EVENT_COALESCING };
+            let timeout = if jobs.tables().events.last_id() == after { EVENT_WAIT } else { EVENT_COALESCING };
             return timeout.checked_sub(waited).filter(|remaining| !remaining.is_zero());
         }
         let watch = self.timing.watch.as_ref()?;

@@ -83,7 +83,7 @@ impl Caller<'_> {
         let mut trimmed = start.into_iter().flat_map(|start| self.jobs.teams_with_gap(EventId(start)));
         Ok(EventPage {
             events,
-            next: end_of_page.unwrap_or(self.jobs.last_event().0),
+            next: end_of_page.unwrap_or(self.jobs.tables().events.last_id().0),
             more: end_of_page.is_some(),
             incomplete: trimmed.any(|team| is_selected(team) && self.may_view_team(team).is_ok()),
         })

@@ -71,7 +71,7 @@ impl Caller<'_> {
     }
 
     fn accept_report(&mut self, mut report: IngressReport) -> Result<AcceptedReport, Refusal> {
-        let is_other_job = self.own_job.as_ref().is_some_and(|own| own.spec.ingress.is_none());
+        let is_other_job = self.own_job.as_ref().is_some_and(|own| own.spec.ingress().is_none());
         if is_other_job || self.subject.level < Some(Level::Operator) {
             if self.may_view_team(&TeamName::default()).is_ok() {
                 self.jobs.ingress_report_refused();
@@ -88,7 +88,7 @@ impl Caller<'_> {
         self.jobs.ingress_reported(report)?;
         // The copies of a stopped ingress retain their ports until they end.
         let job = self.jobs.tables().find_current(&api::ingress::JOB_NAME.into());
-        let settings = job.and_then(|version| version.spec.ingress.as_deref());
+        let settings = job.and_then(|version| version.spec.ingress());
         let instructions = IngressInstructions {
             version: job.map_or(0, |version| version.number),
             http_port: settings.and_then(|settings| settings.http_port),
@@ -100,7 +100,7 @@ impl Caller<'_> {
 
     /// Rejects labels and certificates that cannot be served, and an ingress of anybody but an administrator.
     pub(super) fn check_ingress_use(&self, spec: &JobSpec, owner: &Owner) -> Result<(), Refusal> {
-        if spec.ingress.is_some() && (owner.submitter.is_some() || !owner.team.is_default()) {
+        if spec.ingress().is_some() && (owner.submitter.is_some() || !owner.team.is_default()) {
             let problem = "only an administrator may run the ingress, and in no team, because it receives the certificates of all teams";
             return Err(Refusal::Forbidden(problem.to_owned()));
         }
@@ -109,7 +109,7 @@ impl Caller<'_> {
         }
         spec.validate_balancer_labels()?;
         let secrets = self.courier.as_ref().and_then(|courier| courier.secrets.as_deref());
-        for port in spec.balanced_ports() {
+        for port in spec.task.balanced_ports() {
             let Some(name) = port.route.secret().filter(|name| !self.promised_secrets.contains(*name)) else {
                 continue;
             };

@@ -56,7 +56,7 @@ impl Caller<'_> {
 }
 
 fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Attempt) -> impl Iterator<Item = TargetGroup> {
-    let ports = jobs.tables().version(name, task.version).spec.ports.iter().zip(&task.ports);
+    let ports = jobs.tables().version(name, task.version).spec.task.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
         let path = port.metrics_path()?;
         let address = SocketAddr::new(task.ip.parse().ok()?, *number);

@@ -47,10 +47,11 @@ impl Caller<'_> {
         let version = self.jobs.current(&name);
         let mut spec = version.spec.clone();
         // The scheduler has filled in this user. In a file, it would override the user of the image.
-        if !version.sets_image_user && spec.images().next().is_some() {
-            spec.user.clear();
+        if !version.sets_image_user && spec.task.images().next().is_some() {
+            spec.task.user.clear();
         }
         let text = spec
+            .to_file()
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
         Ok(JobText { text })
@@ -133,9 +134,9 @@ impl Caller<'_> {
         if request.hold && request.job.kind() != JobKind::Batch {
             return Err(Refusal::Invalid("only a batch job can be held".to_owned()));
         }
-        request.job.validate_new()?;
+        let spec = request.job.to_spec()?;
         let default_user = DefaultUser::Submitter(request.default_user.as_deref());
-        let mut submission = self.submission(request.job, JobOrigin::Native, default_user)?;
+        let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
             submission = self.jobs.admission().choose_nodes(&submission, spread)?;
@@ -143,9 +144,8 @@ impl Caller<'_> {
         if request.require_fit {
             self.jobs.admission().require_fit(&submission)?;
         }
-        let size = &submission.spec.resources;
-        let is_size_open =
-            submission.spec.takes_fair_size() && (size.cpus.is_default() || size.mem.is_default());
+        let size = &submission.spec.task.resources;
+        let is_size_open = request.job.takes_fair_size() && (size.cpus.is_default() || size.mem.is_default());
         Ok(Submission { is_size_open, lease: request.lease_ms.map(Duration::from_millis), ..submission })
     }
 
@@ -194,8 +194,7 @@ impl Caller<'_> {
                 Ok(())
             }
         })?;
-        let warning =
-            self.jobs.recovery().notice(&name).or_else(|| self.jobs.queue_view().why_impossible(&name));
+        let warning = self.jobs.explainer().submission_warning(&name);
         Ok((JobReceipt { warning, ..receipt }, secrets))
     }
 

@@ -52,10 +52,10 @@ impl Caller<'_> {
 
     /// Replaces the numbers in the dependencies of a job by names. A number may be that of a job in another team.
     pub(super) fn resolve_dependencies(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
-        for dependency in std::mem::take(&mut spec.after) {
+        for dependency in std::mem::take(&mut spec.lifecycle.after) {
             let is_name = self.jobs.tables().find_current(&dependency.job).is_some();
             let Some(selector) = JobSelector::of_id(&dependency.job).filter(|_| !is_name) else {
-                spec.after.push(dependency);
+                spec.lifecycle.after.push(dependency);
                 continue;
             };
             let has_left_history = (1..=self.jobs.catalog().last_number(self.jobs.tables()))
@@ -80,14 +80,14 @@ impl Caller<'_> {
                 // The dependency retains the other job's record, which counts against the space of its team.
                 self.may_change(&part.name)?;
             }
-            spec.after.push(dependency.with_job(&part.name, self.indices_of(&part).as_ref())?);
+            spec.lifecycle.after.push(dependency.with_job(&part.name, self.indices_of(&part).as_ref())?);
         }
         Ok(())
     }
 
     /// Returns ranges that contain the indices of a part, and no other index of its array.
     pub(super) fn indices_of(&self, part: &JobPart) -> Option<Ranges> {
-        let array = self.jobs.current(&part.name).spec.array.as_ref()?;
+        let array = self.jobs.current(&part.name).spec.array()?;
         let index = |element: u64| u64::from(array.index(element as u32));
         Some(part.elements.as_ref()?.iter().map(|(first, last)| (index(first), index(last))).collect())
     }

@@ -33,8 +33,8 @@ impl Caller<'_> {
     /// Reports whether a job is that of the client's token, or was submitted by it. Other clients reach all
     /// jobs, and so does the ingress, whose token is valid only for its own endpoints.
     pub(super) fn token_reaches(&self, version: &JobVersion) -> bool {
-        let Some(own) = self.own_job.as_ref().filter(|own| own.spec.ingress.is_none()) else { return true };
-        let parent = version.spec.labels.get(PARENT_LABEL).and_then(|number| number.parse::<u64>().ok());
+        let Some(own) = self.own_job.as_ref().filter(|own| own.spec.ingress().is_none()) else { return true };
+        let parent = version.spec.task.labels.get(PARENT_LABEL).and_then(|number| number.parse::<u64>().ok());
         version.spec.name == own.spec.name
             || (parent == Some(own.job_number) && version.principal == own.principal)
     }
@@ -54,13 +54,13 @@ impl Caller<'_> {
         let is_allowed = self.jobs.admission().may_submit_jobs(own)
             && is_plain_script(spec)
             && spec.notify.iter().all(|rule| matches!(rule.to, Recipient::Mail(_)))
-            && (spec.user.is_empty() || spec.user == own.spec.user)
+            && (spec.task.user.is_empty() || spec.task.user == own.spec.task.user)
             && !self.would_replace(&spec.name, own);
         if !is_allowed {
             return Err(Refusal::Forbidden(NO_SUBMISSION.to_owned()));
         }
-        spec.user.clone_from(&own.spec.user);
-        spec.labels.insert(PARENT_LABEL.to_owned(), own.job_number.to_string());
+        spec.task.user.clone_from(&own.spec.task.user);
+        spec.task.labels.insert(PARENT_LABEL.to_owned(), own.job_number.to_string());
         Ok(())
     }
 

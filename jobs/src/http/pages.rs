@@ -52,7 +52,7 @@ impl Caller<'_> {
                 break;
             }
             last = Some(cursor);
-            let texts = [name.as_str(), &self.jobs.current(name).spec.user];
+            let texts = [name.as_str(), &self.jobs.current(name).spec.task.user];
             if texts.iter().any(|text| text.to_lowercase().contains(&search)) && self.is_visible(name) {
                 waiting += usize::from(self.jobs.queue().waits_for_resources(name));
                 let depth =
@@ -107,7 +107,7 @@ impl Caller<'_> {
         QueueEntry {
             place: QueuePlace::default(),
             class: spec.class(),
-            user: Some(version.principal.as_ref().unwrap_or(&spec.user).clone()),
+            user: Some(version.principal.as_ref().unwrap_or(&spec.task.user).clone()),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             waiting: self
                 .jobs

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::events::{EventPage, EventQuery};
 use api::job_file::limits::MAX_SPEC_BYTES;
-use api::job_file::{JobKind, JobSpec, SCHEMA, TEMPLATE_NAME};
+use api::job_file::{JobFile, JobKind, SCHEMA, TEMPLATE_NAME};
 use api::jobs::{
     self, AgentNotices, ChangeRequest, EndpointsQuery, JobDefaults, JobDetails, JobList, JobListQuery,
     JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery, JobText, JobUpdate,
@@ -291,7 +291,7 @@ async fn parse(session: ClientSession, Json(file): Json<JobText>) -> JsonResult<
         let message = format!("the job file has more than {MAX_SPEC_BYTES} bytes");
         return Err(ApiError::new(ErrorCode::InvalidRequest, message).into());
     }
-    let read = move || match JobSpec::parse(&file.text) {
+    let read = move || match JobFile::parse(&file.text) {
         Ok(spec) => ParsedJob { job: Some(spec.to_json()), problems: Vec::new() },
         Err(error) => ParsedJob { job: None, problems: error.problems },
     };

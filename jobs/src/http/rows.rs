@@ -83,11 +83,12 @@ impl Caller<'_> {
         let is_visible = self.is_visible(name);
         let redact = |row| if is_visible { row } else { anonymous(row) };
         // Filters apply to the redacted rows, so that they reveal nothing either.
-        let common = redact(self.jobs.job(name).common_row());
+        let view = self.jobs.job(name);
+        let common = redact(view.common_row());
         if !filter.admits_job(&common, principal.as_deref()) {
             return;
         }
-        let mut rows = self.jobs.job(name).running_rows(&common, &elements, MAX_PAGE);
+        let mut rows = view.running_rows(&common, &elements, MAX_PAGE);
         if let Some(last) = rows.get(MAX_PAGE - 1) {
             page.next = Some(last.number);
             elements = elements.intersection(&between(0, last.number.saturating_sub(last.job_number + 1)));

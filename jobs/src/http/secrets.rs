@@ -15,7 +15,12 @@ pub(super) struct NeededSecrets {
 }
 
 fn names_in(spec: &JobSpec) -> BTreeSet<String> {
-    spec.startup_secrets().chain(&spec.pull_secret).cloned().chain(spec.file_needs().secrets).collect()
+    spec.task
+        .startup_secrets()
+        .chain(&spec.task.pull_secret)
+        .cloned()
+        .chain(spec.task.file_needs().secrets)
+        .collect()
 }
 
 impl NeededSecrets {

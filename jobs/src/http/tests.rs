@@ -20,7 +20,9 @@ use serde_json::{Value, json};
 use crate::model::{self, ModelCluster};
 
 fn job(lines: &str) -> SubmitRequest {
-    SubmitRequest::new(JobSpec::parse(&format!("name='a';{lines}").replace(';', "\n")).unwrap())
+    SubmitRequest::new(
+        api::job_file::JobFile::parse(&format!("name='a';{lines}").replace(';', "\n")).unwrap(),
+    )
 }
 
 impl ModelCluster {
@@ -304,7 +306,8 @@ fn name_in_another_team_does_not_capture_a_number() {
     let request = job("type='batch';command='x'");
     cluster.post(jobs::SUBMIT, &request).unwrap();
     let name = jobs::JobId::from("1").in_team(&protocol::TeamName::personal("eve"));
-    let decoy = crate::core::Submission { spec: JobSpec { name, ..request.job }, ..Default::default() };
+    let decoy =
+        crate::core::Submission { spec: JobSpec { name, ..request.job.draft() }, ..Default::default() };
     cluster.jobs.submit(vec![decoy]).unwrap();
     assert_eq!(cluster.get::<JobSummary>(jobs::SUMMARY, "name=1").name.base(), "a");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use access::ActionKind;
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::uploads::{self, ChunkList, MAX_LISTED_CHUNKS, UploadQuery};
 use api::{ApiError, Empty, ErrorCode};
 use protocol::TeamName;
@@ -62,15 +62,16 @@ impl ClientSession {
     }
 
     /// Ensures that a majority of the masters has the uploads of a job that is about to be submitted.
-    pub(super) async fn secure_uploads(self, spec: &JobSpec) -> Result<(), Failure> {
-        if spec.works_in_upload() && spec.project.is_none() {
+    pub(super) async fn secure_uploads(self, file: &JobFile) -> Result<(), Failure> {
+        let task = file.draft().task;
+        if task.works_in_upload() && task.project.is_none() {
             return Err(ApiError::invalid(NO_PROJECT).into());
         }
-        let mut volumes = spec.all_volumes();
+        let mut volumes = task.all_volumes();
         if volumes.any(|volume| volume.local.is_some() && volume.upload.is_none()) {
             return Err(ApiError::invalid("a volume has 'local' but no 'upload'; use 'meseta submit'").into());
         }
-        let uploads: BTreeSet<ChunkHash> = spec.uploads().collect();
+        let uploads: BTreeSet<ChunkHash> = task.uploads().collect();
         if uploads.is_empty() {
             return Ok(());
         }
@@ -79,7 +80,7 @@ impl ClientSession {
                 format!("a job can have at most {MAX_JOB_UPLOADS} uploads; put the files into one directory");
             return Err(ApiError::invalid(message).into());
         }
-        let TeamAccess { team, masters } = self.access_uploads(spec.named_team()).await?;
+        let TeamAccess { team, masters } = self.access_uploads(file.named_team()).await?;
         for upload in uploads {
             masters.secure(&team, upload).await.map_err(failure)?;
         }

@@ -38,7 +38,7 @@ pub(crate) fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary 
         submitter: version.principal.clone(),
         kind: version.spec.kind(),
         state: jobs.try_view(|| jobs.job(name).state()).unwrap_or(JobState::Paused),
-        user: version.spec.user.clone(),
+        user: version.spec.task.user.clone(),
         version: job.version,
         desired: 0,
         running: 0,
@@ -65,8 +65,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;
-    let desired =
-        if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(jobs.job(name).unfinished_size()) };
+    let view = jobs.job(name);
+    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(view.unfinished_size()) };
     let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
     let running =
         if spec.kind() == JobKind::Scheduled { jobs.tables().active_runs(name).len() } else { running_tasks }
@@ -83,8 +83,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
-        state: jobs.job(name).state(),
-        user: spec.user.clone(),
+        state: view.state(),
+        user: spec.task.user.clone(),
         version: job.version,
         desired,
         running,
@@ -104,8 +104,8 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         held: job.hold.is_some(),
         message: wait
             .map(|wait| wait.message)
-            .or_else(|| jobs.job(name).idle_warning())
-            .or_else(|| jobs.job(name).inputs_warning())
+            .or_else(|| view.idle_warning())
+            .or_else(|| view.inputs_warning())
             .or_else(|| jobs.tables().is_asleep(name).then(|| "sleeps until the next request".to_owned()))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
@@ -160,14 +160,15 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
     let mut reports = Vec::new();
     let mut previous = None;
     for (_, version) in jobs.tables().versions.of(name) {
+        let file = version.spec.to_file();
         reports.push(VersionReport {
             version: version.number,
             submitted_at: seconds(version.at),
             note: version.note.clone(),
             images: version.digests.pinned_names(),
-            changes: previous.map(|old| version.spec.changes_since(old)).unwrap_or_default(),
+            changes: previous.map(|old| file.changes_since(&old)).unwrap_or_default(),
         });
-        previous = Some(&version.spec);
+        previous = Some(file);
     }
     reports
 }
@@ -182,7 +183,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let events = jobs.tables().jobs[name].events.iter();
     JobDetails {
         summary: summary(jobs, name, Depth::InspectAgents),
-        spec: version.spec.clone(),
+        spec: version.spec.to_file(),
         service_ports: version.service_ports.clone(),
         network: jobs.reach_of(name),
         addresses: jobs.addresses(name),
@@ -213,10 +214,12 @@ fn address(jobs: &Jobs, name: &JobId, task: &Attempt, mut position: usize) -> Op
 pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
     let version = jobs.current(name);
     let spec = &version.spec;
-    let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());
-    let checked: Vec<u16> = checks.filter_map(|check| spec.port_of(check, &version.service_ports)).collect();
+    let checks =
+        spec.task.health.as_deref().into_iter().chain(spec.readiness()).filter(|check| check.http.is_some());
+    let checked: Vec<u16> =
+        checks.filter_map(|check| spec.task.port_of(check, &version.service_ports)).collect();
     let mut ports = Vec::new();
-    for (position, (port, service_port)) in spec.ports.iter().zip(&version.service_ports).enumerate() {
+    for (position, (port, service_port)) in spec.task.ports.iter().zip(&version.service_ports).enumerate() {
         let serving = jobs.tasks(name).filter(|task| task.is_serving());
         ports.push(ServicePort {
             name: port.name.clone(),
@@ -231,16 +234,16 @@ pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
     }
     let tasks = jobs.tasks(name).map(|task| (task.id.clone(), task.is_serving())).collect();
     let scaling =
-        spec.autoscale.as_deref().filter(|rules| rules.needs_traffic() && jobs.is_active(name)).map(
-            |rules| IngressScaling {
+        spec.autoscale().filter(|rules| rules.needs_traffic() && jobs.is_active(name)).map(|rules| {
+            IngressScaling {
                 start_timeout_ms: (rules.min == 0).then_some(rules.start_timeout.0.as_millis() as u64),
-            },
-        );
+            }
+        });
     ServiceEndpoints {
         name: name.clone(),
         scaling,
         version: version.number,
-        labels: spec.labels.clone(),
+        labels: spec.task.labels.clone(),
         ports,
         tasks,
     }

@@ -36,5 +36,5 @@ pub(crate) fn port_certificate_name(port: u16) -> String {
 
 /// Reports whether the kernels of the agents forward a service port.
 pub(crate) fn is_served_by_agents(spec: &JobSpec, port: &PortSpec) -> bool {
-    port.service_port.is_some() && spec.joins_cluster_network()
+    port.service_port.is_some() && spec.task.joins_cluster_network()
 }

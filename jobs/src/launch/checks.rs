@@ -38,7 +38,7 @@ fn request(check: &CheckSpec, port: u32) -> Option<health_check::HttpCheckInfo> 
 impl TaskContext<'_> {
     /// Returns the port of a check. Only the check of a command lacks one in a valid job.
     fn checked_port(&self, check: &CheckSpec) -> u32 {
-        self.version.spec.port_of(check, &self.inner_ports()).unwrap_or(0).into()
+        self.version.spec.task.port_of(check, &self.inner_ports()).unwrap_or(0).into()
     }
 
     pub(super) fn health_check(&self, check: &CheckSpec) -> HealthCheck {

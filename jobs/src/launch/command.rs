@@ -52,7 +52,8 @@ impl TaskContext<'_> {
         let mut variables = self.variables(member);
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
-        if member.is_own && fields.tty && self.version.spec.session.is_some() && self.task.position == 0 {
+        if member.is_own && fields.tty && self.version.spec.task.session.is_some() && self.task.position == 0
+        {
             variables.insert(protocol::interactive::TERMINAL_VARIABLE.to_owned(), "attached".to_owned());
         }
         if fields.image.is_some() && self.named_user(fields).is_none() {
@@ -62,7 +63,7 @@ impl TaskContext<'_> {
             variables.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
         }
         let mounted = fields.volumes.iter().filter_map(|volume| volume.upload.as_deref());
-        let project = self.version.spec.project.as_deref().filter(|_| member.is_own);
+        let project = self.version.spec.task.project.as_deref().filter(|_| member.is_own);
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
             environment: Environment(variables.into_iter().collect()),
@@ -79,7 +80,7 @@ impl TaskContext<'_> {
 
     /// Returns the job's account on the agents; none for the agent's own user.
     pub(super) fn account(&self) -> Option<String> {
-        let account = host_account(&self.version.spec.user);
+        let account = host_account(&self.version.spec.task.user);
         (!account.is_empty()).then(|| account.to_owned())
     }
 
@@ -87,36 +88,36 @@ impl TaskContext<'_> {
     /// of its image.
     pub(super) fn named_user(&self, fields: &Sidecar) -> Option<String> {
         let replaces_image_user = self.version.sets_image_user && fields.image.is_some();
-        fields.user.clone().or_else(|| replaces_image_user.then(|| self.version.spec.user.clone()))
+        fields.user.clone().or_else(|| replaces_image_user.then(|| self.version.spec.task.user.clone()))
     }
 
     /// Returns the steps that write the job's scripts, and change to its working directory.
     fn preamble(&self) -> Preamble {
         let spec = &self.version.spec;
         let mut preamble = Preamble::default();
-        for (number, (name, text)) in spec.scripts.iter().enumerate() {
+        for (number, (name, text)) in spec.task.scripts.iter().enumerate() {
             let variable = format!("MESETA_SCRIPT_{number}");
             let path = format!("\"$MESOS_SANDBOX/{name}\"");
             preamble.add_step(&format!("printf %s \"${variable}\" >{path} && chmod +x {path}"));
             preamble.text += &format!("unset {variable}\n");
             preamble.variables.insert(variable, text.clone());
         }
-        if spec.works_in_upload() && spec.docker.is_some() {
+        if spec.task.works_in_upload() && spec.task.docker.is_some() {
             preamble.add_step("cd \"$MESOS_SANDBOX\"");
         }
-        match &spec.cwd {
+        match &spec.task.cwd {
             // An image may have no shell, so Meseta's containerizer sets the directory itself.
-            Some(_) if spec.image.is_some() && spec.docker.is_none() => {}
+            Some(_) if spec.task.image.is_some() && spec.task.docker.is_none() => {}
             Some(directory) => {
                 preamble.add_step("cd -- \"$MESETA_CWD\"");
                 preamble.variables.insert("MESETA_CWD".to_owned(), directory.clone());
-                if spec.works_in_upload() {
+                if spec.task.works_in_upload() {
                     preamble
                         .variables
                         .insert(protocol::interactive::DIRECTORY_VARIABLE.to_owned(), directory.clone());
                 }
             }
-            None if spec.scripts.is_empty() => {}
+            None if spec.task.scripts.is_empty() => {}
             None => preamble.add_step("cd \"$MESOS_SANDBOX\""),
         }
         preamble
@@ -126,7 +127,7 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         // Unlike the arguments of other containers, those of Docker do not start with the name of the
         // program.
-        let skipped = usize::from(spec.docker.is_some() || member.runtime.docker_defaults);
+        let skipped = usize::from(spec.task.docker.is_some() || member.runtime.docker_defaults);
         match &member.fields.command {
             Some(CommandLine::Shell(text)) => Command::Shell(format!("{preamble}{text}")),
             Some(CommandLine::Words(words)) if preamble.is_empty() => Command::Argv {
@@ -139,7 +140,7 @@ impl TaskContext<'_> {
                 let arguments = shell.into_iter().chain(words.iter().cloned()).skip(skipped);
                 Command::Argv { path: "/bin/sh".to_owned(), arguments: arguments.collect() }
             }
-            None if member.is_own => Command::Argv { path: String::new(), arguments: spec.args.clone() },
+            None if member.is_own => Command::Argv { path: String::new(), arguments: spec.task.args.clone() },
             None => Command::Argv { path: String::new(), arguments: Vec::new() },
         }
     }

@@ -81,20 +81,21 @@ pub(super) fn plain_container() -> ContainerInfo {
 impl TaskContext<'_> {
     /// Returns the container of a pod's executor, whose networks and host name all members share.
     pub(super) fn pod_container(&self) -> Option<ContainerInfo> {
-        let linux_info = host_access(&self.version.spec.runtime);
+        let linux_info = host_access(&self.version.spec.task.runtime);
         Some(ContainerInfo { linux_info, ..self.outer_container() }).filter(|info| *info != plain_container())
     }
 
     fn outer_container(&self) -> ContainerInfo {
         let spec = &self.version.spec;
         let first = spec
+            .task
             .network
             .iter()
             .map(|name| NetworkInfo { port_mappings: self.port_mappings(), ..named_network(name) });
-        let others = spec.extra_networks.iter().map(|name| named_network(name));
+        let others = spec.task.extra_networks.iter().map(|name| named_network(name));
         ContainerInfo {
             network_infos: first.chain(others).collect(),
-            hostname: spec.hostname.clone(),
+            hostname: spec.task.hostname.clone(),
             ..plain_container()
         }
     }
@@ -103,10 +104,10 @@ impl TaskContext<'_> {
     pub(super) fn container(&self, member: Member<'_>) -> Option<ContainerInfo> {
         let spec = &self.version.spec;
         let fields = member.fields;
-        let is_pod = !spec.sidecars.is_empty();
+        let is_pod = !spec.task.sidecars.is_empty();
         let volumes = volumes(spec, &fields.volumes, is_pod);
         let image = fields.image.as_deref().map(|name| self.requested_image(name));
-        if let Some(docker) = &spec.docker {
+        if let Some(docker) = &spec.task.docker {
             return Some(ContainerInfo { volumes, ..self.docker_container(docker, image?) });
         }
         let mut info = if is_pod { plain_container() } else { self.outer_container() };
@@ -114,13 +115,14 @@ impl TaskContext<'_> {
         info.volumes.extend(self.file_volumes().filter(|_| member.is_own));
         add_to_container(member.runtime, &mut info);
         info.mesos = image.map(|image| self.mesos_info(image, member));
-        let window_size = spec.session.as_ref().map(|session| WindowSize {
+        let window_size = spec.task.session.as_ref().map(|session| WindowSize {
             rows: session.rows.unwrap_or(24).into(),
             columns: session.columns.unwrap_or(80).into(),
         });
         info.tty_info = fields.tty.then_some(TtyInfo { window_size });
         let has_limits = !fields.limits.is_empty() || member.runtime.docker_defaults;
-        if is_pod && (!spec.share_cgroups || has_limits || member.runtime.options().needs_own_cgroups()) {
+        if is_pod && (!spec.task.share_cgroups || has_limits || member.runtime.options().needs_own_cgroups())
+        {
             info.linux_info.get_or_insert_default().share_cgroups = Some(false);
         }
         (is_pod || info != plain_container()).then_some(info)
@@ -131,7 +133,7 @@ impl TaskContext<'_> {
             // A digest names one build forever, so the registry need not be reachable if the agent has that
             // build.
             Some(pinned) => RequestedImage { name: pinned, force_pull: false },
-            None => RequestedImage { name: name.to_owned(), force_pull: self.version.spec.force_pull },
+            None => RequestedImage { name: name.to_owned(), force_pull: self.version.spec.task.force_pull },
         }
     }
 
@@ -139,15 +141,15 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let mut image = container::image(requested.name);
         image.cached = Some(!requested.force_pull);
-        image.docker.get_or_insert_default().config = spec.pull_secret.as_deref().map(secret);
-        let directory = if spec.works_in_upload() {
-            Some(format!("{}/{}", protocol::setup::IN_SANDBOX, spec.cwd.as_deref().unwrap_or_default()))
+        image.docker.get_or_insert_default().config = spec.task.pull_secret.as_deref().map(secret);
+        let directory = if spec.task.works_in_upload() {
+            Some(format!("{}/{}", protocol::setup::IN_SANDBOX, spec.task.cwd.as_deref().unwrap_or_default()))
         } else {
-            spec.cwd.clone()
+            spec.task.cwd.clone()
         };
         MesosInfo {
             image: Some(image),
-            read_only: spec.read_only.then_some(true),
+            read_only: spec.task.read_only.then_some(true),
             working_dir: directory.filter(|_| member.is_own),
         }
     }
@@ -155,7 +157,7 @@ impl TaskContext<'_> {
     fn docker_container(&self, docker: &DockerSpec, image: RequestedImage) -> ContainerInfo {
         let spec = &self.version.spec;
         let mut network_infos = Vec::new();
-        let network = match spec.network.as_deref() {
+        let network = match spec.task.network.as_deref() {
             None => Network::Host,
             Some(BRIDGE_NETWORK) => Network::Bridge,
             Some("none") => Network::None,
@@ -183,7 +185,7 @@ impl TaskContext<'_> {
             r#type: Type::Docker.into(),
             docker: Some(info),
             network_infos,
-            hostname: spec.hostname.clone(),
+            hostname: spec.task.hostname.clone(),
             ..ContainerInfo::default()
         }
     }
@@ -191,7 +193,7 @@ impl TaskContext<'_> {
     fn port_mappings(&self) -> Vec<PortMapping> {
         let mut mappings = Vec::new();
         for (port, host_port) in
-            self.version.spec.ports.iter().zip(&self.task.ports).filter(|(_, number)| **number != 0)
+            self.version.spec.task.ports.iter().zip(&self.task.ports).filter(|(_, number)| **number != 0)
         {
             mappings.extend(port.protocols().map(|protocol| PortMapping {
                 host_port: (*host_port).into(),

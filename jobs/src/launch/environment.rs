@@ -54,7 +54,7 @@ impl TaskContext<'_> {
         if self.version.lease.is_some() {
             all.set(MODE_VARIABLE, ATTACHED);
         }
-        if spec.array.is_some() {
+        if spec.array().is_some() {
             all.set("MESETA_ARRAY_NUMBER", self.version.job_number);
             all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
             all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.elements());
@@ -66,7 +66,8 @@ impl TaskContext<'_> {
             JobOrigin::Native | JobOrigin::Metronome(_) => {}
             JobOrigin::App(_) | JobOrigin::Pod(_) => self.add_marathon(&mut all),
             JobOrigin::Chronos(_) => {
-                let due = spec.env.get(SCHEDULED_AT).and_then(|text| parse_time(text)).unwrap_or_default();
+                let due =
+                    spec.task.env.get(SCHEDULED_AT).and_then(|text| parse_time(text)).unwrap_or_default();
                 all.set("CHRONOS_JOB_RUN_TIME", due.as_nanos() / 1_000_000);
                 all.set("CHRONOS_JOB_RUN_ATTEMPT", self.attempt);
                 all.set("mesos_task_id", &self.task.id);
@@ -88,8 +89,9 @@ impl TaskContext<'_> {
     fn add_ports(&self, member: Member<'_>, all: &mut Variables) {
         let mut list = Vec::new();
         let spec = &self.version.spec;
-        let numbers = if spec.joins_cluster_network() { self.inner_ports() } else { self.task.ports.clone() };
-        for (position, (port, number)) in spec.ports.iter().zip(&numbers).enumerate() {
+        let numbers =
+            if spec.task.joins_cluster_network() { self.inner_ports() } else { self.task.ports.clone() };
+        for (position, (port, number)) in spec.task.ports.iter().zip(&numbers).enumerate() {
             all.set(
                 &format!(
                     "PORT{position} PORT_{}",
@@ -114,10 +116,10 @@ impl TaskContext<'_> {
 
     fn add_marathon(&self, all: &mut Variables) {
         let spec = &self.version.spec;
-        let size = &spec.resources;
+        let size = &spec.task.resources;
         all.set("MARATHON_APP_ID", format!("/{}", spec.name.base()));
         all.set("MARATHON_APP_VERSION", format_time(self.version.at));
-        if let Some(image) = &spec.image {
+        if let Some(image) = &spec.task.image {
             all.set("MARATHON_APP_DOCKER_IMAGE", image);
         }
         for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.amount()), ("DISK", size.disk.amount())]
@@ -125,7 +127,7 @@ impl TaskContext<'_> {
             all.set(&format!("MARATHON_APP_RESOURCE_{name}"), format!("{:?}", amount.as_f64()));
         }
         all.set("MARATHON_APP_RESOURCE_GPUS", size.gpus);
-        let labels = spec.labels.iter().filter(|(_, value)| value.len() < MAX_LABEL_BYTES);
+        let labels = spec.task.labels.iter().filter(|(_, value)| value.len() < MAX_LABEL_BYTES);
         all.set(
             "MARATHON_APP_LABELS",
             labels.clone().map(|(name, _)| upper(name)).collect::<Vec<_>>().join(" "),

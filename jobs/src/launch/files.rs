@@ -32,13 +32,13 @@ impl TaskContext<'_> {
 pub(super) fn validate(spec: &JobSpec, example: &TaskInfo) -> Result<(), SpecError> {
     let is_set = |name: &str| {
         // The example lacks the variables of peers, of gangs and of scheduled runs.
-        spec.nodes.is_some()
+        spec.gang().is_some()
             || name.starts_with("MESETA_PEER")
             || name == super::SCHEDULED_AT
             || name == "MESOS_SANDBOX"
             || example.command.iter().flat_map(|command| &command.environment.0).any(|(own, _)| own == name)
     };
-    for file in spec.files.iter() {
+    for file in spec.task.files.iter() {
         let invalid = |problem: &str| {
             Err(SpecError {
                 field: "files".to_owned(),
@@ -50,7 +50,7 @@ pub(super) fn validate(spec: &JobSpec, example: &TaskInfo) -> Result<(), SpecErr
         }
         for variable in file.needs()?.variables {
             let remedy = match variable.split_once('.') {
-                Some(("env", name)) if spec.secrets.contains_key(name) => {
+                Some(("env", name)) if spec.task.secrets.contains_key(name) => {
                     "read secrets with secret(\"NAME\")"
                 }
                 Some(("env", name)) if !is_set(name) => "set it in 'env', or use the filter 'default'",

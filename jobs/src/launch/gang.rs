@@ -29,14 +29,14 @@ impl TaskContext<'_> {
         let rank = spec.rank(self.task.position) as usize;
         let hosts: Vec<&str> = nodes.iter().map(|node| node.host.as_str()).collect();
         all.set("MESETA_HOSTS", hosts.join(","));
-        if spec.array.is_none() {
+        if spec.array().is_none() {
             all.set("MESETA_COUNT", nodes.len());
         }
-        let Some(steps) = spec.steps.as_deref() else { return self.add_torch(all, nodes, rank) };
+        let Some(steps) = spec.steps() else { return self.add_torch(all, nodes, rank) };
         let job = self.allocation(steps, nodes, rank);
         all.set(ALLOCATION_VARIABLE, serde_json::to_string(&job).expect("an allocation must be valid JSON"));
         // Open MPI would bind the ranks of all jobs on a node to the same first cores.
-        if !spec.queue.exclusive {
+        if !spec.placement.queue.exclusive {
             all.set("OMPI_MCA_hwloc_base_binding_policy", "none");
         }
         self.add_slurm_job(all, &job);
@@ -56,7 +56,7 @@ impl TaskContext<'_> {
             gpus => all.set("PET_NPROC_PER_NODE", gpus),
         }
         // Both libraries read these addresses only if no launcher has started them.
-        if nodes.len() > 1 && !self.version.spec.env.contains_key(MPI_ALONE_VARIABLE) {
+        if nodes.len() > 1 && !self.version.spec.task.env.contains_key(MPI_ALONE_VARIABLE) {
             all.set("PMI_PORT", MPI_ADVICE);
             all.set("OMPI_MCA_ess_singleton_server", format!("file:{MPI_ADVICE}"));
         }
@@ -70,9 +70,9 @@ impl TaskContext<'_> {
             steps: steps.clone(),
             job: self.version.number_at(self.task.position),
             array_job: self.version.job_number,
-            index: spec.array.as_ref().map(|_| spec.index(self.task.position)),
+            index: spec.array().map(|_| spec.index(self.task.position)),
             title: spec.title_or_name().to_owned(),
-            appends: self.restarts > 0 || spec.streams.as_ref().is_some_and(|streams| streams.append),
+            appends: self.restarts > 0 || spec.streams().is_some_and(|streams| streams.append),
         }
     }
 
@@ -85,12 +85,15 @@ impl TaskContext<'_> {
         all.set("SLURM_JOB_ACCOUNT", spec.name.team());
         all.set("SLURM_JOB_QOS", spec.class());
         all.set_optional("SLURM_JOB_USER", self.account());
-        all.set_optional("SLURM_SUBMIT_HOST", spec.queue.submit_host.as_ref());
+        all.set_optional("SLURM_SUBMIT_HOST", spec.placement.queue.submit_host.as_ref());
         // Only the step server knows the path of an uploaded directory.
-        if !spec.works_in_upload() {
-            all.set_optional("SLURM_SUBMIT_DIR", spec.queue.submit_dir.as_ref().or(spec.cwd.as_ref()));
+        if !spec.task.works_in_upload() {
+            all.set_optional(
+                "SLURM_SUBMIT_DIR",
+                spec.placement.queue.submit_dir.as_ref().or(spec.task.cwd.as_ref()),
+            );
         }
-        if let Some(array) = &spec.array {
+        if let Some(array) = spec.array() {
             let first = array.index(0);
             all.set("SLURM_ARRAY_JOB_ID", job.array_job);
             all.set("SLURM_ARRAY_TASK_MIN", first);

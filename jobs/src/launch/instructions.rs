@@ -24,9 +24,9 @@ fn member_policy(fields: &Sidecar) -> MemberPolicy {
 }
 
 fn on_drain(spec: &JobSpec) -> OnDrain {
-    if spec.every_agent {
+    if spec.is_on_every_agent() {
         OnDrain::Stay
-    } else if spec.kind() == JobKind::Service && !spec.is_exclusive() && !spec.is_bound() {
+    } else if spec.kind() == JobKind::Service && !spec.is_exclusive() && !spec.task.is_bound() {
         OnDrain::Move
     } else {
         OnDrain::Kill
@@ -35,7 +35,7 @@ fn on_drain(spec: &JobSpec) -> OnDrain {
 
 /// Returns a volume of the task as one of its containers mounts it, if that container does.
 fn borrowed_by(spec: &JobSpec, member: Member<'_>, volume: &BorrowedVolume) -> Option<BorrowedVolume> {
-    if !spec.has_named_volumes() {
+    if !spec.task.has_named_volumes() {
         return member.is_own.then(|| volume.clone());
     }
     let mounts = member.fields.volumes.iter().filter(|mount| {
@@ -54,7 +54,7 @@ impl TaskContext<'_> {
             origin: self.origin.clone().filter(|_| member.is_own).map(Box::new),
             gpus: self.task.gpus.clone().filter(|_| member.is_own),
             is_session: self.version.is_session(),
-            reports_load: spec.autoscale.as_deref().is_some_and(AutoscaleSpec::needs_samples),
+            reports_load: spec.autoscale().is_some_and(AutoscaleSpec::needs_samples),
         }
     }
 
@@ -68,31 +68,32 @@ impl TaskContext<'_> {
                 .filter_map(|volume| borrowed_by(spec, member, volume))
                 .collect(),
             disk: None,
-            has_program: member.is_own && (spec.steps.is_some() || spec.ingress.is_some()),
+            has_program: member.is_own && (spec.steps().is_some() || spec.ingress().is_some()),
             shares_image_user: self.version.sets_image_user
-                && spec.image.is_some()
-                && !spec.sidecars.is_empty()
+                && spec.task.image.is_some()
+                && !spec.task.sidecars.is_empty()
                 && member.fields.user.is_none(),
-            uses_any_port: member.is_own && spec.ingress.is_some(),
+            uses_any_port: member.is_own && spec.ingress().is_some(),
             membership: self.membership(member).unwrap_or_default(),
         }
     }
 
     pub(super) fn execution(&self, member: Member<'_>, readiness: Option<&CheckSpec>) -> Execution {
         let spec = &self.version.spec;
-        let statuses = spec.readiness.iter().flat_map(|check| &check.statuses).copied();
+        let statuses = spec.readiness().into_iter().flat_map(|check| &check.statuses).copied();
         Execution {
             setup: None,
-            has_steps: member.is_own && spec.steps.is_some(),
-            warning: spec.signal.as_deref().copied(),
+            has_steps: member.is_own && spec.steps().is_some(),
+            warning: spec.batch().and_then(|batch| batch.signal.as_deref()).copied(),
             readiness: readiness.map(CheckSpec::readiness_policy).unwrap_or_default(),
-            serving_statuses: (member.is_own && spec.joins_cluster_network()).then(|| statuses.collect()),
+            serving_statuses: (member.is_own && spec.task.joins_cluster_network())
+                .then(|| statuses.collect()),
         }
     }
 
     fn membership(&self, member: Member<'_>) -> Option<ServiceMembership> {
         let spec = &self.version.spec;
-        (member.is_own && spec.joins_cluster_network()).then(|| ServiceMembership {
+        (member.is_own && spec.task.joins_cluster_network()).then(|| ServiceMembership {
             group: crate::core::group_of(&spec.name).to_owned(),
             service: (spec.kind() == JobKind::Service).then(|| spec.name.to_string()),
             index: self.task.position,

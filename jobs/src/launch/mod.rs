@@ -24,7 +24,7 @@ mod workplace;
 use std::collections::BTreeMap;
 
 use api::allocation::AllocatedNode;
-use api::job_file::{JobId, JobSpec, RuntimeSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
+use api::job_file::{JobFile, JobId, JobSpec, RuntimeSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
@@ -106,9 +106,9 @@ pub(crate) fn strip_job<'a>(id: &'a TaskId, prefix: &str) -> Option<&'a str> {
 
 /// Returns the scalar resources of the main task, and then those of the sidecars and their executor.
 pub(crate) fn sizes(spec: &JobSpec) -> Vec<Resources> {
-    let mut sizes = vec![spec.resources.resources()];
-    sizes.extend(spec.sidecars.iter().map(|sidecar| sidecar.resources.resources()));
-    if !spec.sidecars.is_empty() {
+    let mut sizes = vec![spec.task.resources.resources()];
+    sizes.extend(spec.task.sidecars.iter().map(|sidecar| sidecar.resources.resources()));
+    if !spec.task.sidecars.is_empty() {
         sizes.push(POD_EXECUTOR.parse().expect("the constant must be valid"));
     }
     sizes
@@ -117,7 +117,8 @@ pub(crate) fn sizes(spec: &JobSpec) -> Vec<Resources> {
 /// Returns a hash of the fields that describe a job's tasks. A run has that of its scheduled job. Tasks carry the hash
 /// through upgrades, so it is FNV-1a of the fields that differ from their defaults.
 pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {
-    let mut fields = JobSpec { name: Default::default(), kind: None, schedule: None, ..spec.task_fields() };
+    let mut fields =
+        JobFile { name: Default::default(), kind: None, schedule: None, ..spec.task_fields().to_file() };
     fields.env.remove(SCHEDULED_AT);
     stable_hash(&fields.to_json().to_string())
 }
@@ -148,11 +149,14 @@ pub(crate) fn port_resources(ports: &[u16]) -> Resources {
 
 /// Returns a launch with made-up IDs and ports, for validation and for decisions about permissions.
 pub(crate) fn example(spec: &JobSpec) -> Operation {
-    let version =
-        JobVersion { spec: spec.clone(), sets_image_user: !spec.user.is_empty(), ..JobVersion::default() };
+    let version = JobVersion {
+        spec: spec.clone(),
+        sets_image_user: !spec.task.user.is_empty(),
+        ..JobVersion::default()
+    };
     let mut task = Attempt::new("task".into(), "framework".into(), "agent".into(), &version);
-    task.ports = (1..).take(spec.ports.len()).collect();
-    if spec.resources.gpus.is_part() {
+    task.ports = (1..).take(spec.task.ports.len()).collect();
+    if spec.task.resources.gpus.is_part() {
         task.gpus = Some(Box::new(GpuPlan { share: Some(0), ..GpuPlan::default() }));
     }
     let mut parts = sizes(spec);
@@ -202,18 +206,18 @@ fn own_container(spec: &JobSpec) -> Sidecar {
         init: false,
         main: true,
         may_fail: false,
-        command: spec.command.clone(),
-        image: spec.image.clone(),
+        command: spec.task.command.clone(),
+        image: spec.task.image.clone(),
         user: None,
-        tty: spec.tty,
-        resources: spec.resources.clone(),
-        limits: TaskLimits::clone(&spec.limits),
-        env: spec.env.clone(),
-        secrets: spec.secrets.clone(),
-        fetch: spec.fetch.clone(),
-        volumes: spec.volumes.clone(),
-        health: spec.health.clone(),
-        ready: spec.ready.clone(),
+        tty: spec.task.tty,
+        resources: spec.task.resources.clone(),
+        limits: TaskLimits::clone(&spec.task.limits),
+        env: spec.task.env.clone(),
+        secrets: spec.task.secrets.clone(),
+        fetch: spec.task.fetch.clone(),
+        volumes: spec.task.volumes.clone(),
+        health: spec.task.health.clone(),
+        ready: spec.task.ready.clone(),
     }
 }
 
@@ -244,9 +248,9 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let own = own_container(spec);
         let runtime = &RuntimeSpec::default();
-        let sidecars = spec.sidecars.iter().map(|fields| Member { fields, runtime, is_own: false });
+        let sidecars = spec.task.sidecars.iter().map(|fields| Member { fields, runtime, is_own: false });
         let members =
-            [Member { fields: &own, runtime: &spec.runtime, is_own: true }].into_iter().chain(sidecars);
+            [Member { fields: &own, runtime: &spec.task.runtime, is_own: true }].into_iter().chain(sidecars);
         let mut parts = parts.into_iter();
         let tasks = members.zip(&mut parts).map(|(member, resources)| self.task(member, resources)).collect();
         match parts.next() {
@@ -281,19 +285,19 @@ impl TaskContext<'_> {
             };
             id = sidecar_id(&id, &fields.name);
         }
-        let readiness = fields.ready.as_ref().or(spec.readiness.as_ref().filter(|_| member.is_own));
+        let readiness = fields.ready.as_deref().or(spec.readiness().filter(|_| member.is_own));
         // Without discovery data, DNS servers use the name of the task.
-        let is_announced = name != discovery_name || (member.is_own && !spec.ports.is_empty());
+        let is_announced = name != discovery_name || (member.is_own && !spec.task.ports.is_empty());
         let mut task = TaskInfo {
             name,
             limits: limits(&fields.limits, member.runtime.docker_defaults),
             labels: self.labels(&job),
             files: self.files.as_ref().filter(|_| member.is_own).cloned(),
             kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
-            max_completion_time: spec.time_limit.as_ref().filter(|_| fields.main).map(|limit| limit.0),
+            max_completion_time: spec.time_limit().filter(|_| fields.main),
             supervision: self.supervision(member),
             needs: Box::new(self.needs(member)),
-            execution: self.execution(member, readiness.map(|check| &**check)),
+            execution: self.execution(member, readiness),
             ..TaskInfo::command(id, self.task.agent_id.clone(), resources, self.command(member))
         };
         task.set_details(v1::TaskInfo {
@@ -311,7 +315,7 @@ impl TaskContext<'_> {
 
     /// Returns the job's labels, and those that name the job and its owner.
     fn labels(&self, job: &JobId) -> Vec<Label> {
-        let mut labels = self.version.spec.labels.clone();
+        let mut labels = self.version.spec.task.labels.clone();
         labels.insert(JOB_LABEL.to_owned(), job.to_string());
         if self.version.origin != JobOrigin::Native {
             labels.insert(API_LABEL.to_owned(), self.version.origin.framework().to_owned());
@@ -322,7 +326,7 @@ impl TaskContext<'_> {
 
     /// Returns the ports that the task listens on.
     fn inner_ports(&self) -> Vec<u16> {
-        let ports = self.version.spec.ports.iter().zip(&self.task.ports);
+        let ports = self.version.spec.task.ports.iter().zip(&self.task.ports);
         ports.map(|(port, host)| port.container_port.unwrap_or(*host)).collect()
     }
 
@@ -331,6 +335,7 @@ impl TaskContext<'_> {
         for (port, number) in self
             .version
             .spec
+            .task
             .ports
             .iter()
             .zip(&self.task.ports)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use api::job_file::JobSpec;
+use api::job_file::{JobFile, JobSpec};
 use protocol::Operation;
 use protocol::wire::{self, Format, WireMessage, convert};
 use serde::Serialize;
@@ -20,6 +20,7 @@ fn describe(file: &str) -> Vec<String> {
         Ok(spec) => spec,
         Err(error) => return vec![format!("  invalid: {}", error.to_string().lines().next().unwrap())],
     };
+    assert_eq!(Ok(spec.to_file()), JobFile::parse(file), "the conversion must lose nothing");
     if let Err(error) = super::validate(&spec) {
         return vec![format!("  refused: {error}")];
     }

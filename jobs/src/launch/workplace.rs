@@ -12,14 +12,14 @@ use super::TaskContext;
 
 /// Reports whether the executor prepares a job's command, instead of a shell. Agents of Mesos get no such jobs.
 pub(super) fn has_setup(spec: &JobSpec) -> bool {
-    spec.is_shared() || spec.has_piped_input() || spec.streams.is_some() || spec.steps.is_some()
+    spec.task.is_shared() || spec.task.has_piped_input() || spec.streams().is_some() || spec.steps().is_some()
 }
 
 /// Reports whether several tasks of a job can get the same path from a pattern. Agents may share a host name.
 fn is_common(pattern: &FilePattern, spec: &JobSpec) -> bool {
     let has_any = |fields: &[PatternField]| fields.iter().any(|field| pattern.contains(*field));
     let separates_elements = has_any(&[PatternField::Job, PatternField::JobAndStep, PatternField::Index]);
-    let separates_ranks = spec.steps.is_some() || has_any(&[PatternField::Node, PatternField::Task]);
+    let separates_ranks = spec.steps().is_some() || has_any(&[PatternField::Node, PatternField::Task]);
     (spec.elements() > 1 && !separates_elements) || (spec.members() > 1 && !separates_ranks)
 }
 
@@ -27,7 +27,7 @@ fn is_common(pattern: &FilePattern, spec: &JobSpec) -> bool {
 fn locate_scripts(command: &mut Command, spec: &JobSpec) {
     let Command::Argv { path, arguments } = command else { return };
     for word in arguments.iter_mut().chain([path]) {
-        if let Some(name) = word.strip_prefix("./").filter(|name| spec.scripts.contains_key(*name)) {
+        if let Some(name) = word.strip_prefix("./").filter(|name| spec.task.scripts.contains_key(*name)) {
             *word = format!("{SCRIPT_PREFIX}{name}");
         }
     }
@@ -39,7 +39,7 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let Some(command) = task.command.as_mut().filter(|_| has_setup(spec)) else { return };
         locate_scripts(&mut command.command, spec);
-        if spec.is_shared() {
+        if spec.task.is_shared() {
             self.inherit_variables(command);
         }
         let setup = self.setup();
@@ -51,22 +51,22 @@ impl TaskContext<'_> {
 
     fn setup(&self) -> TaskSetup {
         let spec = &self.version.spec;
-        let directory = match &spec.cwd {
+        let directory = match &spec.task.cwd {
             // The containerizer enters the directory of an image.
-            Some(_) if spec.image.is_some() => None,
+            Some(_) if spec.task.image.is_some() => None,
             Some(directory) => Some(directory.clone()),
-            None => (!spec.scripts.is_empty()).then(|| ".".to_owned()),
+            None => (!spec.task.scripts.is_empty()).then(|| ".".to_owned()),
         };
         let mut setup = TaskSetup {
-            scripts: spec.scripts.clone(),
+            scripts: spec.task.scripts.clone(),
             directory,
-            has_client_input: spec.has_piped_input() && spec.rank(self.task.position) == 0,
-            has_real_home: spec.is_shared(),
+            has_client_input: spec.task.has_piped_input() && spec.rank(self.task.position) == 0,
+            has_real_home: spec.task.is_shared(),
             umask: self.version.environment.as_ref().and_then(|environment| environment.umask),
             ..TaskSetup::default()
         };
-        let runs_command = spec.steps.is_none() || spec.rank(self.task.position) == 0;
-        if let Some(streams) = spec.streams.as_ref().filter(|_| runs_command) {
+        let runs_command = spec.steps().is_none() || spec.rank(self.task.position) == 0;
+        if let Some(streams) = spec.streams().filter(|_| runs_command) {
             let file = |pattern: &FilePattern| self.output_file(pattern, streams.append);
             setup.stdin = streams.stdin.as_ref().map(|pattern| pattern.expand(&self.pattern_values()));
             setup.stdout = streams.stdout.as_deref().map(file);
@@ -92,12 +92,12 @@ impl TaskContext<'_> {
         PatternValues {
             job: self.version.number_at(position),
             array_job: self.version.job_number,
-            index: spec.array.as_ref().map(|_| spec.index(position)),
+            index: spec.array().map(|_| spec.index(position)),
             step: None,
             node: spec.rank(position),
             task: spec.rank(position),
             title: spec.title_or_name(),
-            user: &spec.user,
+            user: &spec.task.user,
             host: &self.task.host,
         }
     }
@@ -106,7 +106,7 @@ impl TaskContext<'_> {
     fn inherit_variables(&self, command: &mut CommandInfo) {
         let inherited = || self.inherited.iter().flat_map(|part| &part.variables);
         let mut taken = BTreeSet::new();
-        if let Some(account) = self.account().filter(|_| self.version.spec.image.is_none()) {
+        if let Some(account) = self.account().filter(|_| self.version.spec.task.image.is_none()) {
             if inherited().any(|(name, value)| name == "USER" && *value != account) {
                 taken.insert("HOME".to_owned());
             }

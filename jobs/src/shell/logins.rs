@@ -94,7 +94,7 @@ impl HolderIndex {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
             may_submit: jobs.try_view(|| jobs.admission().may_submit_jobs(version)).unwrap_or(false),
-            is_ingress: version.spec.ingress.is_some(),
+            is_ingress: version.spec.ingress().is_some(),
         };
         self.by_hash.insert(*hash, holder);
         self.hashes.insert(record_key.to_owned(), *hash);

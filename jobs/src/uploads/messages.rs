@@ -76,7 +76,7 @@ impl TeamUploads {
                 };
                 let is_needed = may_start || running.contains(&version.number);
                 let list = if is_needed { &mut found.needed } else { &mut found.spare };
-                list.extend(version.spec.uploads());
+                list.extend(version.spec.task.uploads());
             }
         }
         found

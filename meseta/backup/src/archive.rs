@@ -22,9 +22,9 @@ use crate::limits::MAX_SMALL_FILES_BYTES;
 use crate::{BackupError, BackupKeys};
 
 /// Version of the layout. A release that adds a file raises it.
-pub(crate) const FORMAT: u32 = 2;
-/// Oldest version that can be read. Version 1 belongs to builds before the first release.
-const OLDEST_FORMAT: u32 = 2;
+pub(crate) const FORMAT: u32 = 3;
+/// Oldest version that can be read. Versions 1 and 2 belong to builds before the first release.
+const OLDEST_FORMAT: u32 = 3;
 const MANIFEST: &str = "manifest.json";
 const REGISTRY: &str = "registry";
 const SECURITY: &str = "security/";

@@ -1851,6 +1851,10 @@ class TaskReport(Model):
     agent_id: str
     """The agent that runs the task."""
 
+    cause: str | None = None
+    """The reason why this attempt has ended, such as `time_limit`, `update` or `drain`; absent while it is
+    active."""
+
     earlier: bool
     """Whether the task belongs to an earlier job of the same name, which had ended when this one was
     submitted."""

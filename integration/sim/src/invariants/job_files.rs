@@ -171,7 +171,7 @@ impl Invariant for JobFiles {
                 .collect();
             let size = if spec.kind() == JobKind::Service { spec.size() as usize } else { 0 };
             ensure!(
-                versions == vec![spec.env.get("VERSION"); size],
+                versions == vec![spec.task.env.get("VERSION"); size],
                 "{name} runs {versions:?}: {}",
                 jobs.explainer().explain(name)
             );

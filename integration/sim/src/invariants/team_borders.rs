@@ -157,7 +157,7 @@ impl TeamBorders {
     fn check_jobs(&self, jobs: &Jobs) {
         for honest in &HONEST_JOBS {
             let Some(job) = jobs.tables().jobs.get(honest.name) else { continue };
-            let author = &jobs.current(&honest.name.into()).spec.env[AUTHOR];
+            let author = &jobs.current(&honest.name.into()).spec.task.env[AUTHOR];
             assert!(
                 job.version == 1
                     && job.result() != Some(JobResult::Stopped)
@@ -169,12 +169,13 @@ impl TeamBorders {
         }
         for version in jobs.tables().versions.values() {
             let spec = &version.spec;
-            let author = &spec.env[AUTHOR];
+            let author = &spec.task.env[AUTHOR];
             let (_, team) = spec.name.split_once('@').unwrap_or_default();
             assert!(self.has(author, team), "crossing by owner: {author} has written {}", spec.name);
             let is_route =
                 |text: &String| text.eq_ignore_ascii_case(WEB_HOST) || text.parse() == Ok(WEB_PORT);
-            let has_route = version.service_ports.contains(&WEB_PORT) || spec.labels.values().any(is_route);
+            let has_route =
+                version.service_ports.contains(&WEB_PORT) || spec.task.labels.values().any(is_route);
             assert!(team == "web" || !has_route, "crossing by route: {} has one of the team web", spec.name);
         }
     }

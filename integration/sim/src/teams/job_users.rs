@@ -1,6 +1,6 @@
 //! The people of the teams as clients of the scheduler of jobs. Their requests pass through its real HTTP handlers.
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::jobs::{CHANGE, ChangeRequest, JobAction, SUBMIT, SubmitRequest};
 use jobs::core::Jobs;
 use libactor::{Identity, Random};
@@ -74,7 +74,7 @@ impl JobsUser<'_> {
             self.person,
             lines.join(";")
         );
-        let job = JobSpec::parse(&file.replace(';', "\n")).expect("the file must be valid");
+        let job = JobFile::parse(&file.replace(';', "\n")).expect("the file must be valid");
         let request = SubmitRequest { default_user: Some(self.person.to_owned()), ..SubmitRequest::new(job) };
         self.post(SUBMIT, serde_json::to_vec(&request));
     }

@@ -1,15 +1,19 @@
-//! Conversion of Metronome's jobs into job files.
+//! Conversion of Metronome's jobs into scheduled jobs.
 
 use std::sync::LazyLock;
 
+use api::job_file::{
+    BatchSpec, JobSpec, Missed, Overlap, RestartPolicy, RetryPolicy, Schedule, TaskTemplate, Workload,
+};
 use serde_json::{Value, json};
 
 use crate::ApiCall;
 use crate::chronos::time_zone;
-use crate::json::{items, merged, text};
+use crate::json::{items, read, read_each, text};
 use crate::shape::{conform, template};
 use crate::v2::{
-    Fault, constraint, docker_parameters, environment, fetch, network, secret, unknown_word, volume,
+    Fault, command_line, constraints, docker_settings, environment, fetch, network, resources, unknown_word,
+    volumes,
 };
 
 static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("job.json")));
@@ -60,94 +64,74 @@ fn check_id(object: &Value, path: &str) -> Result<(), Fault> {
 }
 
 /// Converts a checked job with its field `schedules`.
-pub(super) fn job_file(job: &Value) -> Result<Value, Fault> {
+pub(super) fn job_spec(job: &Value) -> Result<JobSpec, Fault> {
     let run = &job["run"];
     let docker = &run["docker"];
     let ucr_image = &run["ucr"]["image"];
     if docker.is_object() && ucr_image.is_object() {
         return Err(Fault::invalid("/run", "cannot have both 'docker' and 'ucr'"));
     }
-    let image = docker.get("image").or(ucr_image.get("id"));
-    let shell = run.get("cmd").filter(|command| *command != "");
-    let args = run.get("args").filter(|args| !items(args).is_empty());
-    if shell.is_some() && args.is_some() {
+    if !text(&run["cmd"]).is_empty() && !items(&run["args"]).is_empty() {
         return Err(Fault::invalid("/run", "cannot have both 'cmd' and 'args'"));
     }
-    let docker_options = docker.is_object().then(|| docker_options(docker));
-    let mut networks = json!({ "networks": run["networks"] });
-    let network = network(&mut networks)?;
-    let constraints: Value = items(&run["placement"]["constraints"]).iter().map(placement_rule).collect();
-    let downloads: Value = items(&run["artifacts"]).iter().map(fetch).collect();
-    let volumes = volumes(run)?;
-    let file = json!({
-        "name": job["id"],
-        "type": "scheduled",
-        "labels": job["labels"],
-        "command": shell.or(args.filter(|_| image.is_none())),
-        "args": args.filter(|_| image.is_some()),
-        "user": run["user"],
-        "image": image,
-        "force_pull": docker.get("forcePullImage").or(ucr_image.get("forcePull")),
-        "docker": docker_options,
-        "network": network,
-        "resources": { "cpus": run["cpus"], "mem": run["mem"], "disk": run["disk"], "gpus": run["gpus"] },
-        "constraints": constraints,
-        "fetch": downloads,
-        "volumes": volumes,
-        "kill_grace": run["taskKillGracePeriodSeconds"],
-        "schedule": trigger(job)?,
-    });
-    let file = merged(file, environment(run, &run["env"])?);
-    Ok(merged(file, retries(run)?))
+    let task = TaskTemplate {
+        labels: read(&job["labels"])?,
+        user: text(&run["user"]).to_owned(),
+        image: read(docker.get("image").unwrap_or(&ucr_image["id"]))?,
+        force_pull: docker["forcePullImage"] == true || ucr_image["forcePull"] == true,
+        docker: docker.is_object().then(|| docker_settings(docker)),
+        network: network(&mut json!({ "networks": run["networks"] }))?,
+        resources: resources(run)?,
+        fetch: items(&run["artifacts"]).iter().map(fetch).collect(),
+        volumes: volumes(run, &run["volumes"])?,
+        kill_grace: read(&run["taskKillGracePeriodSeconds"])?,
+        ..environment(run, &run["env"])?
+    };
+    let mut spec = JobSpec { name: read(&job["id"])?, task: command_line(task, run), ..JobSpec::default() };
+    let rules: Vec<Value> = items(&run["placement"]["constraints"]).iter().map(placement_rule).collect();
+    spec.placement.constraints = constraints(&rules)?;
+    let schedule = Box::new(trigger(job)?);
+    let run = BatchSpec { retry: retries(run, &mut spec.lifecycle.restart)?, ..BatchSpec::default() };
+    Ok(JobSpec { workload: Workload::Scheduled { schedule, run }, ..spec })
 }
 
-/// Returns the table `docker` of the job file.
-fn docker_options(docker: &Value) -> Value {
-    json!({ "privileged": docker["privileged"], "parameters": docker_parameters(docker) })
-}
-
-/// Returns the volumes of the job file, including those that hold a secret.
-fn volumes(run: &Value) -> Result<Vec<Value>, Fault> {
-    let mut volumes = Vec::new();
-    for request in items(&run["volumes"]) {
-        let secret_field = json!({ "secret": secret(run, request)? });
-        volumes.push(merged(volume(request), secret_field));
-    }
-    Ok(volumes)
-}
-
-fn placement_rule(rule: &Value) -> String {
+fn placement_rule(rule: &Value) -> Value {
     let operator = if rule["operator"] == "EQ" { "IS" } else { text(&rule["operator"]) };
-    constraint(&json!([rule["attribute"], operator, rule["value"]]))
+    json!([rule["attribute"], operator, rule["value"]])
 }
 
-/// Returns the table `schedule` of the job file.
-fn trigger(job: &Value) -> Result<Value, Fault> {
-    let parents: Vec<&Value> = items(&job["dependencies"]).iter().map(|parent| &parent["id"]).collect();
+fn trigger(job: &Value) -> Result<Schedule, Fault> {
+    let parents = read_each(&job["dependencies"], |parent| read(&parent["id"]))?;
     match job["schedules"].get(0) {
-        None if parents.is_empty() => Ok(json!({ "interval": NEVER })),
-        None => Ok(json!({ "parents": parents, "overlap": "allow" })),
-        Some(schedule) if parents.is_empty() => Ok(json!({
-            "cron": schedule["cron"],
-            "time_zone": time_zone(text(&schedule["timezone"])),
-            "overlap": if schedule["concurrencyPolicy"] == "ALLOW" { "allow" } else { "skip" },
-            "missed": "skip",
-            "paused": schedule["enabled"] == false,
-        })),
+        None if parents.is_empty() => Ok(Schedule { interval: Some(NEVER.parse()?), ..Schedule::default() }),
+        None => Ok(Schedule { parents, overlap: Overlap::Allow, ..Schedule::default() }),
+        Some(schedule) if parents.is_empty() => Ok(Schedule {
+            cron: read(&schedule["cron"])?,
+            time_zone: Some(time_zone(text(&schedule["timezone"])).parse()?),
+            overlap: if schedule["concurrencyPolicy"] == "ALLOW" { Overlap::Allow } else { Overlap::Skip },
+            missed: Missed::Skip,
+            paused: schedule["enabled"] == false,
+            ..Schedule::default()
+        }),
         Some(_) => Err(Fault::invalid("/dependencies", "a job cannot have both dependencies and a schedule")),
     }
 }
 
-/// Returns the fields `retries` and `restart`. Job files limit retries by their number, so a deadline becomes the
+/// Returns the retries, and sets their delay. Jobs limit retries by their number, so a deadline becomes the
 /// number of delays that fit into it.
-fn retries(run: &Value) -> Result<Value, Fault> {
+fn retries(run: &Value, restart: &mut RestartPolicy) -> Result<RetryPolicy, Fault> {
     let deadline = run["restart"]["activeDeadlineSeconds"].as_u64().unwrap_or(u32::MAX.into());
     let delay = run["maxLaunchDelay"].as_u64().unwrap_or(RETRY_SECONDS).min(deadline).clamp(1, RETRY_SECONDS);
     match text(&run["restart"]["policy"]) {
         "ON_FAILURE" if deadline > 0 => {
-            Ok(json!({ "retries": deadline / delay, "restart": { "delay": delay, "factor": 1 } }))
+            restart.delay = delay.to_string().parse()?;
+            restart.factor = "1".parse()?;
+            Ok(RetryPolicy {
+                retries: (deadline / delay).try_into().unwrap_or(u32::MAX),
+                retry_on: Vec::new(),
+            })
         }
-        "ON_FAILURE" | "NEVER" => Ok(json!({})),
+        "ON_FAILURE" | "NEVER" => Ok(RetryPolicy::default()),
         _ => Err(unknown_word("/run/restart/policy")),
     }
 }

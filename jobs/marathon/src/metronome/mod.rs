@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `job_file` | conversion into job files |
+//! | `job_file` | conversion into jobs |
 //! | `render` | jobs, schedules and runs in responses |
 
 mod job_file;
@@ -100,7 +100,7 @@ impl ApiCall<'_> {
 
     fn submit_job(&mut self, job: &Value, default_user: DefaultUser<'_>) -> Result<(), Fault> {
         let origin = JobOrigin::Metronome(job.to_string());
-        let submission = self.submission(job_file::job_file(job)?, origin, default_user)?;
+        let submission = self.submission(job_file::job_spec(job)?, origin, default_user)?;
         Ok(self.caller.jobs.submit(vec![submission])?)
     }
 

@@ -136,8 +136,8 @@ fn fields_of_a_run_reach_its_task() {
     assert_eq!(task.agent_id.as_str(), "a2");
     assert_eq!(jobs::model::variable(task, "A"), "1");
     let spec = &api.cluster.jobs.current(&"a:1".into()).spec;
-    assert_eq!(spec.image.as_deref(), Some("alpine:3"));
-    assert_eq!(spec.secrets["B"], "db");
+    assert_eq!(spec.task.image.as_deref(), Some("alpine:3"));
+    assert_eq!(spec.task.secrets["B"], "db");
 }
 
 #[test]

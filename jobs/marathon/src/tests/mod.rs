@@ -141,7 +141,7 @@ fn virtual_ips_and_their_clients_use_the_network_of_the_cluster() {
     let jobs = &client.cluster.jobs;
     assert!(jobs.reach_of(&"db".into()).unwrap().vips.contains(vip));
     assert_eq!(
-        ["db", "web", "api"].map(|name| jobs.current(&name.into()).spec.joins_cluster_network()),
+        ["db", "web", "api"].map(|name| jobs.current(&name.into()).spec.task.joins_cluster_network()),
         [false, true, true]
     );
 }
@@ -171,7 +171,7 @@ fn chronos_jobs_have_the_time_zones_of_java_and_name_their_files() {
     }
     assert_eq!(client.ignored, "");
     assert_eq!(
-        client.cluster.jobs.current(&"a".into()).spec.fetch[0].output_file.as_deref(),
+        client.cluster.jobs.current(&"a".into()).spec.task.fetch[0].output_file.as_deref(),
         Some("input.dat")
     );
     for zone in ["XYZ", "GMT+", "GMT+99", "GMT+é1"] {
@@ -291,10 +291,10 @@ fn job_without_a_user_runs_as_its_submitter_also_after_updates_of_others() {
     let mut client = ApiClient::new();
     client.identity = Identity::verified("framework", Some("alice".into()));
     client.expect(201, "POST /v2/apps", json!({ "id": "a", "cmd": "x" }));
-    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.user, "alice");
+    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.task.user, "alice");
     client.identity = Identity::Trusted;
     client.expect(200, "PUT /v2/apps/a?force=true", json!({ "cmd": "y" }));
-    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.user, "alice");
+    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.task.user, "alice");
 }
 
 #[test]

@@ -1,14 +1,18 @@
-//! Conversion of Marathon's apps into job files.
+//! Conversion of Marathon's apps into jobs.
 
 use std::sync::LazyLock;
 
-use jobs::core::{JobOrigin, Submission};
+use api::job_file::{
+    CheckSpec, CommandLine, Constraint, DockerSpec, FetchSpec, JobSpec, PortSpec, Scale, ServiceSpec,
+    TaskSize, TaskTemplate, UpdatePolicy, VolumeSpec, Workload, Written, read_constraints,
+};
+use jobs::core::{JobOrigin, Refusal, Submission};
 use jobs::http::DefaultUser;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{Fault, resolve};
 use crate::ApiCall;
-use crate::json::{fields, items, merged, text};
+use crate::json::{fields, items, merged, read, read_each, text};
 use crate::limits::MAX_SECRET_SOURCE_BYTES;
 use crate::shape::{conform, template};
 
@@ -75,46 +79,73 @@ pub(crate) fn network(service: &mut Value) -> Result<Option<String>, Fault> {
     }
 }
 
-pub(super) fn nonzero(number: &Value) -> Option<u64> {
-    number.as_u64().filter(|number| *number > 0)
+pub(super) fn nonzero(number: &Value) -> Result<Option<u16>, Refusal> {
+    Ok(read::<Option<u16>>(number)?.filter(|number| *number > 0))
 }
 
-/// Converts `[field, operator, value]`.
-pub(crate) fn constraint(words: &Value) -> String {
+/// Converts constraints of the form `[field, operator, value]`.
+pub(crate) fn constraints(rules: &[Value]) -> Result<Vec<Written<Constraint>>, Refusal> {
     let word = |word: &Value| if word.is_number() { word.to_string() } else { text(word).to_owned() };
-    items(words).iter().map(word).collect::<Vec<_>>().join(" ").trim_end().to_owned()
+    let line = |rule| items(rule).iter().map(word).collect::<Vec<_>>().join(" ").trim_end().to_owned();
+    read_constraints(rules.iter().map(line).collect::<Value>())
+        .map_err(|error| Refusal::Invalid(error.to_string()))
 }
 
-pub(crate) fn fetch(file: &Value) -> Value {
+pub(crate) fn resources(size: &Value) -> Result<TaskSize, Refusal> {
+    Ok(TaskSize {
+        cpus: read(&size["cpus"])?,
+        mem: read(&size["mem"])?,
+        disk: read(&size["disk"])?,
+        gpus: read::<Option<_>>(&size["gpus"])?.unwrap_or_default(),
+        ..TaskSize::default()
+    })
+}
+
+/// Sets the command of a task from the fields `cmd` and `args`. The entrypoint of an image gets the arguments.
+pub(crate) fn command_line(mut task: TaskTemplate, source: &Value) -> TaskTemplate {
+    let words: Vec<String> = items(&source["args"]).iter().map(|word| text(word).to_owned()).collect();
+    match text(&source["cmd"]) {
+        "" if task.image.is_some() || words.is_empty() => task.args = words,
+        "" => task.command = Some(CommandLine::Words(words)),
+        shell => task.command = Some(CommandLine::Shell(shell.to_owned())),
+    }
+    task
+}
+
+pub(crate) fn fetch(file: &Value) -> FetchSpec {
     let names = ["destPath", "output_file", "output"].map(|field| text(&file[field]));
-    let output = names.into_iter().find(|name| !name.is_empty());
-    json!({
-        "uri": file["uri"],
-        "extract": file["extract"],
-        "executable": file["executable"],
-        "cache": file["cache"],
-        "output_file": output,
+    FetchSpec {
+        uri: text(&file["uri"]).to_owned(),
+        extract: file["extract"].as_bool(),
+        executable: file["executable"] == true,
+        cache: file["cache"] == true,
+        output_file: names.into_iter().find(|name| !name.is_empty()).map(str::to_owned),
+    }
+}
+
+pub(crate) fn docker_settings(docker: &Value) -> DockerSpec {
+    let parameter = |one: &Value| format!("{}={}", text(&one["key"]), text(&one["value"]));
+    let parameters = items(&docker["parameters"]).iter().map(parameter).collect();
+    DockerSpec { privileged: docker["privileged"] == true, parameters }
+}
+
+pub(crate) fn volume(volume: &Value) -> Result<VolumeSpec, Refusal> {
+    Ok(VolumeSpec {
+        path: read(&volume["containerPath"])?,
+        host_path: read(&volume["hostPath"])?,
+        size: read(&volume["persistent"]["size"])?,
+        read_only: volume["mode"] != "RW",
+        ..VolumeSpec::default()
     })
 }
 
-pub(crate) fn docker_parameters(docker: &Value) -> Value {
-    items(&docker["parameters"])
-        .iter()
-        .map(|one| format!("{}={}", text(&one["key"]), text(&one["value"])))
-        .collect()
-}
-
-pub(crate) fn volume(volume: &Value) -> Value {
-    json!({
-        "path": volume["containerPath"],
-        "host_path": volume["hostPath"],
-        "size": volume["persistent"]["size"],
-        "read_only": volume["mode"] != "RW",
-    })
+/// Converts volumes that may hold the secrets of a service.
+pub(crate) fn volumes(service: &Value, list: &Value) -> Result<Vec<VolumeSpec>, Fault> {
+    read_each(list, |one| Ok(VolumeSpec { secret: secret(service, one)?, ..volume(one)? }))
 }
 
 /// Returns the name of the cluster's secret for the field `secret` of a variable or volume.
-pub(crate) fn secret<'a>(service: &'a Value, user: &Value) -> Result<Option<&'a str>, Fault> {
+pub(crate) fn secret(service: &Value, user: &Value) -> Result<Option<String>, Fault> {
     let Some(name) = user["secret"].as_str() else { return Ok(None) };
     let source = service["secrets"][name]["source"].as_str();
     if source.is_some_and(|source| source.len() > MAX_SECRET_SOURCE_BYTES) {
@@ -123,110 +154,125 @@ pub(crate) fn secret<'a>(service: &'a Value, user: &Value) -> Result<Option<&'a 
         return Err(Fault::invalid("/secrets", &problem));
     }
     source
-        .map(Some)
+        .map(|source| Some(source.to_owned()))
         .ok_or_else(|| Fault::invalid("/secrets", &format!("references an undefined secret '{name}'")))
 }
 
-/// Returns the fields `env` and `secrets` of a job file.
-pub(crate) fn environment(service: &Value, variables: &Value) -> Result<Value, Fault> {
-    let mut plain = Map::new();
-    let mut secrets = Map::new();
+/// Returns a task that has only variables and secrets.
+pub(crate) fn environment(service: &Value, variables: &Value) -> Result<TaskTemplate, Fault> {
+    let mut task = TaskTemplate::default();
     for (name, value) in fields(variables) {
         match secret(service, value)? {
-            Some(source) => secrets.insert(name.clone(), source.into()),
-            None if value.is_string() => plain.insert(name.clone(), value.clone()),
+            Some(source) => task.secrets.insert(name.clone(), source),
+            None if value.is_string() => task.env.insert(name.clone(), text(value).to_owned()),
             None => return Err(Fault::invalid(&format!("/env/{name}"), "error.expected.jsstring")),
         };
     }
-    Ok(json!({ "env": plain, "secrets": secrets }))
+    Ok(task)
 }
 
-pub(super) fn check_timing(check: &Value) -> Value {
-    json!({
-        "delay": check["delaySeconds"],
-        "interval": check["intervalSeconds"],
-        "timeout": check["timeoutSeconds"],
-        "grace": check["gracePeriodSeconds"],
-        "failures": check["maxConsecutiveFailures"],
+pub(super) fn check_timing(check: &Value) -> Result<CheckSpec, Refusal> {
+    Ok(CheckSpec {
+        delay: read(&check["delaySeconds"])?,
+        interval: read(&check["intervalSeconds"])?,
+        timeout: read(&check["timeoutSeconds"])?,
+        grace: read(&check["gracePeriodSeconds"])?,
+        failures: read(&check["maxConsecutiveFailures"])?,
+        ..CheckSpec::default()
     })
 }
 
-/// Adds the policies for updates and unreachable tasks to a job file.
-pub(super) fn with_strategies(file: Value, upgrade: &Value, unreachable: &Value) -> Result<Value, Fault> {
+/// Makes a job a service, with the policies for updates and unreachable tasks.
+pub(super) fn with_strategies(
+    mut job: JobSpec,
+    mut service: ServiceSpec,
+    upgrade: &Value,
+    unreachable: &Value,
+) -> Result<JobSpec, Fault> {
     let share = |name: &str| {
         let share = upgrade[name].as_f64().filter(|share| (0.0..=1.0).contains(share));
         share.ok_or_else(|| Fault::invalid(&format!("/upgradeStrategy/{name}"), "must be between 0 and 1"))
     };
     let min = share("minimumHealthCapacity")?;
     let surge = share("maximumOverCapacity")?;
-    let is_exclusive =
-        file["single"] == true || items(&file["volumes"]).iter().any(|volume| volume["size"].is_number());
-    let percent = |share: f64| format!("{:.3}%", share * 100.0);
-    let update = json!({
+    let percent = |share: f64| format!("{:.3}%", share * 100.0).parse();
+    let grace = job.task.health.as_ref().map(|check| check.grace.0.as_secs());
+    *service.update = UpdatePolicy {
         // The default falls back to one instance at a time where Marathon would wait forever.
-        "min_healthy": (min < 1.0 && !is_exclusive).then(|| percent(min)),
-        "max_surge": percent(surge),
-        "min_healthy_time": u32::from(file["health"].is_null()),
-        "deadline": DEADLINE_SECONDS + file["health"]["grace"].as_u64().unwrap_or(0),
-        "auto_rollback": false,
-    });
-    let is_balanced = fields(&file["labels"]).any(|(name, _)| name.starts_with("HAPROXY_"));
-    let file = merged(file, json!({ "shutdown_delay": (!is_balanced).then_some(0) }));
-    let replace_after =
-        if unreachable == "disabled" { &json!("3650d") } else { &unreachable["inactiveAfterSeconds"] };
-    Ok(merged(
-        file,
-        json!({
-            "type": "service",
-            "update": update,
-            "replace_after": (!is_exclusive).then_some(replace_after),
-        }),
-    ))
+        min_healthy: (min < 1.0 && !job.is_exclusive()).then(|| percent(min)).transpose()?,
+        max_surge: percent(surge)?,
+        min_healthy_time: if grace.is_some() { "0" } else { "1" }.parse()?,
+        deadline: (DEADLINE_SECONDS + grace.unwrap_or(0)).to_string().parse()?,
+        auto_rollback: false,
+        ..UpdatePolicy::default()
+    };
+    if !job.task.labels.keys().any(|name| name.starts_with("HAPROXY_")) {
+        service.shutdown_delay = Some("0".parse()?);
+    }
+    if !job.is_exclusive() {
+        job.lifecycle.replace_after = if unreachable == "disabled" {
+            Some("3650d".parse()?)
+        } else {
+            read(&unreachable["inactiveAfterSeconds"])?
+        };
+    }
+    Ok(JobSpec { workload: Workload::Service(service), ..job })
 }
 
-fn ports(app: &Value) -> Value {
+fn ports(app: &Value) -> Result<Vec<PortSpec>, Refusal> {
     let port = |(index, port): (usize, &Value)| {
-        json!({
-            "name": port["name"].as_str().map_or_else(|| format!("port{index}"), Into::into),
-            "host_port": nonzero(&port["hostPort"]).or(nonzero(&port["port"]).filter(|_| app["requirePorts"] == true)),
-            "container_port": nonzero(&port["containerPort"]),
-            "service_port": nonzero(&port["servicePort"]).or(nonzero(&port["port"])),
-            "protocol": port["protocol"],
-            "labels": port["labels"],
+        let number = nonzero(&port["port"])?;
+        Ok(PortSpec {
+            name: Some(port["name"].as_str().map_or_else(|| format!("port{index}"), Into::into)),
+            host_port: nonzero(&port["hostPort"])?.or(number.filter(|_| app["requirePorts"] == true)),
+            container_port: nonzero(&port["containerPort"])?,
+            service_port: nonzero(&port["servicePort"])?.or(number),
+            protocol: read(&port["protocol"])?,
+            labels: read(&port["labels"])?,
+            ..PortSpec::default()
         })
     };
-    items(&app["portDefinitions"])
-        .iter()
-        .chain(items(&app["container"]["portMappings"]))
-        .enumerate()
-        .map(port)
-        .collect()
+    let all = items(&app["portDefinitions"]).iter().chain(items(&app["container"]["portMappings"]));
+    all.enumerate().map(port).collect()
 }
 
-fn health(check: &Value, ports: &Value) -> Result<Value, Fault> {
+fn health(check: &Value, ports: &[PortSpec]) -> Result<Box<CheckSpec>, Fault> {
     let index = check["portIndex"].as_u64().unwrap_or(0) as usize;
     let protocol = text(&check["protocol"]);
     let path = format!("/{}", text(&check["path"]).trim_start_matches('/'));
-    let port = check.get("port").or(ports[index].get("name"));
-    let port = || {
-        port.ok_or_else(|| Fault::invalid("/healthChecks(0)", "Health check port indices must address an element of the ports array or container port mappings."))
-    };
-    let mut probe = match protocol.trim_start_matches("MESOS_") {
-        "HTTP" => json!({ "http": path, "port": port()? }),
-        "HTTPS" => json!({ "https": path, "port": port()? }),
-        "TCP" => json!({ "port": port()? }),
-        "COMMAND" => json!({ "command": text(&check["command"]["value"]) }),
+    let mut probe = Box::new(check_timing(check)?);
+    match protocol.trim_start_matches("MESOS_") {
+        "HTTP" => probe.http = Some(path),
+        "HTTPS" => probe.https = Some(path),
+        "TCP" => {}
+        "COMMAND" => probe.command = Some(text(&check["command"]["value"]).to_owned()),
         _ => return Err(unknown_word("/healthChecks(0)/protocol")),
-    };
-    if matches!(protocol, "HTTP" | "HTTPS" | "TCP") {
-        probe["delay"] = check["intervalSeconds"].as_u64().min(Some(FIRST_PROBE_SECONDS)).into();
     }
-    Ok(merged(check_timing(check), probe))
+    if probe.command.is_none() {
+        let port = check.get("port").map(Value::to_string).or_else(|| ports.get(index)?.name.clone());
+        let problem = "Health check port indices must address an element of the ports array or container port mappings.";
+        probe.port = Some(port.ok_or_else(|| Fault::invalid("/healthChecks(0)", problem))?.parse()?);
+    }
+    if matches!(protocol, "HTTP" | "HTTPS" | "TCP") {
+        probe.delay = probe.interval.0.as_secs().min(FIRST_PROBE_SECONDS).to_string().parse()?;
+    }
+    Ok(probe)
 }
 
-fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, Fault> {
+fn readiness(check: &Value) -> Result<Box<CheckSpec>, Refusal> {
+    Ok(Box::new(CheckSpec {
+        http: read(&check["path"])?,
+        port: read(&check["portName"])?,
+        interval: read(&check["intervalSeconds"])?,
+        timeout: read(&check["timeoutSeconds"])?,
+        statuses: check.get("httpStatusCodesForReady").map_or(Ok(vec![200]), read)?,
+        ..CheckSpec::default()
+    }))
+}
+
+fn job(app: &Value, name: &str, network: Option<String>) -> Result<JobSpec, Fault> {
     let docker = &app["container"]["docker"];
-    let ports = ports(app);
+    let ports = ports(app)?;
     let shell = app["cmd"].as_str().filter(|text| !text.is_empty());
     let args = Some(&app["args"]).filter(|args| !items(args).is_empty());
     if shell.is_some() == args.is_some() && (shell.is_some() || docker.is_null()) {
@@ -239,51 +285,35 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
         && (app["container"]["type"] == "DOCKER"
             || docker["privileged"] == true
             || !items(&docker["parameters"]).is_empty());
-    let volumes = items(&app["container"]["volumes"])
-        .iter()
-        .map(|one| Ok(merged(volume(one), json!({ "secret": secret(app, one)? }))));
-    let readiness = app["readinessChecks"].get(0).map(|check| {
-        let statuses = check.get("httpStatusCodesForReady").cloned().unwrap_or(json!([200]));
-        json!({
-            "http": check["path"],
-            "port": check["portName"],
-            "interval": check["intervalSeconds"],
-            "timeout": check["timeoutSeconds"],
-            "statuses": statuses,
-        })
-    });
-    let file = json!({
-        "name": name,
-        "command": shell.map(Value::from).or(args.filter(|_| docker.is_null()).cloned()),
-        "args": args.filter(|_| docker.is_object()),
-        "image": docker["image"],
-        "force_pull": docker["forcePullImage"],
-        "pull_secret": secret(app, &docker["pullConfig"])?,
-        "docker": uses_docker.then(|| json!({
-            "privileged": docker["privileged"],
-            "parameters": docker_parameters(docker),
-        })),
-        "network": network,
-        "user": app["user"],
-        "role": app["role"].as_str().filter(|role| *role != "*"),
-        "instances": app["instances"],
-        "resources": { "cpus": app["cpus"], "mem": app["mem"], "disk": app["disk"], "gpus": app["gpus"] },
-        "constraints": items(&app["constraints"]).iter().map(constraint).collect::<Value>(),
-        "labels": app["labels"],
-        "fetch": items(&app["fetch"]).iter().map(fetch).collect::<Value>(),
-        "volumes": volumes.collect::<Result<Value, Fault>>()?,
-        "health": app["healthChecks"].get(0).map(|check| health(check, &ports)).transpose()?,
-        "readiness": readiness,
-        "ports": ports,
-        "kill_grace": app["taskKillGracePeriodSeconds"],
-        "single": app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] == "true",
-        "restart": { "delay": app["backoffSeconds"], "factor": app["backoffFactor"], "max_delay": app["maxLaunchDelaySeconds"] },
-    });
-    with_strategies(
-        merged(file, environment(app, &app["env"])?),
-        &app["upgradeStrategy"],
-        &app["unreachableStrategy"],
-    )
+    let task = TaskTemplate {
+        image: read(&docker["image"])?,
+        force_pull: docker["forcePullImage"] == true,
+        pull_secret: secret(app, &docker["pullConfig"])?,
+        docker: uses_docker.then(|| docker_settings(docker)),
+        network,
+        user: text(&app["user"]).to_owned(),
+        resources: resources(app)?,
+        labels: read(&app["labels"])?,
+        fetch: items(&app["fetch"]).iter().map(fetch).collect(),
+        volumes: volumes(app, &app["container"]["volumes"])?,
+        health: app["healthChecks"].get(0).map(|check| health(check, &ports)).transpose()?,
+        ports,
+        kill_grace: read(&app["taskKillGracePeriodSeconds"])?,
+        ..environment(app, &app["env"])?
+    };
+    let mut job = JobSpec { name: name.into(), task: command_line(task, app), ..JobSpec::default() };
+    job.placement.role = app["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
+    job.placement.constraints = constraints(items(&app["constraints"]))?;
+    job.lifecycle.single = app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] == "true";
+    job.lifecycle.restart.delay = read(&app["backoffSeconds"])?;
+    job.lifecycle.restart.factor = read(&app["backoffFactor"])?;
+    job.lifecycle.restart.max_delay = read(&app["maxLaunchDelaySeconds"])?;
+    let service = ServiceSpec {
+        scale: Scale::Fixed(read(&app["instances"])?),
+        readiness: app["readinessChecks"].get(0).map(readiness).transpose()?,
+        ..ServiceSpec::default()
+    };
+    with_strategies(job, service, &app["upgradeStrategy"], &app["unreachableStrategy"])
 }
 
 impl ApiCall<'_> {
@@ -330,6 +360,6 @@ impl ApiCall<'_> {
             *check = merged(defaults, check.take());
         }
         let app = crate::json::without_nulls(app);
-        Ok(self.submission(job_file(&app, &name, network)?, JobOrigin::App(app.to_string()), default_user)?)
+        Ok(self.submission(job(&app, &name, network)?, JobOrigin::App(app.to_string()), default_user)?)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::CommandLine;
 use api::job_file::JobId;
-use jobs::core::{JobVersion, Submission};
+use jobs::core::{JobVersion, Refusal, Submission};
 use jobs::http::DefaultUser;
 use jobs::time::{format_time, parse_time};
 use libactor::Time;
@@ -103,11 +103,11 @@ impl ApiCall<'_> {
         };
         let is_wanted = |name: &JobId| {
             let spec = &self.caller.jobs.current(name).spec;
-            let command = if let Some(CommandLine::Shell(text)) = &spec.command { text } else { "" };
+            let command = if let Some(CommandLine::Shell(text)) = &spec.task.command { text } else { "" };
             self.is_app(name)
                 && has("id", &app_id(name))
                 && has("cmd", command)
-                && selector.matches(&spec.labels)
+                && selector.matches(&spec.task.labels)
         };
         Ok(self.services(group).into_iter().filter(is_wanted).map(|name| self.app(&name, false)).collect())
     }
@@ -146,7 +146,7 @@ impl ApiCall<'_> {
         if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
             let current = self.caller.jobs.current(name);
             if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {
-                return Ok(self.scaled(name, instances));
+                return Ok(self.scaled(name, instances)?);
             }
             default_user = DefaultUser::Unchanged;
             base = merged(document(&current.origin), json!({ "instances": current.spec.size() }));
@@ -159,10 +159,10 @@ impl ApiCall<'_> {
         self.read_app(&merged(merged(base, body), json!({ "id": name.base() })), "", "", default_user)
     }
 
-    pub(super) fn scaled(&self, name: &JobId, instances: u64) -> Submission {
+    pub(super) fn scaled(&self, name: &JobId, instances: u64) -> Result<Submission, Refusal> {
         let mut submission = Submission::from(&**self.caller.jobs.current(name));
-        submission.spec.instances = Some(instances.try_into().unwrap_or(u32::MAX));
-        submission
+        submission.spec.scale_to(instances.try_into().unwrap_or(u32::MAX))?;
+        Ok(submission)
     }
 
     /// Returns the versions of a service that the client may see, the newest first.
@@ -248,7 +248,7 @@ impl ApiCall<'_> {
             self.caller.jobs.tables().check_readable(name)?;
             if wipe {
                 self.caller.may_wipe(name)?;
-            } else if scale && spec.has_data() {
+            } else if scale && spec.task.has_data() {
                 return Err(Fault::invalid(
                     "scale",
                     "instances with volumes are removed from the last one on: set 'instances'",
@@ -258,8 +258,11 @@ impl ApiCall<'_> {
             *instances = instances.saturating_sub((!task.is_stopping()).into());
             killed.push(self.task(name, task));
         }
-        let put = remaining.into_iter().map(|(name, instances)| self.scaled(name, instances)).collect();
         let response = if scale {
+            let put = remaining
+                .into_iter()
+                .map(|(name, instances)| self.scaled(name, instances))
+                .collect::<Result<_, _>>()?;
             self.deploy(ChangeSet { put, ..ChangeSet::default() }, false)?.respond(false)
         } else {
             ok(body(killed))

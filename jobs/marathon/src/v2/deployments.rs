@@ -178,7 +178,7 @@ impl ApiCall<'_> {
                 self.ignored.extend(found.is_none().then(|| format!("/dependencies(/{target})")));
                 after.extend(found.into_iter().flatten());
             }
-            spec.after =
+            spec.lifecycle.after =
                 after.iter().map(|name| name.parse()).collect::<Result<_, _>>().map_err(Refusal::from)?;
         }
         Ok(())

@@ -219,7 +219,7 @@ impl ApiCall<'_> {
                     (f64::from(self.caller.jobs.current(name).spec.size()) * factor).ceil() as u64,
                 )
             };
-            change.put = self.services(&group).iter().map(scaled).collect();
+            change.put = self.services(&group).iter().map(scaled).collect::<Result<_, _>>()?;
         }
         self.read_group(body, &group, "", &mut change)?;
         let kept: BTreeSet<&JobId> = change.put.iter().map(|submission| &submission.spec.name).collect();

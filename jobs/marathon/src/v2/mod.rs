@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `app_file`, `pod_file` | conversion into job files |
+//! | `app_file`, `pod_file` | conversion into jobs |
 //! | `apps`, `pods`, `groups`, `deployments` | the endpoints |
 //! | `render` | apps and tasks in responses |
 //! | `selector` | label selectors |
@@ -19,14 +19,15 @@ mod pods;
 mod render;
 mod selector;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, ValueError};
 use jobs::core::{JobOrigin, Refusal};
 use jobs::limits::SERVICE_PORTS;
 use libactor::http::{HttpResponse, Method, StatusCode};
 use serde_json::{Value, json};
 
 pub(super) use app_file::{
-    constraint, docker_parameters, environment, fetch, network, secret, unknown_word, volume,
+    command_line, constraints, docker_settings, environment, fetch, network, resources, unknown_word, volume,
+    volumes,
 };
 pub(crate) use events::EventBus;
 
@@ -91,6 +92,12 @@ impl From<Refusal> for Fault {
             Refusal::Invalid(problem) => Self::invalid("/", &problem),
             other => Self::new(status_of(&other), other.to_string()),
         }
+    }
+}
+
+impl From<ValueError> for Fault {
+    fn from(error: ValueError) -> Self {
+        Refusal::from(error).into()
     }
 }
 

@@ -1,66 +1,61 @@
-//! Conversion of Marathon's pods into job files. The first container becomes the main task, and the others
+//! Conversion of Marathon's pods into jobs. The first container becomes the main task, and the others
 //! its sidecars.
 
 use std::sync::LazyLock;
 
 use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
-use jobs::core::{JobOrigin, Submission};
+use api::job_file::{CheckSpec, JobSpec, PortSpec, Scale, ServiceSpec, Sidecar, TaskTemplate, VolumeSpec};
+use jobs::core::{JobOrigin, Refusal, Submission};
 use jobs::http::DefaultUser;
 use serde_json::{Value, json};
 
 use super::app_file::{
-    check_timing, constraint, environment, fetch, network, nonzero, secret, with_strategies,
+    check_timing, constraints, environment, fetch, network, nonzero, resources, secret, with_strategies,
 };
 use super::{Fault, resolve};
 use crate::ApiCall;
-use crate::json::{items, merged, text};
+use crate::json::{items, merged, read, read_each, text};
 use crate::limits::MAX_SIDECARS_BYTES;
 use crate::shape::{conform, template};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
 
-fn volume(pod: &Value, mount: &Value) -> Result<Value, Fault> {
+fn volume(pod: &Value, mount: &Value) -> Result<VolumeSpec, Fault> {
     let volume = items(&pod["volumes"]).iter().find(|volume| volume["name"] == mount["name"]);
     let volume =
         volume.ok_or_else(|| Fault::invalid("/volumes", &format!("there is no volume {}", mount["name"])))?;
     let is_scratch = ["host", "secret", "persistent"].iter().all(|source| volume[source].is_null());
-    Ok(json!({
-        "path": mount["mountPath"],
-        "read_only": mount["readOnly"],
-        "host_path": volume["host"],
-        "size": volume["persistent"]["size"],
-        "secret": secret(pod, volume)?,
-        "shared": is_scratch.then_some(&volume["name"]),
-    }))
+    Ok(VolumeSpec {
+        path: read(&mount["mountPath"])?,
+        read_only: mount["readOnly"] == true,
+        host_path: read(&volume["host"])?,
+        size: read(&volume["persistent"]["size"])?,
+        secret: secret(pod, volume)?,
+        shared: is_scratch.then(|| text(&volume["name"]).to_owned()),
+        ..VolumeSpec::default()
+    })
 }
 
-fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
-    let health = container.get("healthCheck").map(|check| {
-        let scheme = if check["http"]["scheme"] == "HTTPS" { "https" } else { "http" };
-        let port = check["http"].get("endpoint").or(check["tcp"].get("endpoint"));
-        merged(
-            check_timing(check),
-            json!({
-                scheme: check["http"]["path"],
-                "port": port,
-                "command": check["exec"]["command"]["shell"],
-            }),
-        )
-    });
+fn health(check: &Value) -> Result<Box<CheckSpec>, Refusal> {
+    let mut probe = Box::new(check_timing(check)?);
+    let path = if check["http"]["scheme"] == "HTTPS" { &mut probe.https } else { &mut probe.http };
+    *path = read(&check["http"]["path"])?;
+    probe.port = read(check["http"].get("endpoint").unwrap_or(&check["tcp"]["endpoint"]))?;
+    probe.command = read(&check["exec"]["command"]["shell"])?;
+    Ok(probe)
+}
+
+fn container(pod: &Value, container: &Value) -> Result<TaskTemplate, Fault> {
     let command = &container["exec"]["command"];
-    let fields = json!({
-        "name": container["name"],
-        "command": command.get("shell").or(command.get("argv")),
-        "image": container["image"]["id"],
-        "resources": container["resources"],
-        "fetch": items(&container["artifacts"]).iter().map(fetch).collect::<Value>(),
-        "volumes": items(&container["volumeMounts"]).iter().map(|mount| volume(pod, mount)).collect::<Result<Value, _>>()?,
-        "health": health,
-    });
-    Ok(merged(
-        fields,
-        environment(pod, &merged(pod["environment"].clone(), container["environment"].clone()))?,
-    ))
+    Ok(TaskTemplate {
+        command: read(command.get("shell").unwrap_or(&command["argv"]))?,
+        image: read(&container["image"]["id"])?,
+        resources: resources(&container["resources"])?,
+        fetch: items(&container["artifacts"]).iter().map(fetch).collect(),
+        volumes: read_each(&container["volumeMounts"], |mount| volume(pod, mount))?,
+        health: container.get("healthCheck").map(health).transpose()?,
+        ..environment(pod, &merged(pod["environment"].clone(), container["environment"].clone()))?
+    })
 }
 
 fn too_large() -> Fault {
@@ -87,12 +82,26 @@ fn check_size(pod: &Value) -> Result<(), Fault> {
 }
 
 /// Translates containers until they are too large. Each one repeats the variables and volumes of the pod.
-fn sidecars(pod: &Value, containers: &[Value]) -> Result<Vec<Value>, Fault> {
+fn sidecars(pod: &Value, containers: &[Value]) -> Result<Vec<Sidecar>, Fault> {
     let mut sidecars = Vec::new();
     let mut bytes = 0;
     for one in containers {
-        let sidecar = container(pod, one)?;
-        bytes += sidecar.to_string().len();
+        let TaskTemplate { command, image, resources, fetch, volumes, health, env, secrets, .. } =
+            container(pod, one)?;
+        let name = read(&one["name"])?;
+        let sidecar = Sidecar {
+            name,
+            command,
+            image,
+            resources,
+            fetch,
+            volumes,
+            health,
+            env,
+            secrets,
+            ..Sidecar::default()
+        };
+        bytes += json!(sidecar).to_string().len();
         if bytes > MAX_SIDECARS_BYTES {
             return Err(too_large());
         }
@@ -120,14 +129,15 @@ fn check_persistent_mounts(pod: &Value) -> Result<(), Fault> {
     Ok(())
 }
 
-fn port(endpoint: &Value) -> Value {
+fn port(endpoint: &Value) -> Result<PortSpec, Refusal> {
     let protocols: Vec<&str> = items(&endpoint["protocol"]).iter().map(text).collect();
-    json!({
-        "name": endpoint["name"],
-        "host_port": nonzero(&endpoint["hostPort"]),
-        "container_port": nonzero(&endpoint["containerPort"]),
-        "protocol": (!protocols.is_empty()).then(|| protocols.join(",")),
-        "labels": endpoint["labels"],
+    Ok(PortSpec {
+        name: read(&endpoint["name"])?,
+        host_port: nonzero(&endpoint["hostPort"])?,
+        container_port: nonzero(&endpoint["containerPort"])?,
+        protocol: (!protocols.is_empty()).then(|| protocols.join(",")),
+        labels: read(&endpoint["labels"])?,
+        ..PortSpec::default()
     })
 }
 
@@ -143,29 +153,29 @@ impl ApiCall<'_> {
         let scheduling = &pod["scheduling"];
         let (first, others) =
             containers.split_first().ok_or_else(|| Fault::invalid("/containers", "must not be empty"))?;
-        let constraints = items(&scheduling["placement"]["constraints"])
-            .iter()
-            .map(|one| constraint(&json!([one["fieldName"], one["operator"], one["value"]])));
-        let backoff = &scheduling["backoff"];
-        let file = json!({
-            "name": name,
-            "user": pod["user"],
-            "role": pod["role"].as_str().filter(|role| *role != "*"),
-            "labels": pod["labels"],
-            "network": network,
-            "instances": pod["scaling"]["instances"],
-            "constraints": constraints.collect::<Value>(),
-            "ports": containers.iter().flat_map(|container| items(&container["endpoints"])).map(port).collect::<Value>(),
-            "sidecars": sidecars(&pod, others)?,
-            "force_pull": containers.iter().any(|container| container["image"]["forcePull"] == true),
-            "kill_grace": containers.iter().filter_map(|container| container["lifecycle"]["killGracePeriodSeconds"].as_f64()).reduce(f64::max),
-            "restart": { "delay": backoff["backoff"], "factor": backoff["backoffFactor"], "max_delay": backoff["maxLaunchDelay"] },
-        });
-        let file = with_strategies(
-            merged(container(&pod, first)?, file),
-            &scheduling["upgrade"],
-            &scheduling["unreachableStrategy"],
-        )?;
-        Ok(self.submission(file, JobOrigin::Pod(pod.to_string()), DefaultUser::Submitter(None))?)
+        let endpoints = containers.iter().flat_map(|container| items(&container["endpoints"]));
+        let graces = containers.iter().filter_map(|one| one["lifecycle"]["killGracePeriodSeconds"].as_f64());
+        let task = TaskTemplate {
+            user: text(&pod["user"]).to_owned(),
+            labels: read(&pod["labels"])?,
+            network,
+            ports: endpoints.map(port).collect::<Result<_, _>>()?,
+            sidecars: sidecars(&pod, others)?,
+            force_pull: containers.iter().any(|container| container["image"]["forcePull"] == true),
+            kill_grace: read(&graces.reduce(f64::max).into())?,
+            ..container(&pod, first)?
+        };
+        let mut job = JobSpec { name: name.into(), task, ..JobSpec::default() };
+        let words = |rule: &Value| json!([rule["fieldName"], rule["operator"], rule["value"]]);
+        let rules: Vec<Value> = items(&scheduling["placement"]["constraints"]).iter().map(words).collect();
+        job.placement.constraints = constraints(&rules)?;
+        job.placement.role = pod["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
+        job.lifecycle.restart.delay = read(&scheduling["backoff"]["backoff"])?;
+        job.lifecycle.restart.factor = read(&scheduling["backoff"]["backoffFactor"])?;
+        job.lifecycle.restart.max_delay = read(&scheduling["backoff"]["maxLaunchDelay"])?;
+        let scale = Scale::Fixed(read(&pod["scaling"]["instances"])?);
+        let service = ServiceSpec { scale, ..ServiceSpec::default() };
+        let job = with_strategies(job, service, &scheduling["upgrade"], &scheduling["unreachableStrategy"])?;
+        Ok(self.submission(job, JobOrigin::Pod(pod.to_string()), DefaultUser::Submitter(None))?)
     }
 }

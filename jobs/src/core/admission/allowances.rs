@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use access::QueueLimits;
 use api::job_file::limits::MAX_DURATION;
-use api::job_file::{JobKind, JobSpec, Written};
+use api::job_file::{BatchSpec, JobKind, JobSpec, Workload, Written};
 use protocol::notation::Span;
 use protocol::{JobClass, TeamName};
 
@@ -63,20 +63,21 @@ impl Admission<'_> {
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
         let allowance = self.allowance(&spec.name.team(), submission.principal.as_deref());
-        match self.tables.active_spec(&spec.name) {
-            Some(old) if spec.kind() == JobKind::Batch => {
-                spec.time_limit = spec.time_limit.take().or_else(|| old.time_limit.clone());
-                spec.class = spec.class.or(old.class);
+        if let Some(old) = self.tables.active_spec(&spec.name) {
+            if let Workload::Batch(batch) = &mut spec.workload {
+                batch.time_limit = batch.time_limit.take().or_else(|| old.batch()?.time_limit.clone());
+                spec.placement.class = spec.placement.class.or(old.placement.class);
                 return;
             }
-            Some(old) if spec.size() <= old.size() && is_scaling(old, spec) => return,
-            Some(_) | None => {}
+            if spec.size() <= old.size() && is_scaling(old, spec) {
+                return;
+            }
         }
-        if spec.class.is_none() && !allowance.classes.contains(&spec.class()) {
-            spec.class = allowance.classes.range(..spec.class()).next_back().copied();
+        if spec.placement.class.is_none() && !allowance.classes.contains(&spec.class()) {
+            spec.placement.class = allowance.classes.range(..spec.class()).next_back().copied();
         }
-        if spec.kind() == JobKind::Batch && spec.time_limit.is_none() {
-            spec.time_limit = allowance
+        if let Workload::Batch(BatchSpec { time_limit: limit @ None, .. }) = &mut spec.workload {
+            *limit = allowance
                 .default_time
                 .map(|time| written_limit(time).expect("the default must be within the bounds of job files"));
         }
@@ -107,8 +108,8 @@ impl Admission<'_> {
     fn check_class(&self, version: &JobVersion, allowance: &SubmitterRules) -> Result<(), Refusal> {
         let spec = &version.spec;
         let class = spec.class();
-        let time_to_stop =
-            spec.kill_grace() + spec.shutdown_delay.as_ref().map_or(Duration::ZERO, |delay| delay.0);
+        let delay = spec.service().and_then(|service| service.shutdown_delay.as_ref());
+        let time_to_stop = spec.kill_grace() + delay.map_or(Duration::ZERO, |delay| delay.0);
         if class == JobClass::Scavenger && time_to_stop > MAX_PREEMPTION_GRACE {
             return Err(Refusal::Invalid(format!(
                 "a scavenger must stop within {}; shorten its kill_grace and its shutdown_delay",
@@ -208,7 +209,7 @@ fn is_extended(old: &JobSpec, new: &JobSpec) -> bool {
 
 /// Refuses a signal that would never be sent, or before the program can handle it.
 fn check_signal(spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {
-    match &spec.signal {
+    match spec.batch().and_then(|batch| batch.signal.as_ref()) {
         Some(signal) if spec.time_limit().or(allowance.default_time) <= Some(signal.notice) => {
             Err(Refusal::Invalid(format!(
                 "the signal '{signal}' needs a time limit above {}; set a longer --time_limit",

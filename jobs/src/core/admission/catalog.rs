@@ -196,7 +196,7 @@ impl JobCatalog {
     }
 
     /// Adds a job to all indexes, or removes it from them.
-    pub(in crate::core) fn apply(&mut self, name: &JobId, entry: &CatalogEntry, is_added: bool) {
+    fn apply(&mut self, name: &JobId, entry: &CatalogEntry, is_added: bool) {
         let team = name.team();
         match entry.kind {
             JobKind::Service => set_member(&mut self.services, (team.clone(), name.clone()), is_added),
@@ -261,7 +261,7 @@ impl CatalogEntry {
         let JobView { name, record: job, version, spec, .. } = *view;
         let is_active_batch = job.is_active() && spec.kind() == JobKind::Batch;
         let title = spec.title.as_deref().filter(|_| job.ended_at.is_none() && spec.kind() == JobKind::Batch);
-        let person = version.principal.as_ref().unwrap_or(&spec.user);
+        let person = version.principal.as_ref().unwrap_or(&spec.task.user);
         let awaits_indices =
             same_indices(spec).next().is_some() && view.waiting_since.is_none() && !view.has_attempts();
         Self {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec, Scale, ServiceSpec, Workload};
 use api::jobs::JobAdjustment;
 use protocol::Ranges;
 
@@ -54,7 +54,7 @@ impl Admission<'_> {
             "these array tasks have ended; submit their indices again"
         } else if version.lease.is_some() {
             "it is attached to a command; stop it, and run that command again"
-        } else if version.spec.queue.no_requeue {
+        } else if version.spec.placement.queue.no_requeue {
             "it has 'no_requeue'; stop it, and submit it again"
         } else {
             return self.recovery.require_recovered(name);
@@ -71,15 +71,18 @@ impl Admission<'_> {
     ) -> Result<AdmittedVersions, Refusal> {
         self.tables.require_active(name)?;
         self.recovery.require_recovered(name)?;
-        let current = self.tables.current(name).clone();
-        let mut submission = Submission::from(&*current);
+        let current = self.tables.current(name);
+        let mut submission = Submission::from(&**current);
         let spec = &mut submission.spec;
-        spec.priority = adjustment.priority.unwrap_or(spec.priority);
-        spec.class = adjustment.class.or(spec.class);
+        spec.placement.priority = adjustment.priority.unwrap_or(spec.placement.priority);
+        spec.placement.class = adjustment.class.or(spec.placement.class);
         match adjustment.time_limit_ms {
             // In Slurm, zero means no limit. Here it would kill the tasks.
             Some(0) => return Err(Refusal::Invalid("a time limit must be above zero".to_owned())),
-            Some(millis) => spec.time_limit = Some(written_limit(Duration::from_millis(millis))?),
+            Some(millis) => {
+                spec.edit_batch("time_limit")?.time_limit =
+                    Some(written_limit(Duration::from_millis(millis))?)
+            }
             None => {}
         }
         if *spec == current.spec {
@@ -100,28 +103,30 @@ impl Admission<'_> {
         self.tables.check_readable(name)?;
         self.recovery.require_recovered(name)?;
         let mut submission = Submission::from(&**self.tables.current(name));
-        if let Some(rules) = submission.spec.autoscale.as_deref() {
+        if let Some(rules) = submission.spec.autoscale() {
             return Err(Refusal::Conflict(format!(
                 "'{name}' scales by its load, from {} to {} instances; change autoscale.min and autoscale.max in its \
                  file and submit it again, or replace the table 'autoscale' by 'instances'",
                 rules.min, rules.max
             )));
         }
-        match &mut submission.spec.array {
+        match submission.spec.edit_batch("array").ok().and_then(|batch| batch.array.as_mut()) {
             Some(array) if self.tables.is_active(name) => *array = array.with_limit(Some(instances))?,
             Some(_) => {
                 return Err(Refusal::Conflict(format!(
                     "the array '{name}' has ended or is stopping; 'meseta restart {name}' runs it again"
                 )));
             }
-            None => submission.spec.instances = Some(instances),
+            None => submission.spec.scale_to(instances)?,
         }
         Ok(submission)
     }
 
     pub(in crate::core) fn restarted(&self, name: &JobId) -> Result<JobVersion, Refusal> {
         let mut submission = Submission::from(&**self.tables.current(name));
-        if let Some(streams) = submission.spec.streams.as_mut().filter(|_| !self.tables.is_active(name)) {
+        if let Ok(batch) = submission.spec.edit_batch("streams")
+            && let Some(streams) = batch.streams.as_mut().filter(|_| !self.tables.is_active(name))
+        {
             streams.append = streams.stdout.is_some() || streams.stderr.is_some();
         }
         let version = self.checked(submission)?;
@@ -152,13 +157,16 @@ impl Admission<'_> {
         };
         let mut submission = Submission::from(&**target);
         if number.is_none()
-            && !target.spec.single
-            && !target.spec.every_agent
-            && target.spec.autoscale.is_none()
+            && !target.spec.lifecycle.single
+            && let Workload::Service(ServiceSpec { scale: Scale::Fixed(instances), .. }) =
+                &mut submission.spec.workload
         {
             // Nothing would wake a service that returns from its sleep to a fixed number.
             let scaled = self.tables.scaled_size(name).map(|size| size.max(1));
-            submission.spec.instances = scaled.or(self.tables.current(name).spec.instances);
+            *instances = match self.tables.current(name).spec.service().map(|service| &service.scale) {
+                Some(Scale::Fixed(present)) => scaled.or(*present),
+                Some(Scale::Auto(_) | Scale::EveryAgent) | None => scaled,
+            };
         }
         let version = self.checked(submission)?;
         let is_running_service = self.tables.is_active(name) && version.spec.kind() == JobKind::Service;

@@ -125,7 +125,7 @@ fn requested_claims(version: &JobVersion) -> BTreeSet<TrafficClaim> {
     }
     if spec.kind() == JobKind::Service {
         let routed =
-            spec.ports.iter().filter_map(|port| port.route.as_deref()).flat_map(|route| &route.hosts);
+            spec.task.ports.iter().filter_map(|port| port.route.as_deref()).flat_map(|route| &route.hosts);
         let hosts = label_values(spec, "_VHOST").chain(routed.map(String::as_str));
         claims.extend(hosts.map(canonical_host).map(TrafficClaim::HostName));
         claims.extend(requested_ports(spec).map(TrafficClaim::Port));
@@ -135,14 +135,17 @@ fn requested_claims(version: &JobVersion) -> BTreeSet<TrafficClaim> {
 
 /// Returns the words of marathon-lb's labels. All of them are claims, because another load balancer may serve them.
 fn label_values<'a>(spec: &'a JobSpec, suffix: &'a str) -> impl Iterator<Item = &'a str> {
-    let labels =
-        spec.labels.iter().filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
+    let labels = spec
+        .task
+        .labels
+        .iter()
+        .filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
     labels.flat_map(|(_, list)| list.split(',')).flat_map(str::split_whitespace)
 }
 
 fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
     let labeled = label_values(spec, "_PORT").filter_map(|port| port.parse().ok());
-    labeled.chain(spec.ports.iter().filter_map(|port| port.service_port))
+    labeled.chain(spec.task.ports.iter().filter_map(|port| port.service_port))
 }
 
 impl Tables {
@@ -177,7 +180,7 @@ impl Admission<'_> {
         let mut after = before;
         for version in versions.iter().filter(|version| version.spec.kind() == JobKind::Service) {
             let spec = &version.spec;
-            let automatic = spec.ports.iter().filter(|port| port.service_port.is_none()).count();
+            let automatic = spec.task.ports.iter().filter(|port| port.service_port.is_none()).count();
             after += (requested_claims(version).len() + automatic) as u64;
             after -= self.claims.holdings.get(&spec.name).map_or(0, |holding| holding.claims.len() as u64);
         }
@@ -249,8 +252,8 @@ impl Admission<'_> {
     /// Checks that no two active services would have the same service port.
     fn check_service_ports(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
         let mut requested = BTreeMap::new();
-        for JobSpec { name, ports, .. } in versions.iter().map(|version| &version.spec) {
-            for port in ports.iter().filter_map(|port| port.service_port) {
+        for JobSpec { name, task, .. } in versions.iter().map(|version| &version.spec) {
+            for port in task.ports.iter().filter_map(|port| port.service_port) {
                 let has_port = |other: &&JobId| {
                     versions.iter().all(|version| version.spec.name != **other)
                         && !self.terms.leaving.contains(*other)
@@ -271,13 +274,13 @@ impl Admission<'_> {
     fn assign_service_ports(&self, team: &TeamName, versions: &mut [JobVersion]) -> Result<(), Refusal> {
         let requested: BTreeSet<u16> =
             versions.iter().flat_map(|version| requested_ports(&version.spec)).collect();
-        let ports = versions.iter().flat_map(|version| &version.spec.ports);
+        let ports = versions.iter().flat_map(|version| &version.spec.task.ports);
         let mut taken: BTreeSet<u16> = ports.filter_map(|port| port.service_port).collect();
         let mut candidates = self.automatic_ports(team).filter(|port| !requested.contains(port));
         for version in versions.iter_mut().filter(|version| version.spec.kind() == JobKind::Service) {
             let spec = &version.spec;
             let mut chosen = Vec::new();
-            for (position, port) in spec.ports.iter().enumerate() {
+            for (position, port) in spec.task.ports.iter().enumerate() {
                 let is_free = |number: &u16| !taken.contains(number) && self.is_free_port(team, *number);
                 let can_stay = |number: &u16| {
                     (self.retains_port(&spec.name, *number) && !taken.contains(number)) || is_free(number)
@@ -323,9 +326,9 @@ impl Admission<'_> {
     /// Returns the number that the current version has for a port: by its name, or else by its position.
     fn previous_service_port(&self, spec: &JobSpec, position: usize) -> Option<u16> {
         let old = self.tables.find_current(&spec.name)?;
-        let name = &spec.ports[position].name;
+        let name = &spec.task.ports[position].name;
         let old_position = match name {
-            Some(_) => old.spec.ports.iter().position(|other| other.name == *name)?,
+            Some(_) => old.spec.task.ports.iter().position(|other| other.name == *name)?,
             None => position,
         };
         old.service_ports.get(old_position).copied()

@@ -34,7 +34,7 @@ impl Submission {
         let mut parts = EnvironmentParts::default();
         let Some(environment) = environment else { return Ok(parts) };
         environment.validate().map_err(|error| Refusal::Invalid(error.to_string()))?;
-        if !self.spec.is_shared() {
+        if !self.spec.task.is_shared() {
             return Err(Refusal::Invalid("'environment' needs a job with workplace = \"shared\"".to_owned()));
         }
         let (long, short): (BTreeMap<_, _>, BTreeMap<_, _>) =

@@ -28,7 +28,7 @@ impl JobsByTeam {
         self.0.entry(name.team()).or_default().insert(name.clone());
     }
 
-    pub(in crate::core) fn remove(&mut self, name: &JobId) {
+    fn remove(&mut self, name: &JobId) {
         let team = name.team();
         if self.0.get_mut(&team).is_some_and(|names| names.remove(name) && names.is_empty()) {
             self.0.remove(&team);
@@ -69,7 +69,7 @@ impl HistoryIndex {
 
     /// Adds a job to the index, after it has got a version or has ended.
     pub(crate) fn index_job(&mut self, tables: &Tables, name: &JobId) {
-        let version = tables.current(name).clone();
+        let version = tables.current(name);
         if tables.jobs[name].ended_at.is_some() {
             self.ended.insert(name);
         }
@@ -83,7 +83,7 @@ impl HistoryIndex {
 
     /// Removes a job from the index, before it gets another version or is removed.
     pub(crate) fn unindex_job(&mut self, tables: &Tables, name: &JobId) {
-        let Some(version) = tables.find_current(name).cloned() else { return };
+        let Some(version) = tables.find_current(name) else { return };
         self.ended.remove(name);
         self.revised.remove(name);
         for job in prerequisites(&version.spec) {

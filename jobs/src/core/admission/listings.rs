@@ -21,11 +21,12 @@ fn wireguard_port(agent: u16) -> u16 {
 }
 
 fn address_count(spec: &JobSpec) -> usize {
-    1 + spec.ports.iter().flat_map(PortSpec::vips).count()
+    1 + spec.task.ports.iter().flat_map(PortSpec::vips).count()
 }
 
 fn entry_count(spec: &JobSpec) -> usize {
-    address_count(spec) + spec.discovery.aliases.len() + spec.discovery.open_to.len()
+    let discovery = spec.service().map(|service| &service.discovery);
+    address_count(spec) + discovery.map_or(0, |names| names.aliases.len() + names.open_to.len())
 }
 
 impl Admission<'_> {
@@ -65,7 +66,7 @@ impl Admission<'_> {
             )));
         }
         let mut names = BTreeMap::new();
-        for spec in all.values().filter(|spec| spec.joins_cluster_network()) {
+        for spec in all.values().filter(|spec| spec.task.joins_cluster_network()) {
             if let Some(other) = names.insert(full_name(&spec.name), &spec.name) {
                 return Err(Refusal::Conflict(format!(
                     "'{other}' and '{}' would have the same name in DNS; rename one of them",
@@ -78,7 +79,7 @@ impl Admission<'_> {
 
     fn check_listed_ports(&self, spec: &JobSpec, old: Option<&JobSpec>) -> Result<(), Refusal> {
         let range = self.queue.sites.network.cluster_range(self.tables);
-        for label in spec.ports.iter().flat_map(PortSpec::vips) {
+        for label in spec.task.ports.iter().flat_map(PortSpec::vips) {
             if let VipHost::Address(address) = label.host
                 && (range.0.contains(&address) || self.is_host_address(address))
             {
@@ -88,9 +89,10 @@ impl Admission<'_> {
             }
         }
         let published = |spec: &JobSpec| -> BTreeSet<u16> {
-            spec.ports
+            spec.task
+                .ports
                 .iter()
-                .filter(|_| spec.joins_cluster_network())
+                .filter(|_| spec.task.joins_cluster_network())
                 .filter_map(|port| port.service_port)
                 .collect()
         };

@@ -39,7 +39,7 @@ impl JobPart {
 impl JobVersion {
     /// Returns the number of the array task at a position, or else that of the job.
     pub fn number_at(&self, position: u32) -> u64 {
-        let has_tasks = self.spec.array.is_some() && self.spec.kind() == JobKind::Batch;
+        let has_tasks = self.spec.array().is_some() && self.spec.kind() == JobKind::Batch;
         let offset = if has_tasks { u64::from(self.spec.element(position)) + 1 } else { 0 };
         self.job_number.saturating_add(offset)
     }
@@ -79,7 +79,7 @@ impl JobCatalog {
             None if offset == 0 => return Some(name.clone().into()),
             None if selector.number <= version.last_number() => only((offset - 1) as u32),
             Some(indices) if offset == 0 && version.last_number() > *first => {
-                version.spec.array.as_ref()?.elements_with(indices)
+                version.spec.array()?.elements_with(indices)
             }
             None | Some(_) => return None,
         };

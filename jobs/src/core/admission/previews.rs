@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::job_file::JobSpec;
 use api::jobs::{JobPlan, NodeList, TaskSpread};
 use protocol::Owner;
 
@@ -14,7 +13,7 @@ use crate::core::store::JobVersion;
 
 impl Admission<'_> {
     fn planned_size(&self, version: &JobVersion) -> u32 {
-        if version.spec.every_agent {
+        if version.spec.is_on_every_agent() {
             return self.queue.sites.matching_agents(&version.spec).len() as u32;
         }
         self.inherited_size(version).unwrap_or_else(|| version.spec.size())
@@ -60,8 +59,10 @@ impl Admission<'_> {
     /// # Errors
     /// The numbers contradict each other, or the processes fit on no number of nodes.
     pub fn choose_nodes(&self, submission: &Submission, spread: TaskSpread) -> Result<Submission, Refusal> {
-        let JobSpec { resources, nodes, .. } =
-            self.queue.fewest_nodes(&self.next_version(submission.clone()), spread)?.spec;
-        Ok(Submission { spec: JobSpec { resources, nodes, ..submission.spec.clone() }, ..submission.clone() })
+        let fitted = self.queue.fewest_nodes(&self.next_version(submission.clone()), spread)?.spec;
+        let mut chosen = submission.clone();
+        chosen.spec.edit_batch("nodes")?.gang = fitted.gang().cloned();
+        chosen.spec.task.resources = fitted.task.resources;
+        Ok(chosen)
     }
 }

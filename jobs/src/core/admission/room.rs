@@ -28,9 +28,11 @@ impl Admission<'_> {
         if old.template != version.template || old.origin != version.origin {
             return false;
         }
-        if let Some((before, after)) = old.spec.array.as_ref().zip(spec.array.as_ref()) {
+        if let Some((before, after)) = old.spec.array().zip(spec.array()) {
             let mut limited = old.spec.clone();
-            limited.array.clone_from(&spec.array);
+            if let Ok(batch) = limited.edit_batch("array") {
+                batch.array = Some(after.clone());
+            }
             return limited == *spec && after.limit.unwrap_or(u32::MAX) <= before.limit.unwrap_or(u32::MAX);
         }
         spec.size() <= old.spec.size() && is_scaling(&old.spec, spec)
@@ -87,7 +89,8 @@ impl Admission<'_> {
     fn check_volume_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
         let limit = self.policy.directory.team(team).limits.reservations;
         let exceeds_limit = |version: &JobVersion| {
-            let count = u64::from(version.spec.size()) * version.spec.persistent_volumes().count() as u64;
+            let count =
+                u64::from(version.spec.size()) * version.spec.task.persistent_volumes().count() as u64;
             count > limit && !self.is_shrinking(version)
         };
         if !team.is_default() && versions.iter().any(exceeds_limit) {
@@ -128,11 +131,9 @@ impl Admission<'_> {
 /// Refuses a gang whose launch would need too much of the master's memory.
 fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), Refusal> {
     let spec = &version.spec;
-    let nodes = u64::from(spec.nodes.unwrap_or(0));
-    if nodes == 0 {
-        return Ok(());
-    }
-    let containers = nodes * (1 + spec.sidecars.len() as u64);
+    let Some(gang) = spec.gang() else { return Ok(()) };
+    let nodes = u64::from(gang.nodes);
+    let containers = nodes * (1 + spec.task.sidecars.len() as u64);
     let bytes =
         containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES);
     if bytes > MAX_GANG_BYTES {
@@ -143,7 +144,7 @@ fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), R
         )));
     }
     // The addresses are unknown until the launch, and can fill the description of each member.
-    let needs = spec.file_needs();
+    let needs = spec.task.file_needs();
     let has_addresses = !needs.services.is_empty() || !needs.instances.is_empty();
     if has_addresses && bytes + nodes * MAX_TASK_BYTES as u64 > MAX_GANG_BYTES {
         return Err(Refusal::Invalid(format!(

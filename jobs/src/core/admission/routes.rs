@@ -23,14 +23,14 @@ struct RoutedPort<'a> {
 
 impl RoutedPort<'_> {
     fn all_of(spec: &JobSpec, is_new: bool) -> impl Iterator<Item = RoutedPort<'_>> {
-        spec.balanced_ports().map(move |port| RoutedPort { spec, port, is_new })
+        spec.task.balanced_ports().map(move |port| RoutedPort { spec, port, is_new })
     }
 
     fn may_share_path(&self, other: &Self) -> bool {
-        let deployment = self.spec.labels.get(DEPLOYMENT_LABEL);
+        let deployment = self.spec.task.labels.get(DEPLOYMENT_LABEL);
         let have_groups = !self.port.groups.is_empty() && !other.port.groups.is_empty();
         (have_groups && self.port.groups != other.port.groups)
-            || (deployment.is_some() && deployment == other.spec.labels.get(DEPLOYMENT_LABEL))
+            || (deployment.is_some() && deployment == other.spec.task.labels.get(DEPLOYMENT_LABEL))
     }
 }
 
@@ -66,10 +66,11 @@ fn check_host(host: &str, routes: &[&RoutedPort<'_>]) -> Result<(), Refusal> {
 
 /// Rejects a service port that the ingress needs. Its port for HTTP can be shared, unless the agents divert that port.
 fn check_ports(spec: &JobSpec, ingress: &IngressSpec) -> Result<(), Refusal> {
-    let labeled = spec.balanced_ports().filter_map(|port| port.port);
-    let explicit = spec.ports.iter().filter(|port| port.has_tcp()).filter_map(|port| port.service_port);
+    let labeled = spec.task.balanced_ports().filter_map(|port| port.port);
+    let explicit = spec.task.ports.iter().filter(|port| port.has_tcp()).filter_map(|port| port.service_port);
     for number in explicit.chain(labeled) {
         let is_diverted = spec
+            .task
             .ports
             .iter()
             .any(|port| port.service_port == Some(number) && is_served_by_agents(spec, port));
@@ -92,16 +93,16 @@ impl Admission<'_> {
         let Some(running) = self.tables.active_version(&spec.name) else {
             return false;
         };
-        running.spec.ports == spec.ports
-            && running.spec.labels == spec.labels
-            && running.spec.network == spec.network
+        running.spec.task.ports == spec.task.ports
+            && running.spec.task.labels == spec.task.labels
+            && running.spec.task.network == spec.task.network
     }
 
     /// Checks the new versions of a team's jobs.
     pub(super) fn check_routes(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
         let mut routes = Vec::new();
         for JobVersion { spec, .. } in versions {
-            if let Some(settings) = spec.ingress.as_deref() {
+            if let Some(settings) = spec.ingress() {
                 for name in self.catalog.services_after(None).filter(|name| self.tables.is_active(name)) {
                     check_ports(&self.tables.current(name).spec, settings)?;
                     self.check_opened_ports(&self.tables.current(name).spec)?;
@@ -138,7 +139,7 @@ impl Admission<'_> {
             .services_after(None)
             .filter(|name| name.team() == team && self.tables.is_active(name) && !replaced.contains(name));
         let all = versions.iter().chain(others.map(|name| &**self.tables.current(name)));
-        let routes = all.flat_map(|version| version.spec.balanced_ports()).map(|port| port.route);
+        let routes = all.flat_map(|version| version.spec.task.balanced_ports()).map(|port| port.route);
         let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
         if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.terms.serves_admin {
             return Ok(());
@@ -167,6 +168,7 @@ impl Admission<'_> {
     fn check_against_ingress(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(settings) = self.ingress.ingress_settings() else { return Ok(()) };
         let needs_acme = spec
+            .task
             .balanced_ports()
             .any(|port| port.route.certificate.as_deref() == Some(&CertificateSource::Acme));
         if needs_acme && settings.acme.is_none() {
@@ -186,8 +188,8 @@ impl Admission<'_> {
         if spec.name.team().is_default() {
             return Ok(());
         }
-        let opened = spec.ports.iter().filter(|port| port.has_tcp() && !is_served_by_agents(spec, port));
-        let labeled = spec.balanced_ports().filter_map(|port| port.port);
+        let opened = spec.task.ports.iter().filter(|port| port.has_tcp() && !is_served_by_agents(spec, port));
+        let labeled = spec.task.balanced_ports().filter_map(|port| port.port);
         for number in opened.filter_map(|port| port.service_port).chain(labeled) {
             if let Some(holder) = self.use_of_host_port(number) {
                 return Err(Refusal::Conflict(format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
-use api::job_file::{JobId, JobKind, JobSpec, Sparse};
+use api::job_file::{JobId, JobKind, JobSpec, Scale, ServiceSpec, Sparse, Workload};
 use api::jobs::{MAX_LEASE, MIN_LEASE};
 use libactor::Time;
 use protocol::notation::Span;
@@ -19,7 +19,7 @@ use crate::launch;
 /// A new job, or a new description of an existing one.
 #[derive(Clone, Debug, Default)]
 pub struct Submission {
-    /// The job file.
+    /// The description of the job.
     pub spec: JobSpec,
     /// The API through which the job arrives.
     pub origin: JobOrigin,
@@ -51,13 +51,19 @@ impl From<&JobVersion> for Submission {
 }
 
 pub(super) fn prerequisites(spec: &JobSpec) -> impl Iterator<Item = &JobId> {
-    let parents = spec.schedule.iter().flat_map(|schedule| &schedule.parents);
-    spec.after.iter().chain(parents).map(|dependency| &dependency.job)
+    let parents = spec.schedule().into_iter().flat_map(|schedule| &schedule.parents);
+    spec.lifecycle.after.iter().chain(parents).map(|dependency| &dependency.job)
 }
 
 /// Reports whether two descriptions differ at most in their number of instances.
 pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
-    *old == JobSpec { instances: old.instances, ..new.clone() }
+    let mut scaled = new.clone();
+    if let Some(ServiceSpec { scale: Scale::Fixed(before), .. }) = old.service()
+        && let Workload::Service(ServiceSpec { scale: Scale::Fixed(after), .. }) = &mut scaled.workload
+    {
+        *after = *before;
+    }
+    *old == scaled
 }
 
 impl Admission<'_> {
@@ -119,12 +125,12 @@ impl Admission<'_> {
             return;
         };
         submission.environment.clone_from(&old.environment);
-        let size = &mut submission.spec.resources;
+        let size = &mut submission.spec.task.resources;
         if submission.is_size_open && size.cpus.is_default() {
-            size.cpus = old.spec.resources.cpus.clone();
+            size.cpus = old.spec.task.resources.cpus.clone();
         }
         if submission.is_size_open && size.mem.is_default() {
-            size.mem = old.spec.resources.mem.clone();
+            size.mem = old.spec.task.resources.mem.clone();
         }
         submission.is_size_open &= old.is_size_open;
     }
@@ -153,7 +159,7 @@ impl Admission<'_> {
     /// Rejects a job that a master of an older release could not read when it becomes the leader.
     fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
         let spec = &submission.spec;
-        if protocol::version::understands(self.masters_protocol, spec) {
+        if protocol::version::understands(self.masters_protocol, &spec.to_file()) {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -172,15 +178,15 @@ impl Admission<'_> {
             && self.tables.current(name).environment.is_none()
             && job.is_active()
             && !job.released
-            && old.array == spec.array;
+            && old.array() == spec.array();
         let is_running_batch = spec.kind() == JobKind::Batch && job.ended_at.is_none() && !is_untouched;
-        let old_paths = old.persistent_volumes().map(|(volume, _)| &volume.path);
+        let old_paths = old.task.persistent_volumes().map(|(volume, _)| &volume.path);
         let has_same_data = old.role() == spec.role()
-            && old_paths.eq(spec.persistent_volumes().map(|(volume, _)| &volume.path));
-        let is_data_unknown = self.tables.is_unreadable(name) && !old.has_data() && spec.has_data();
+            && old_paths.eq(spec.task.persistent_volumes().map(|(volume, _)| &volume.path));
+        let is_data_unknown = self.tables.is_unreadable(name) && !old.task.has_data() && spec.task.has_data();
         let problem = if old.kind() != spec.kind() {
             "has another type; remove it first, or choose another name"
-        } else if old.every_agent != spec.every_agent && job.ended_at.is_none() {
+        } else if old.is_on_every_agent() != spec.is_on_every_agent() && job.ended_at.is_none() {
             "cannot change 'every_agent' while it runs; stop it and wait, or choose another name"
         } else if is_running_batch && (job.is_stopping() || old.task_fields() != spec.task_fields()) {
             "has not ended; stop it and wait, or choose another name. Only its priority, class, preferences, \
@@ -213,13 +219,13 @@ impl Admission<'_> {
                 None if !old.contains(name) => {
                     return invalid(name, "which does not exist; submit that job first");
                 }
-                Some(other) if other.schedule.is_some() != spec.schedule.is_some() => {
+                Some(other) if other.schedule().is_some() != spec.schedule().is_some() => {
                     return invalid(name, "but only one of them is scheduled");
                 }
                 _ => {}
             }
         }
-        let of_tasks = spec.after.iter().filter(|dependency| dependency.follows_tasks());
+        let of_tasks = spec.lifecycle.after.iter().filter(|dependency| dependency.follows_tasks());
         if same_indices(spec).count() > MAX_LIST_ITEMS {
             return Err(Refusal::Invalid(format!(
                 "an array can follow the indices of at most {MAX_LIST_ITEMS} jobs"
@@ -318,8 +324,8 @@ impl Admission<'_> {
                 && version.origin.framework() == submission.origin.framework()
                 && version.sets_image_user == submission.sets_image_user
                 // New files get the secrets and the rights of whoever has launched the task.
-                && (!spec.on_change.rewrites() || version.principal == submission.principal)
-                && (!spec.force_pull || is_resized || self.is_in_service(version))
+                && (!spec.rewrites_files() || version.principal == submission.principal)
+                && (!spec.task.force_pull || is_resized || self.is_in_service(version))
         })
     }
 
@@ -351,7 +357,7 @@ impl Admission<'_> {
 
     /// Returns the number of instances with which a new version starts, if it scales by its load.
     pub(in crate::core) fn inherited_size(&self, version: &JobVersion) -> Option<u32> {
-        let rules = version.spec.autoscale.as_deref()?;
+        let rules = version.spec.autoscale()?;
         let name = &version.spec.name;
         if !self.tables.is_active(name) {
             return Some(rules.min.max(1));
@@ -372,7 +378,7 @@ impl Admission<'_> {
         let name = &submission.spec.name;
         let Some(lease) = submission.lease else {
             let is_attached = self.tables.active_version(name).is_some_and(|version| version.lease.is_some());
-            if submission.spec.session.is_some() && !is_attached {
+            if submission.spec.task.session.is_some() && !is_attached {
                 return Err(Refusal::Invalid(
                     "an interactive job needs a client: remove 'session', or use 'meseta run'".to_owned(),
                 ));
@@ -430,7 +436,7 @@ impl JobRecord {
             self.preparing_run = None;
         }
         if failure.is_none() {
-            self.renew_restarts(&version.spec.restart);
+            self.renew_restarts(&version.spec.lifecycle.restart);
         }
         self.update_failure.clone_from(&failure);
         self.rollout = Some(Rollout { ready: 0, progress_at: now, promoted, failure });

@@ -21,7 +21,7 @@ impl JobVersion {
         let submitter = self.principal.as_deref()?;
         let team = self.spec.name.team();
         let allows = |action: Action<'_>| decide(policy, &self.subject(), &action.in_team(&team)).allowed;
-        let user = user_of(None, &self.spec.user);
+        let user = user_of(None, &self.spec.task.user);
         if allows(Action::all(ActionKind::Deploy)) || allows(Action::on(ActionKind::RunTask, user)) {
             return None;
         }
@@ -42,6 +42,6 @@ impl Admission<'_> {
     /// submitter's home directory, which all later jobs of that person execute.
     pub(crate) fn may_submit_jobs(&self, version: &JobVersion) -> bool {
         let account = version.principal.as_deref().and_then(|name| self.policy.directory.account(name));
-        account == Some(version.spec.user.as_str()) && is_plain_script(&version.spec)
+        account == Some(version.spec.task.user.as_str()) && is_plain_script(&version.spec)
     }
 }

@@ -99,7 +99,7 @@ impl Attempt {
     /// Reports whether the exit status 0 of a stopped task means that its work is done.
     fn may_succeed_despite(&self, cause: StopCause, spec: &JobSpec) -> bool {
         let restarts_anyway =
-            spec.kind() == JobKind::Service || (spec.nodes.is_some() && !spec.queue.no_requeue);
+            spec.kind() == JobKind::Service || (spec.gang().is_some() && !spec.placement.queue.no_requeue);
         (cause == StopCause::Preemption && !restarts_anyway)
             || self.element.result.as_ref().is_some_and(|result| result.state == RowState::Completed)
     }
@@ -109,7 +109,7 @@ impl Attempt {
         let EndCircumstances { spec, current, .. } = circumstances;
         let verdict = self.verdict(spec);
         let must_continue =
-            spec.kind() == JobKind::Service && current.spec.restart.on == RestartCondition::Exit;
+            spec.kind() == JobKind::Service && current.spec.lifecycle.restart.on == RestartCondition::Exit;
         if verdict.state == TaskState::Finished && !must_continue {
             return EndCause::Task(TaskEnd::Succeeded);
         }
@@ -129,7 +129,7 @@ impl Attempt {
             _ if verdict.state == TaskState::Finished => TaskEnd::Exited,
             _ if is_killed && self.healthy == Some(false) => TaskEnd::FailedCheck,
             // An agent that shuts down gives no reason for its kills. An executor also kills after a failed sidecar.
-            _ if is_killed && spec.sidecars.is_empty() => TaskEnd::Killed,
+            _ if is_killed && spec.task.sidecars.is_empty() => TaskEnd::Killed,
             _ => TaskEnd::Failed,
         })
     }

@@ -52,7 +52,7 @@ impl Attempt {
     /// Returns the end of the first sidecar that has spoiled the task, or else that of the job's own
     /// container.
     pub(crate) fn verdict(&self, spec: &JobSpec) -> DecidingEnd {
-        let culprit = self.sidecars.iter().zip(&spec.sidecars).find(|(sidecar, described)| {
+        let culprit = self.sidecars.iter().zip(&spec.task.sidecars).find(|(sidecar, described)| {
             let is_incomplete =
                 described.main && self.state == TaskState::Finished && sidecar.state != TaskState::Finished;
             !described.may_fail && (is_fault(sidecar.state) || is_incomplete)

@@ -87,7 +87,7 @@ impl JobRecord {
 
     /// Delays the next launch of a service's instance after it has failed.
     pub(in crate::core) fn back_off(&mut self, spec: &JobSpec, task: &Attempt, end: AttemptEnd) {
-        let policy = &spec.restart;
+        let policy = &spec.lifecycle.restart;
         let now = end.at;
         let has_run_long = task.started_at.is_some_and(|start| now.since(start) >= policy.max_delay.0);
         let retries = &mut self.retries;
@@ -136,20 +136,19 @@ impl JobRecord {
         let spec = &version.spec;
 
         let may_have_run = !is_final && member.may_have_run;
-        if may_have_run && !end.is_failure() && spec.queue.no_requeue {
+        if may_have_run && !end.is_failure() && spec.placement.queue.no_requeue {
             return false;
         }
         if end.is_failure() || (version.lease.is_some() && may_have_run) {
             let retry = self.retries.entry(retry_key(spec, member.position)).or_default();
             retry.failures = retry.failures.saturating_add(1);
-            retry.delay = spec.restart.delay_after(retry.delay).max(end.min_delay());
+            retry.delay = spec.lifecycle.restart.delay_after(retry.delay).max(end.min_delay());
             retry.at = now + retry.delay;
-            let may_retry = if spec.retry_on.is_empty() {
-                end.cause != EndCause::Task(TaskEnd::TimeLimit)
-            } else {
-                member.exit_status.is_some_and(|status| spec.retry_on.contains(&status))
-            };
-            is_final = !may_retry || retry.failures > spec.retries;
+            let is_late = end.cause == EndCause::Task(TaskEnd::TimeLimit);
+            is_final = spec.batch().is_none_or(|batch| {
+                !batch.retry.allows(retry.failures, member.exit_status)
+                    || (is_late && batch.retry.retry_on.is_empty())
+            });
         }
         if end.is_failed_launch && !is_final {
             self.extend_pause(now);

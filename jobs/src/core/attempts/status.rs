@@ -36,13 +36,12 @@ impl Attempt {
         self.exit_status = status.exit_status;
         self.healthy = status.healthy.or(self.healthy);
         self.passes_check = spec
-            .readiness
-            .as_ref()
+            .readiness()
             .is_none_or(|check| status.passes_check(&check.statuses).unwrap_or(self.passes_check));
         if is_running && self.started_at.is_none() {
             self.started_at = Some(if is_reconciled { self.launched_at } else { now });
         }
-        let is_healthy = spec.health.is_none() || self.healthy == Some(true);
+        let is_healthy = spec.task.health.is_none() || self.healthy == Some(true);
         let is_ready = is_running && self.passes_check && is_healthy;
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
         let is_unreachable = status.state == TaskState::Unreachable;
@@ -53,7 +52,7 @@ impl Attempt {
             self.message = message_of(status);
         }
         if status.reason == Some(Reason::MaxCompletionTimeReached)
-            && let Some(limit) = &spec.time_limit
+            && let Some(limit) = spec.batch().and_then(|batch| batch.time_limit.as_ref())
         {
             // A job file may give the limit as a number of seconds.
             let is_number = limit.to_string().ends_with(|last: char| last.is_ascii_digit());

@@ -116,7 +116,7 @@ impl Tables {
         let version = self.current(name).clone();
         let rank = only(version.spec.rank(task.position));
         let tally = &mut self.jobs.edit(name).tally;
-        if verdict.state == TaskState::Finished || version.spec.steps.is_some() {
+        if verdict.state == TaskState::Finished || version.spec.steps().is_some() {
             tally.succeeded += 1;
         } else if verdict.state == TaskState::Killed {
             tally.cut_short.stopped_ranks.add(&rank);

@@ -122,13 +122,13 @@ impl EventLog {
 impl EventWriter<'_> {
     pub(super) fn enqueue_notice(&mut self, key: &ReceiverKey, event: &LoggedEvent) {
         // A receiver that is down must leave some room for the other receivers of its team.
-        let is_full = self.notices.count_in(&key.team) >= MAX_TEAM_NOTICES || self.is_store_full;
+        let is_full = self.notices.count_in(&key.team) >= MAX_TEAM_NOTICES || self.conditions.is_store_full;
         if is_full && self.notices.waiting_for(key).nth(GUARANTEED_NOTICES - 1).is_some() {
             self.receivers.edit(key).dropped += 1;
             self.report_trouble(key, "too many events wait, so that new ones are dropped");
             return;
         }
-        self.receivers.edit(key).used_at = self.now;
+        self.receivers.edit(key).used_at = self.conditions.now;
         self.notices.insert(NoticeKey { receiver: key.clone(), event: event.id }, event.clone());
         if self.log.deliveries.is_idle(key) {
             self.log.deliveries.push(key);
@@ -224,13 +224,13 @@ impl EventWriter<'_> {
         };
         if let Some(mailbox) = self.log.deliveries.sending.remove(key).flatten() {
             if result.is_ok() {
-                self.timers.set(Alarm::Mailbox(mailbox), self.now + MAIL_PAUSE);
+                self.timers.set(Alarm::Mailbox(mailbox), self.conditions.now + MAIL_PAUSE);
             } else {
                 self.log.deliveries.release_mailbox(&mailbox);
             }
         }
         self.log.deliveries.has_changed = true;
-        self.log.deliveries.stages.insert(key.clone(), DeliveryStage::Paused { since: self.now });
+        self.log.deliveries.stages.insert(key.clone(), DeliveryStage::Paused { since: self.conditions.now });
         let mut pause = MIN_DELIVERY_PAUSE;
         if self.receivers.contains_key(key) {
             match result {
@@ -243,7 +243,7 @@ impl EventWriter<'_> {
                     pause.saturating_mul(2_u32.saturating_pow(receiver.failures - 1)).min(MAX_DELIVERY_PAUSE);
             }
         }
-        self.timers.set(Alarm::Delivery(key.clone()), self.now + pause);
+        self.timers.set(Alarm::Delivery(key.clone()), self.conditions.now + pause);
     }
 
     fn count_delivery(&mut self, key: &ReceiverKey, last: EventId, announced_drops: u64) {
@@ -269,10 +269,9 @@ impl EventWriter<'_> {
             return;
         }
         self.report_trouble(key, &reason);
-        let expired = self
-            .notices
-            .waiting_for(key)
-            .take_while(|event| self.trusts_clock && event.at + NOTICE_LIFETIME <= self.now);
+        let expired = self.notices.waiting_for(key).take_while(|event| {
+            self.conditions.trusts_clock && event.at + NOTICE_LIFETIME <= self.conditions.now
+        });
         let hopeless = expired.last().map(|event| event.id).max(failure.rejects_content.then_some(last));
         if let Some(last) = hopeless {
             let count = self.remove_notices(key, last);

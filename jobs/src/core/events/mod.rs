@@ -73,9 +73,7 @@ pub(crate) struct EventWriter<'a> {
     notices: &'a mut Table<NoticeKey, LoggedEvent>,
     timers: &'a mut Timers<Alarm>,
     random: &'a mut Random,
-    now: Time,
-    trusts_clock: bool,
-    is_store_full: bool,
+    conditions: EventConditions,
 }
 
 impl EventLog {
@@ -87,18 +85,7 @@ impl EventLog {
         conditions: EventConditions,
     ) -> EventWriter<'a> {
         let Tables { events, receivers, notices, .. } = tables;
-        let EventConditions { now, trusts_clock, is_store_full } = conditions;
-        EventWriter {
-            log: self,
-            events,
-            receivers,
-            notices,
-            timers,
-            random,
-            now,
-            trusts_clock,
-            is_store_full,
-        }
+        EventWriter { log: self, events, receivers, notices, timers, random, conditions }
     }
 
     pub(super) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {
@@ -145,14 +132,14 @@ impl EventWriter<'_> {
 
     fn new_event(&self, kind: EventKind, team: TeamName, message: &str) -> LoggedEvent {
         LoggedEvent {
-            id: EventId::at(self.now).max(EventId(self.events.last_id().0.saturating_add(1))),
+            id: EventId::at(self.conditions.now).max(EventId(self.events.last_id().0.saturating_add(1))),
             previous: self
                 .log
                 .activity
                 .get(&team)
                 .and_then(|own| own.events.back().copied())
                 .unwrap_or_default(),
-            at: self.now,
+            at: self.conditions.now,
             kind,
             team,
             job: None,
@@ -195,7 +182,7 @@ impl EventWriter<'_> {
         }
         let event = LoggedEvent {
             job: Some(name.clone()),
-            user: Some(user_of(None, &version.spec.user).to_owned()),
+            user: Some(user_of(None, &version.spec.task.user).to_owned()),
             ..self.new_event(kind, responsible_team(name, version.principal.as_deref()), message)
         };
         self.append_event(event.clone());

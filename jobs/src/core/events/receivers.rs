@@ -116,7 +116,10 @@ impl EventWriter<'_> {
     /// Removes the receivers of dissolved teams, and those that no job has used for long.
     pub(in crate::core) fn sweep_receivers(&mut self, is_dissolved: impl Fn(&TeamName) -> bool) {
         self.remove_receivers_of(is_dissolved);
-        for key in self.receivers.keys_where(|receiver| receiver.used_at + 2 * NOTICE_LIFETIME <= self.now) {
+        for key in self
+            .receivers
+            .keys_where(|receiver| receiver.used_at + 2 * NOTICE_LIFETIME <= self.conditions.now)
+        {
             if !key.is_team_rule() && self.log.deliveries.is_idle(&key) {
                 self.remove_receiver(&key);
             }

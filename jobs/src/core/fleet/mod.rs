@@ -106,7 +106,7 @@ enum IndexChange {
 }
 
 impl<K: Ord> AgentIndex<K> {
-    pub(super) fn apply(&mut self, change: IndexChange, key: K, id: &AgentId) {
+    fn apply(&mut self, change: IndexChange, key: K, id: &AgentId) {
         if change == IndexChange::Add {
             self.0.entry(key).or_default().insert(id.clone());
         } else if let Some(agents) = self.0.get_mut(&key) {
@@ -277,7 +277,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
+    fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
         self.index_description(id, IndexChange::Remove);
         self.index_bookings(id, IndexChange::Remove);
         let host = self.hosts.remove(id)?;

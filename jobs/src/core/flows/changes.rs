@@ -40,7 +40,7 @@ impl Jobs {
         // The database is ahead of an older version, whose migration would reject it.
         let skips_preparation = self.is_active(name)
             && version.template < self.current(name).template
-            && version.spec.before_update.is_some();
+            && version.spec.service().is_some_and(|service| service.before_update.is_some());
         // The earlier version may have other receivers, or none. Those who watched the update must learn of its end.
         let replaced = self.current(name).clone();
         self.install_without_canaries(version)?;
@@ -115,27 +115,24 @@ impl Jobs {
     /// The job's executors do not forward signals.
     pub fn signal(&mut self, part: &JobPart, signal: TaskSignal, scope: SignalScope) -> Result<(), Refusal> {
         let name = &part.name;
-        let spec = &self.current(name).spec;
-        if spec.docker.is_some() {
+        let spec = &self.tables.current(name).spec;
+        if spec.task.docker.is_some() {
             return Err(Refusal::Conflict(format!(
                 "{} is not forwarded to tasks in Docker; use 'meseta exec' to signal a task",
                 signal.name()
             )));
         }
         let order = match scope {
-            SignalScope::Steps if spec.steps.is_some() => ServerOrder::SignalSteps(signal.name()),
-            SignalScope::Script if spec.steps.is_some() => ServerOrder::SignalScript(signal.name()),
+            SignalScope::Steps if spec.steps().is_some() => ServerOrder::SignalSteps(signal.name()),
+            SignalScope::Script if spec.steps().is_some() => ServerOrder::SignalScript(signal.name()),
             SignalScope::Steps | SignalScope::Script | SignalScope::All => {
                 ServerOrder::SignalAll(signal.name())
             }
         };
-        let selected = self.tables.tasks.keys_of_where(name, |task| {
-            task.state != TaskState::Unreachable && part.contains(spec, task.position)
-        });
-        for key in selected {
-            let task = &self.tables.tasks[&key];
-            let call = task.message_to_executor(order.to_string());
-            self.held.push(Output::Call(call));
+        for task in self.tables.tasks(name) {
+            if task.state != TaskState::Unreachable && part.contains(spec, task.position) {
+                self.held.push(Output::Call(task.message_to_executor(order.to_string())));
+            }
         }
         Ok(())
     }

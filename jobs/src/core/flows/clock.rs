@@ -78,7 +78,7 @@ impl Jobs {
     fn check_timetable(&mut self, name: &JobId, tolerance: Duration) {
         let version = self.current(name).clone();
         let timetable = &self.tables.jobs[name].timetable;
-        let Some(schedule) = &version.spec.schedule else { return };
+        let Some(schedule) = version.spec.schedule() else { return };
         let Some(next) = timetable.next else { return };
         let mut origin = timetable.origin;
         let planned = format_time(next);

@@ -26,7 +26,7 @@ impl Jobs {
         let version = self.current(&key.job).clone();
         let spec = &version.spec;
         self.tables.jobs.edit(&key.job).close_elements(spec, &only(spec.element(task.position)));
-        let lingers = result.state == RowState::Completed && spec.steps.is_none();
+        let lingers = result.state == RowState::Completed && spec.steps().is_none();
         for member in self.tables.members_beside(key, task.position) {
             self.tables.tasks.edit(&member).element.result = Some(result.clone());
             if lingers {
@@ -112,7 +112,7 @@ impl Jobs {
         cause: StopCause,
     ) {
         let version = self.current(name).clone();
-        let Some(array) = version.spec.array.as_ref().filter(|_| !elements.is_empty()) else { return };
+        let Some(array) = version.spec.array().filter(|_| !elements.is_empty()) else { return };
         self.end_elements(name, elements, result, cause);
         let job = self.tables.jobs.edit(name);
         job.close_elements(&version.spec, elements);
@@ -195,7 +195,7 @@ impl Jobs {
         if !restarted.is_empty() {
             // Otherwise a job could avoid its time limit, and stay ahead of all others by its age.
             self.tables.jobs.edit(name).queued_at = Some(self.now);
-            let event = if spec.array.is_some() {
+            let event = if spec.array().is_some() {
                 format!("requeued {} of its array tasks", restarted.count())
             } else {
                 "requeued".to_owned()

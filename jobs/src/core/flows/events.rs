@@ -36,11 +36,6 @@ impl Jobs {
         self.events.activity()
     }
 
-    /// Returns the ID of the newest event, or zero.
-    pub fn last_event(&self) -> EventId {
-        self.tables.events.last_id()
-    }
-
     /// Logs an event of an existing job, and notifies those who have asked for it.
     pub(super) fn publish(&mut self, name: &JobId, kind: EventKind, message: &str) {
         let version = self.current(name).clone();

@@ -215,7 +215,7 @@ impl Jobs {
     }
 
     /// Chooses the roles of the framework. Returns whether they have changed.
-    pub(in crate::core) fn choose_roles(&mut self) -> bool {
+    fn choose_roles(&mut self) -> bool {
         let has_changed = self.subscription.choose_roles(self.role_uses());
         if has_changed {
             self.queue.request_pass();

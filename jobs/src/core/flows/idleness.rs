@@ -72,7 +72,7 @@ impl Jobs {
         let event = format!("is stopped, because {reason}");
         self.write_to_output(key, &event);
         let spec = &self.current(&key.job).spec;
-        if spec.array.is_none() {
+        if spec.array().is_none() {
             self.stop_tasks(&key.job, StopCause::Idle);
             return self.decide(&key.job, JobResult::Stopped, reason);
         }
@@ -89,7 +89,7 @@ impl Jobs {
 
     fn record_task_event(&mut self, key: &TaskKey, mut event: String) {
         let spec = &self.current(&key.job).spec;
-        if spec.array.is_some() {
+        if spec.array().is_some() {
             event = format!("task {} {event}", spec.index(self.tables.tasks[key].position));
         }
         self.record_event(&key.job, event);

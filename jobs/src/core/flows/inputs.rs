@@ -39,8 +39,8 @@ impl Jobs {
 
     /// Handles the measurement of an agent. One that covers the start of an instance says nothing about its load.
     pub(super) fn load_reported(&mut self, agent_id: &AgentId, executor_id: &ExecutorId, load: LoadSample) {
-        let Some(key) = self.tables.task_keys().get(&TaskId::from(executor_id.as_str())) else { return };
-        let task = &self.tables.tasks[key];
+        let Some(key) = self.tables.task_of_executor(executor_id) else { return };
+        let task = &self.tables.tasks[&key];
         if task.agent_id == *agent_id
             && task.ready_since.is_some_and(|since| since + WARM_UP <= self.now)
             && let Some(scaler) = self.autoscalers.get_mut(&key.job)
@@ -68,7 +68,7 @@ impl Jobs {
         let Some(mut scaler) = self.autoscalers.remove(name) else { return };
         let Some(size) = self.tables.scaled_size(name) else { return };
         let version = self.current(name).clone();
-        let Some(rules) = version.spec.autoscale.as_deref() else { return };
+        let Some(rules) = version.spec.autoscale() else { return };
         if let Some(Resize { size, reason }) = scaler.next_size(&self.scaling(name), rules, size) {
             self.resize(name, size, &reason);
         }
@@ -88,7 +88,7 @@ impl Jobs {
         for (name, job) in
             self.tables.jobs.iter().filter(|(name, job)| job.is_active() && !self.tables.is_unreadable(name))
         {
-            let Some(rules) = self.current(name).spec.autoscale.as_deref() else { continue };
+            let Some(rules) = self.current(name).spec.autoscale() else { continue };
             let is_bounded = job.scaled_to.is_some_and(|size| (rules.min..=rules.max).contains(&size));
             assert!(is_bounded, "{name} must stay within its bounds");
             assert!(self.autoscalers.contains_key(name), "{name} must be observed");
@@ -106,7 +106,7 @@ impl Jobs {
         let version = self.current(name).clone();
         let spec = &version.spec;
         let Some(needs) = self.configuration.watch_inputs(&mut self.tables, &version) else { return };
-        if spec.on_change.rewrites() {
+        if spec.rewrites_files() {
             self.compare_inputs(&version, &TemplateNeeds::default());
             self.send_files(name, &needs);
         } else {
@@ -205,7 +205,7 @@ impl Jobs {
 
     pub(super) fn files_reported(&mut self, executor_id: &ExecutorId, receipt: FilesReceipt) {
         let task_id = TaskId::from(executor_id.as_str());
-        let Some(name) = self.tables.task_keys().get(&task_id).map(|key| key.job.clone()) else { return };
+        let Some(name) = self.tables.task_of_executor(executor_id).map(|key| key.job) else { return };
         let answer = self.configuration.record_answer(&name, task_id, &receipt);
         if answer == RewriteAnswer::Unexpected {
             return;
@@ -242,7 +242,7 @@ impl Jobs {
         let version = self.tables.version(name, task.version).clone();
         let mut digests = version.digests.clone();
         for image in status.valid_images().cloned() {
-            if !version.spec.tagged_images().any(|tagged| tagged == image.name) {
+            if !version.spec.task.tagged_images().any(|tagged| tagged == image.name) {
                 continue;
             }
             match digests.by_name.get(&image.name) {
@@ -262,7 +262,7 @@ impl Jobs {
         }
         self.store_digests(&version, &digests);
         let parent = name.parent().and_then(|parent| self.tables.find_current(&parent));
-        if let Some(schedule) = parent.filter(|parent| parent.spec.schedule.is_some()).cloned() {
+        if let Some(schedule) = parent.filter(|parent| parent.spec.schedule().is_some()).cloned() {
             let mut inherited = digests.inherited_by(&schedule.spec);
             inherited.by_name.extend(schedule.digests.by_name.clone());
             if inherited != schedule.digests {

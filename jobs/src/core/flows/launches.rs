@@ -22,7 +22,7 @@ impl Jobs {
     /// Describes a member of a gang for the other members.
     fn allocated_node(&self, version: &JobVersion, member: &Placement) -> AllocatedNode {
         let agent = &self.fleet.visit(&member.agent_id).capacity;
-        let ports = &member.fit.ports[version.spec.ports.len()..];
+        let ports = &member.fit.ports[version.spec.task.ports.len()..];
         AllocatedNode {
             host: agent.info.hostname.clone(),
             ip: ip_of(&agent.address),
@@ -39,7 +39,7 @@ impl Jobs {
         self.panic_if_planted(&version.spec.name, PanicSite::Launch);
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
-            .nodes
+            .gang()
             .map(|_| placements.iter().map(|member| self.allocated_node(version, member)).collect());
         let mut offer_ids = Vec::new();
         let mut operations = Vec::new();
@@ -54,7 +54,7 @@ impl Jobs {
         let files = operations.iter().flat_map(Operation::tasks).filter_map(|task| task.files.as_deref());
         let bytes: usize = files.map(address_bytes).sum();
         self.issuer.issue_credentials(&mut self.tables, version, &mut operations);
-        if version.spec.disk().is_some() {
+        if version.spec.task.disk().is_some() {
             self.edit_volumes(|volumes| volumes.defer_launch(&version.spec.name, offer_ids, operations));
         } else {
             self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters: Filters::default() }));
@@ -66,7 +66,7 @@ impl Jobs {
     }
 
     /// Records and books a new task. Returns its operations.
-    pub(in crate::core) fn add_task(
+    fn add_task(
         &mut self,
         version: &JobVersion,
         placement: Placement,
@@ -103,7 +103,7 @@ impl Jobs {
             key.serial
         );
         let framework_id = self.subscription.id().cloned().expect("only a subscribed scheduler launches");
-        let is_special = version.spec.queue.exclusive
+        let is_special = version.spec.placement.queue.exclusive
             || parts.iter().flatten().any(|resource| !resource.reservations.is_empty());
         let mut task = Attempt {
             host: agent.info.hostname.clone(),
@@ -224,7 +224,7 @@ impl Jobs {
         );
         self.record_event(name, event);
         let current = self.current(name).clone();
-        if !current.spec.queue.no_requeue {
+        if !current.spec.placement.queue.no_requeue {
             self.tables.jobs.edit(name).count_restart(&current.spec, task.template, task.position);
         }
         for key in self.tables.members_beside(victim, task.position) {

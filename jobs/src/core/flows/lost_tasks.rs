@@ -38,7 +38,7 @@ impl Jobs {
         }
         let version = self.current(name).clone();
         let spec = &version.spec;
-        let is_whole_result = spec.members() == 1 && spec.sidecars.iter().all(|sidecar| !sidecar.main);
+        let is_whole_result = spec.members() == 1 && spec.task.sidecars.iter().all(|sidecar| !sidecar.main);
         let is_same_job =
             task.template == version.template && task.launched_at >= self.tables.jobs[name].submitted_at;
         if spec.kind() != JobKind::Batch

@@ -1,4 +1,4 @@
-//! The remaining work on a marked job: its routes, the updates of its tasks, and its end after a stop.
+//! Marked and unreadable jobs: the work that continues for them, and their return to normal reviews.
 
 use api::events::EventKind;
 use api::job_file::JobId;

@@ -1,4 +1,4 @@
-//! Passes demands, tasks and agents to the queue, and asks it the questions of users.
+//! Passes demands, tasks and agents to the queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -159,8 +159,9 @@ impl Jobs {
             self.queue_editor().book_plainly(key);
         }
         self.panic_if_planted(&key.job, PanicSite::Book);
+        let task = &self.tables.tasks[key];
         let terms = BookingTerms {
-            is_lost: self.job(&key.job).is_lost(&self.tables.tasks[key]),
+            is_lost: task.unreachable_since.is_some() && self.job(&key.job).is_lost(task),
             is_protected: self.tables.is_frozen(&key.job) || self.recovery().blocker(&key.job).is_some(),
         };
         self.queue_editor().book_with(key, terms);
@@ -193,7 +194,7 @@ impl Jobs {
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
     pub fn next_pass(&self) -> Option<Time> {
-        self.queue.next_pass(self.now)
+        self.queue.pass_due().filter(|time| *time > self.now)
     }
 
     /// Sets the partition of the batch jobs that name none. Call it before the first input.

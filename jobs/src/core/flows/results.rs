@@ -31,14 +31,14 @@ impl Jobs {
         if self.tables.jobs[name].tally.has_result(task.position) {
             return;
         }
-        if spec.nodes.is_none() {
+        if spec.gang().is_none() {
             if !self.tables.jobs.edit(name).plan_rerun(&version, &own, self.now) {
                 self.count_result(key, task, own);
             }
             return;
         }
         let pending = task.element.pending_failure.take();
-        let is_last_run = task.is_preempted() && spec.queue.no_requeue;
+        let is_last_run = task.is_preempted() && spec.placement.queue.no_requeue;
         if pending.is_none() && task.is_stopping() && !is_last_run {
             return self.abort_gang(key, task.position);
         }
@@ -72,7 +72,7 @@ impl Jobs {
         }
     }
 
-    /// Counts the failures that wait for the ends of other ranks, before a stop or a recovery would discard them.
+    /// Counts the failures that wait for the ends of other ranks, before a stop would discard them.
     pub(super) fn count_pending_failures(&mut self, part: &JobPart) {
         let spec = &self.current(&part.name).spec;
         let is_pending = |task: &Attempt| {
@@ -107,7 +107,7 @@ impl Jobs {
             tally.add_failure(spec, position, result.exit_status);
         }
         self.conclude_element(key, task, result.clone());
-        if spec.nodes.is_some() && spec.array.is_none() && !succeeded {
+        if spec.gang().is_some() && spec.array().is_none() && !succeeded {
             self.decide(name, JobResult::Failed, format!("rank {position}: {}", result.message));
         }
         self.conclude_if_complete(name);

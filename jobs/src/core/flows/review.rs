@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::events::EventKind;
-use api::job_file::{JobId, JobKind};
+use api::job_file::{JobId, JobKind, Workload};
 
 use crate::core::Jobs;
 use crate::core::alarms::Alarm;
@@ -69,22 +69,27 @@ impl Jobs {
         if self.current(name).spec.kind() == JobKind::Service {
             self.review_inputs(name);
         }
-        self.apply(name, self.job(name).plan_release(self.catalog.earlier_namesake(name)));
-        match self.current(name).spec.kind() {
-            JobKind::Service => {
+        if !self.tables.jobs[name].released {
+            self.apply(name, self.job(name).plan_release(self.catalog.earlier_namesake(name)));
+        }
+        let version = self.current(name).clone();
+        match &version.spec.workload {
+            Workload::Service(service) => {
                 let awaits_files = self.configuration.awaits_files(&self.tables, name);
-                self.apply(name, self.job(name).plan_rollout(awaits_files));
+                self.apply(name, self.job(name).plan_rollout(&service.update, awaits_files));
                 if !self.is_active(name) {
                     return None;
                 }
-                self.apply(name, self.job(name).plan_service())
+                // The service may have been rolled back to other settings.
+                let job = self.job(name);
+                self.apply(name, job.plan_service(job.spec.service()?))
             }
-            JobKind::Batch => {
+            Workload::Batch(batch) => {
                 self.settle_size(name);
-                self.apply(name, self.job(name).plan_batch())
+                self.apply(name, self.job(name).plan_batch(batch))
             }
-            JobKind::Scheduled => {
-                while let Some(plan) = self.job(name).plan_schedule() {
+            Workload::Scheduled { schedule, .. } => {
+                while let Some(plan) = self.job(name).plan_schedule(schedule) {
                     self.apply(name, plan);
                 }
                 None

@@ -73,7 +73,7 @@ impl Jobs {
         let failure = format!("version {} failed: {cause}", version.number);
         self.record_event_as(name, EventKind::UpdateFailed, &failure);
         self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
-        if version.spec.update.auto_rollback
+        if version.spec.service().is_some_and(|service| service.update.auto_rollback)
             && self.tables.fallback(name).is_some()
             && let Err(refusal) = self.roll_back(name, None)
         {

@@ -61,7 +61,7 @@ impl Jobs {
         if !may_wait {
             return false;
         }
-        let limit = self.reading + self.current(&key.job).spec.drain_timeout();
+        let limit = self.reading + self.current(&key.job).spec.task.drain_timeout();
         if self.ingress.drain_deadline(&task.id, limit) <= self.reading {
             return false;
         }

@@ -1,6 +1,6 @@
 //! Starts and counts the runs of scheduled jobs.
 
-use api::job_file::{CommandLine, JobId, JobKind, JobSpec};
+use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Workload};
 use libactor::Time;
 
 use crate::core::Jobs;
@@ -16,10 +16,10 @@ fn append_arguments(spec: &mut JobSpec, arguments: &str) {
         return;
     }
     let words = arguments.split_whitespace().map(str::to_owned);
-    match &mut spec.command {
+    match &mut spec.task.command {
         Some(CommandLine::Shell(text)) => *text = format!("{text} {arguments}"),
         Some(CommandLine::Words(command)) => command.extend(words),
-        None => spec.args.extend(words),
+        None => spec.task.args.extend(words),
     }
 }
 
@@ -40,9 +40,10 @@ impl Jobs {
         self.tables.check_readable(name)?;
         self.recovery().require_recovered(name)?;
         let mut submission = Submission::from(&**self.current(name));
-        if submission.spec.schedule.is_none() || !self.tables.jobs[name].is_active() {
-            return Err(Refusal::Invalid(format!("'{name}' is not an active scheduled job")));
-        }
+        submission.spec.workload = match submission.spec.workload {
+            Workload::Scheduled { run, .. } if self.tables.jobs[name].is_active() => Workload::Batch(run),
+            _ => return Err(Refusal::Invalid(format!("'{name}' is not an active scheduled job"))),
+        };
         let max_active = if submission.spec.is_exclusive() { 1 } else { MAX_RUNS };
         if self.tables.active_runs(name).len() >= max_active {
             return Err(Refusal::Conflict(format!("'{name}' has too many active runs")));
@@ -58,9 +59,7 @@ impl Jobs {
         }
         let spec = &mut submission.spec;
         spec.name = run.clone();
-        spec.kind = Some(JobKind::Batch);
-        spec.schedule = None;
-        spec.env.insert(SCHEDULED_AT.to_owned(), format_time(due));
+        spec.task.env.insert(SCHEDULED_AT.to_owned(), format_time(due));
         append_arguments(spec, arguments);
         let digests = self.current(name).digests.inherited_by(spec);
         let version = self.sites().with_fair_size(self.admission().next_version(submission));
@@ -108,7 +107,7 @@ impl Jobs {
         }
         for child in self.children(name) {
             let version = self.current(&child).clone();
-            let Some(schedule) = version.spec.schedule.as_ref().filter(|schedule| !schedule.paused) else {
+            let Some(schedule) = version.spec.schedule().filter(|schedule| !schedule.paused) else {
                 continue;
             };
             let done = &mut self.tables.jobs.edit(&child).timetable.parents_done;
@@ -133,7 +132,7 @@ impl Jobs {
             .followers(name)
             .filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
         let children = active.filter(|other| {
-            let schedule = self.current(other).spec.schedule.as_ref();
+            let schedule = self.current(other).spec.schedule();
             schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))
         });
         children.cloned().collect()

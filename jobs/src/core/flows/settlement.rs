@@ -67,9 +67,6 @@ impl Jobs {
             return;
         }
         let is_restored = confirmation.is_some() && !self.recovery().has_flag(name, |own| own.is_exempt);
-        if is_restored {
-            self.count_pending_failures(&name.clone().into());
-        }
         let choice = confirmation.unwrap_or_default();
         let JobFindings { fate, adoptable, vanished, succeeded, failed, runs } =
             self.recovery().findings(name, is_restored);
@@ -270,7 +267,7 @@ impl Jobs {
     /// Adds the runs that may be unfinished, and continues the schedule after the last run.
     fn continue_schedule(&mut self, name: &JobId, runs: &[LostRun], confirmation: Option<Confirmation>) {
         let version = self.current(name).clone();
-        let Some(schedule) = version.spec.schedule.as_ref().filter(|_| self.is_active(name)) else { return };
+        let Some(schedule) = version.spec.schedule().filter(|_| self.is_active(name)) else { return };
         for (index, run) in runs.iter().enumerate() {
             let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
             if is_needed && run.work.fingerprint == fingerprint(&version.spec) {

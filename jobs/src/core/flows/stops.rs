@@ -114,7 +114,7 @@ impl Jobs {
         let task = self.tables.tasks.edit(key);
         task.stop = Some(StopRequest { cause, kill_at: self.now + delay });
         // If this message is lost, the executor withdraws the task together with its SIGTERM.
-        if version.spec.joins_cluster_network() && !delay.is_zero() && self.subscription.reaches(task) {
+        if version.spec.task.joins_cluster_network() && !delay.is_zero() && self.subscription.reaches(task) {
             self.held.push(Output::Call(task.message_to_executor(WITHDRAW_MESSAGE)));
         }
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));

@@ -18,7 +18,7 @@ impl Jobs {
     /// new version.
     ///
     /// # Errors
-    /// As [`Admission::check_submissions`].
+    /// As [`crate::core::Admission::check_submissions`].
     pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
         let versions = self.admission().next_versions(submissions)?.into_iter();
         let (unchanged, changed): (Vec<_>, Vec<_>) =

@@ -161,7 +161,8 @@ impl Jobs {
                 jobs.faults.note_failed_launch(now, name, task, &verdict);
             }
             let fits_without = |tried| jobs.queue_view().fits_without(name, tried);
-            let may_launch_again = &|| jobs.faults.may_launch_again(current, now, fits_without);
+            let may_launch_again =
+                &|| !task.is_stopping() && jobs.faults.may_launch_again(current, now, fits_without);
             let excused = jobs.tables.retry_of(name, task.position).map_or(0, |retry| retry.excused);
             task.judge(EndCircumstances { spec, current, excused, may_launch_again, now })
         });
@@ -178,7 +179,7 @@ impl Jobs {
         let Some(mut task) = self.remove_task(key) else { return };
         let version = self.tables.version(name, task.version).clone();
         let end = self.close_attempt(name, &mut task);
-        if self.tables.is_marked(name) || version.spec.has_named_volumes() {
+        if self.tables.is_marked(name) || version.spec.task.has_named_volumes() {
             // Other jobs may have waited for the volumes of this task.
             self.reconsider_agents();
         }
@@ -253,7 +254,7 @@ impl Jobs {
 
     /// Counts the end of a service's task against its limit. Faults of the cluster do not count.
     fn apply_restart_limit(&mut self, name: &JobId, task: &Attempt, end: AttemptEnd) {
-        let policy = self.current(name).spec.restart.clone();
+        let policy = self.current(name).spec.lifecycle.restart.clone();
         let has_finished = end.effect() == EndEffect::Success;
         let is_counted = end.uses_restart() && policy.attempts.is_some();
         if !has_finished && !is_counted {

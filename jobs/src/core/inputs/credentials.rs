@@ -43,7 +43,7 @@ impl CredentialIssuer {
         version: &JobVersion,
         operations: &mut [Operation],
     ) {
-        if version.spec.steps.is_none() && version.spec.ingress.is_none() {
+        if version.spec.steps().is_none() && version.spec.ingress().is_none() {
             return;
         }
         let key = self.derive();
@@ -76,15 +76,15 @@ fn secret_variable(name: &str, value: &str) -> SecretVariable {
 /// Reports whether a job is a script that uses only its account and the shared file system. Teammates cannot
 /// influence such a job, and the job reaches no secrets, volumes or ports of its team.
 pub(crate) fn is_plain_script(spec: &JobSpec) -> bool {
-    spec.steps.is_some()
+    spec.steps().is_some()
         && spec.kind() == JobKind::Batch
-        && spec.is_shared()
-        && spec.image.is_none()
-        && spec.pull_secret.is_none()
-        && spec.sidecars.is_empty()
-        && spec.secrets.is_empty()
-        && spec.files.is_empty()
-        && spec.volumes.is_empty()
-        && spec.fetch.is_empty()
-        && spec.ports.is_empty()
+        && spec.task.is_shared()
+        && spec.task.image.is_none()
+        && spec.task.pull_secret.is_none()
+        && spec.task.sidecars.is_empty()
+        && spec.task.secrets.is_empty()
+        && spec.task.files.is_empty()
+        && spec.task.volumes.is_empty()
+        && spec.task.fetch.is_empty()
+        && spec.task.ports.is_empty()
 }

@@ -1,12 +1,12 @@
 //! The facts outside a job file on which its tasks depend: load, secrets and addresses.
 //!
-//! This part observes them, and returns what should change: a size, new files, or the cause for an update.
-//! `flows/inputs.rs` stores the change, and the reconciler then treats it like a change by a user.
+//! This part observes them, and returns a size, new files, or the inputs that it has seen. `flows/inputs.rs` decides
+//! whether changed inputs cause an update, which the reconciler then treats like a change by a user.
 //!
 //! | module | state | result |
 //! |---|---|---|
 //! | `autoscaler` | recent measurements of load | the number of instances |
-//! | `configuration` | the stamps of secrets, and the followers of addresses | files, or the cause for an update |
+//! | `configuration` | the stamps of secrets, and the followers of addresses | files, and the present inputs |
 //! | `credentials` | the secret of this term | keys and tokens for launches |
 
 mod autoscaler;

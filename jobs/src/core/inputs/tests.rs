@@ -15,7 +15,7 @@ fn idle_service_shrinks_only_after_all_instances_are_measured() {
         }
         let resize = state.with_queue(|queue, _| {
             let view = ScalingView { job: state.job(), queue, may_scale: true, reading: state.now };
-            scaler.next_size(&view, view.job.spec.autoscale.as_deref().unwrap(), 2)
+            scaler.next_size(&view, view.job.spec.autoscale().unwrap(), 2)
         });
         assert_eq!(resize.map(|resize| resize.size), expected);
     }

@@ -36,7 +36,7 @@ fn part_of(host: &Host, spec: &JobSpec, need: Load) -> Option<Load> {
 
 /// Reports whether an agent has the type of GPU that a job requests. Agents of Mesos do not report their types.
 fn has_gpu_model(host: &Host, spec: &JobSpec) -> bool {
-    let size = &spec.resources;
+    let size = &spec.task.resources;
     let accepts_all = size.gpu_type.is_none() && size.gpu_mem.is_none();
     accepts_all || host.capacity.gpus.iter().any(|stock| size.accepts_gpu(&stock.model))
 }
@@ -57,7 +57,7 @@ impl Sites<'_> {
     /// Returns the size for the tasks of a version, unless no agent could run them.
     fn fair_size(&self, version: &Arc<JobVersion>) -> Option<TaskSize> {
         let spec = &version.spec;
-        let need = Load::of(&spec.resources.resources());
+        let need = Load::of(&spec.task.resources.resources());
         let placer = Placer::new(self, version, []);
         let mut smallest: Option<Load> = None;
         for host in self.fleet.all() {
@@ -74,12 +74,13 @@ impl Sites<'_> {
             }
         }
         let part = smallest?;
-        let mut size = spec.resources.clone();
+        let mut size = spec.task.resources.clone();
         if size.cpus.is_default() && need.gpus > 0 {
-            size.cpus = rounded(part.cpus, need.cpus, spec.limits.cpus.as_deref().copied()).parse().ok()?;
+            size.cpus =
+                rounded(part.cpus, need.cpus, spec.task.limits.cpus.as_deref().copied()).parse().ok()?;
         }
         if size.mem.is_default() {
-            size.mem = rounded(part.mem, need.mem, spec.limits.mem.as_ref().map(|limit| limit.amount()))
+            size.mem = rounded(part.mem, need.mem, spec.task.limits.mem.as_ref().map(|limit| limit.amount()))
                 .parse()
                 .ok()?;
         }
@@ -92,7 +93,7 @@ impl Sites<'_> {
             && version.spec.kind() == JobKind::Batch
             && let Some(size) = self.fair_size(&Arc::new(version.clone()))
         {
-            version.spec.resources = size;
+            version.spec.task.resources = size;
             version.is_size_open = false;
         }
         version

@@ -7,33 +7,34 @@ use protocol::features::{FIRST_UNPRIVILEGED_PORT, HostFeature, MissingFeatures, 
 use super::Sites;
 
 fn requires_daemon(spec: &JobSpec) -> bool {
-    let Some(docker) = &spec.docker else { return false };
+    let Some(docker) = &spec.task.docker else { return false };
     let mut parameters = docker.parameters.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     docker.privileged || parameters.any(|(key, value)| needs_docker_daemon(key, value))
 }
 
 /// Returns the features that a job needs on an agent.
 fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
-    let limits = || spec.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.limits]);
-    let mut volumes = spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes).chain(&spec.volumes);
-    let network = spec.network.as_deref().unwrap_or(HOST_NETWORK);
-    let mut fixed_ports = spec.ports.iter().filter_map(|port| port.host_port);
+    let limits = || spec.task.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.task.limits]);
+    let mut volumes =
+        spec.task.sidecars.iter().flat_map(|sidecar| &sidecar.volumes).chain(&spec.task.volumes);
+    let network = spec.task.network.as_deref().unwrap_or(HOST_NETWORK);
+    let mut fixed_ports = spec.task.ports.iter().filter_map(|port| port.host_port);
     let has_low_port = fixed_ports.any(|port| port < FIRST_UNPRIVILEGED_PORT);
     let needs = [
         (HostFeature::DockerDaemon, requires_daemon(spec)),
-        (HostFeature::Images, spec.images().next().is_some()),
+        (HostFeature::Images, spec.task.images().next().is_some()),
         (HostFeature::Bridge, network == BRIDGE_NETWORK),
         (HostFeature::CpuLimit, limits().any(|limits| limits.cpus.is_some())),
         (HostFeature::MemoryLimit, limits().any(|limits| limits.mem.is_some())),
         (HostFeature::HostPaths, volumes.any(|volume| volume.host_path.is_some())),
-        (HostFeature::LowPorts, spec.image.is_some() && network == HOST_NETWORK && has_low_port),
+        (HostFeature::LowPorts, spec.task.image.is_some() && network == HOST_NETWORK && has_low_port),
     ];
     needs.into_iter().filter_map(|(feature, is_needed)| is_needed.then_some(feature)).collect()
 }
 
 /// Reports whether an agent cannot provide a feature to a job. A Docker daemon provides some features itself.
 fn is_lacking(feature: HostFeature, spec: &JobSpec, missing: MissingFeatures) -> bool {
-    let runs_in_docker = spec.docker.is_some() && !missing.contains(HostFeature::DockerDaemon);
+    let runs_in_docker = spec.task.docker.is_some() && !missing.contains(HostFeature::DockerDaemon);
     let is_limit = matches!(feature, HostFeature::CpuLimit | HostFeature::MemoryLimit);
     missing.contains(feature) && (is_limit || !runs_in_docker)
 }

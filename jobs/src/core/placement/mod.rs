@@ -64,10 +64,13 @@ impl<'v> Sites<'v> {
     /// Returns the partitions that a job may use. An empty list admits all agents.
     pub(super) fn partitions_of(&self, spec: &'v JobSpec) -> &'v [String] {
         // A job with volumes must follow them to their agent.
-        if spec.queue.partitions.is_empty() && spec.kind() != JobKind::Service && !spec.is_bound() {
+        if spec.placement.queue.partitions.is_empty()
+            && spec.kind() != JobKind::Service
+            && !spec.task.is_bound()
+        {
             return self.default_partition;
         }
-        &spec.queue.partitions
+        &spec.placement.queue.partitions
     }
 
     /// Returns the first partition of a job that contains an agent.
@@ -83,7 +86,7 @@ impl<'v> Sites<'v> {
     /// Reports whether an agent is registered, and has the attributes and the partition that a job asks for.
     pub(super) fn meets_constraints(&self, spec: &JobSpec, id: &AgentId) -> bool {
         self.fleet.get(id).is_some_and(|host| {
-            spec.constraints.iter().all(|constraint| constraint.admits(host.info()))
+            spec.placement.constraints.iter().all(|constraint| constraint.admits(host.info()))
                 && self.partition_on(spec, host.info()).is_some()
         })
     }

@@ -38,7 +38,10 @@ pub(in crate::core) struct Placement {
 
 /// Reports whether a job has constraints that depend on its other tasks.
 pub(in crate::core) fn counts_tasks(spec: &JobSpec) -> bool {
-    spec.constraints.iter().any(|one| matches!(one.rule, Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_)))
+    spec.placement
+        .constraints
+        .iter()
+        .any(|one| matches!(one.rule, Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_)))
 }
 
 /// Tests agents for the instances of one job, and counts these instances for its constraints.
@@ -61,7 +64,7 @@ impl Placer {
     ) -> Self {
         let spec = &version.spec;
         let fleet = sites.fleet;
-        let counts = vec![BTreeMap::new(); spec.constraints.len()];
+        let counts = vec![BTreeMap::new(); spec.placement.constraints.len()];
         let mut placer = Self {
             version: version.clone(),
             counts,
@@ -69,9 +72,10 @@ impl Placer {
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
         };
-        let is_admitted =
-            |id| spec.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()));
-        for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
+        let is_admitted = |id| {
+            spec.placement.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()))
+        };
+        for (constraint, counts) in spec.placement.constraints.iter().zip(&mut placer.counts) {
             if matches!(constraint.rule, Rule::GroupBy(_)) {
                 let groups = fleet.by_value(&constraint.field).iter();
                 let usable = groups.filter(|(_, agents)| agents.iter().any(is_admitted));
@@ -79,7 +83,7 @@ impl Placer {
             }
         }
         // The constraints of a gang count only its own members, also in an array.
-        if spec.kind() == JobKind::Service || (counts_tasks(spec) && spec.nodes.is_none()) {
+        if spec.kind() == JobKind::Service || (counts_tasks(spec) && spec.gang().is_none()) {
             for task in tasks {
                 fleet.count_steps(1);
                 if let Some(host) = fleet.get(&task.agent_id) {
@@ -94,7 +98,7 @@ impl Placer {
     /// Counts a task. An even spread concerns only the tasks that stay.
     pub(crate) fn count(&mut self, host: &Host, stays: bool) {
         *self.by_agent.entry(host.id.clone()).or_default() += usize::from(stays);
-        for (constraint, counts) in self.version.spec.constraints.iter().zip(&mut self.counts) {
+        for (constraint, counts) in self.version.spec.placement.constraints.iter().zip(&mut self.counts) {
             let Some(value) = constraint.value(host.info()) else { continue };
             match constraint.rule {
                 Rule::GroupBy(_) => {
@@ -110,13 +114,13 @@ impl Placer {
 
     pub(crate) fn check_constraints(&self, host: &Host) -> Result<(), Obstacle> {
         let spec = &self.version.spec;
-        if spec.nodes.is_some() && self.by_agent.contains_key(&host.id) {
+        if spec.gang().is_some() && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Member);
         }
-        if spec.every_agent && self.by_agent.contains_key(&host.id) {
+        if spec.is_on_every_agent() && self.by_agent.contains_key(&host.id) {
             return Err(Obstacle::Constraint("one task on each agent".to_owned()));
         }
-        for (constraint, counts) in spec.constraints.iter().zip(&self.counts) {
+        for (constraint, counts) in spec.placement.constraints.iter().zip(&self.counts) {
             let here =
                 constraint.value(host.info()).and_then(|value| counts.get(&value).copied()).unwrap_or(0);
             let has_room = match constraint.rule {
@@ -124,7 +128,8 @@ impl Placer {
                 Rule::Cluster => here > 0 || counts.is_empty(),
                 Rule::GroupBy(groups) => {
                     counts.values().all(|other| here <= *other)
-                        && here < (spec.nodes.unwrap_or(spec.size()) as usize).div_ceil(groups)
+                        && here
+                            < (spec.gang().map_or(spec.size(), |gang| gang.nodes) as usize).div_ceil(groups)
                 }
                 Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_) => true,
             };
@@ -151,7 +156,7 @@ impl Placer {
 
     fn own_claim<'a>(&self, sites: &Sites<'a>, position: u32) -> Option<&'a VolumeClaim> {
         let spec = &self.version.spec;
-        if !spec.has_data() {
+        if !spec.task.has_data() {
             return None;
         }
         sites.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
@@ -169,7 +174,7 @@ impl Placer {
         }
         self.volume_group.admits(sites.tables, &host.id, host.info())?;
         sites.volumes.borrow_on(&self.version.spec, &host.id)?;
-        if self.version.spec.joins_cluster_network() {
+        if self.version.spec.task.joins_cluster_network() {
             sites.network.check_network_on(sites.tables, &host.id, &host.capacity)?;
         }
         sites.volumes.check_disk_on(&self.version.spec, position, &host.id)?;
@@ -194,13 +199,13 @@ impl Placer {
     /// Reports whether the amounts of the standard resources alone decide if an instance fits on an agent.
     pub(crate) fn is_simple_on(&self, host: &Host) -> bool {
         let spec = &self.version.spec;
-        let has_extras = spec.has_data()
-            || spec.has_named_volumes()
-            || !spec.ports.is_empty()
-            || !spec.sidecars.is_empty();
-        let size = &spec.resources;
+        let has_extras = spec.task.has_data()
+            || spec.task.has_named_volumes()
+            || !spec.task.ports.is_empty()
+            || !spec.task.sidecars.is_empty();
+        let size = &spec.task.resources;
         let has_simple_gpus = size.gpus.is_zero() || (host.has_plain_gpus && !size.has_gpu_details());
-        host.is_plain && !has_extras && has_simple_gpus && spec.resources.custom.is_empty()
+        host.is_plain && !has_extras && has_simple_gpus && spec.task.resources.custom.is_empty()
     }
 
     /// Returns the resources for an instance on an agent that has `free` resources.
@@ -227,11 +232,11 @@ impl Placer {
         let role: Role = spec.role();
         // The ports vary, so that a new task does not get the requests for a previous one. Agents on one host may
         // have the same ports, so each position starts its search at another one.
-        let offset = u64::from(position) * (spec.ports.len() as u64 + 1);
+        let offset = u64::from(position) * (spec.task.ports.len() as u64 + 1);
         let salt = sites.salt.wrapping_add(offset);
         let mut rest = free.clone();
         let plan = || plan_volumes(&self.version, self.own_claim(sites, position), position, salt, &mut rest);
-        let volumes = spec.has_data().then(plan).transpose()?;
+        let volumes = spec.task.has_data().then(plan).transpose()?;
         let new_space = sites.volumes.space_for_named_volumes(spec);
         if !rest.contains(&new_space) {
             return Err(Obstacle::Resource("disk".to_owned()));
@@ -253,7 +258,7 @@ impl Placer {
         let amount: protocol::Scalar = parts.iter().map(Resources::gpus).sum();
         let mut gpus = None;
         if amount.millis() > 0 {
-            let filter = spec.resources.gpu_filter();
+            let filter = spec.task.resources.gpu_filter();
             let team = spec.name.team();
             let need = GpuNeed { amount, filter: &filter, team: &team, role: &role };
             gpus = need.take(host, free, &mut rest, salt).map_err(Obstacle::Gpus)?;
@@ -268,12 +273,13 @@ impl Placer {
         mut hosts: impl Iterator<Item = &'a Host>,
     ) -> Option<Vec<&'a Host>> {
         let spec = &self.version.spec;
-        let count = spec.nodes.unwrap_or(1) as usize;
+        let count = spec.members() as usize;
         if count == 1 || !counts_tasks(spec) {
             return Some(hosts.take(count).collect::<Vec<_>>()).filter(|chosen| chosen.len() == count);
         }
         // With a constraint such as `rack CLUSTER`, the first member decides for all: try each value.
-        let clusters = spec.constraints.iter().filter(|constraint| constraint.rule == Rule::Cluster);
+        let clusters =
+            spec.placement.constraints.iter().filter(|constraint| constraint.rule == Rule::Cluster);
         let mut drafts: BTreeMap<Vec<Option<String>>, GangDraft<'a>> = BTreeMap::new();
         hosts.find_map(|host| {
             let values = clusters.clone().map(|constraint| constraint.value(host.info())).collect();
@@ -310,7 +316,7 @@ impl<'a> GangDraft<'a> {
 fn choose_ports(spec: &JobSpec, offered: Ranges, salt: u64) -> Result<Vec<u16>, Obstacle> {
     let range = |first: u16, last: u16| [(u64::from(first), u64::from(last))].into_iter().collect::<Ranges>();
     let mut free = offered.intersection(&range(1, u16::MAX));
-    for port in spec.ports.iter().filter_map(|port| port.host_port) {
+    for port in spec.task.ports.iter().filter_map(|port| port.host_port) {
         if !free.contains(&range(port, port)) {
             return Err(Obstacle::Port(Some(port)));
         }
@@ -323,10 +329,11 @@ fn choose_ports(spec: &JobSpec, offered: Ranges, salt: u64) -> Result<Vec<u16>, 
         Some(port)
     };
     let own = spec
+        .task
         .ports
         .iter()
         .enumerate()
-        .map(|(index, port)| if spec.needs_host_port(index) { port.host_port } else { Some(0) });
+        .map(|(index, port)| if spec.task.needs_host_port(index) { port.host_port } else { Some(0) });
     let wanted = own.chain(std::iter::repeat_n(None, spec.gang_ports()));
     wanted.map(|fixed| fixed.or_else(&mut any).ok_or(Obstacle::Port(None))).collect()
 }

@@ -20,7 +20,7 @@ type SpentLimits = BTreeMap<LimitKey, u64>;
 
 fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
     let shape = demand.shape();
-    let size = &demand.version().spec.resources;
+    let size = &demand.version().spec.task.resources;
     AgentNeed {
         job: Some(demand.name().clone()),
         tasks,
@@ -67,7 +67,7 @@ impl QueueView<'_> {
         if self.serves_every_agent(demand.name()) {
             return 0;
         }
-        if !demand.version().spec.is_bound() {
+        if !demand.version().spec.task.is_bound() {
             return demand.wanted.count as u64;
         }
         let placer = Placer::new(&self.sites, demand.version(), []);
@@ -117,7 +117,7 @@ impl QueueView<'_> {
     }
 
     fn serves_every_agent(&self, name: &JobId) -> bool {
-        self.tables.find_current(name).is_some_and(|version| version.spec.every_agent)
+        self.tables.find_current(name).is_some_and(|version| version.spec.is_on_every_agent())
     }
 
     fn idle_agents(&self, awaited: &BTreeSet<AgentId>) -> Vec<IdleAgent> {

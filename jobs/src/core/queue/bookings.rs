@@ -44,9 +44,9 @@ pub(super) enum Tenure {
 
 impl Tenure {
     pub(super) fn of(spec: &JobSpec) -> Self {
-        match &spec.time_limit {
+        match spec.time_limit() {
             _ if spec.kind() == JobKind::Service => Self::Endless,
-            Some(limit) => Self::Limited(limit.0 + spec.kill_grace()),
+            Some(limit) => Self::Limited(limit + spec.kill_grace()),
             None => Self::Unknown,
         }
     }
@@ -132,22 +132,23 @@ impl<'v> QueueView<'v> {
 impl QueueEditor<'_> {
     /// Books the resources of an active task, without an end.
     pub(crate) fn book_plainly(&mut self, key: &TaskKey) {
+        self.book(self.plain_booking(key));
+    }
+
+    fn plain_booking(&self, key: &TaskKey) -> Booking {
         let task = &self.tables.tasks[key];
         let version = self.tables.version(&key.job, task.version);
         let holder = BookingKey::Task(key.clone());
-        let plain = self.view().new_booking(holder, version, &task.agent_id, self.view().resources_of(key));
-        self.book(plain);
+        self.view().new_booking(holder, version, &task.agent_id, self.view().resources_of(key))
     }
 
     /// Books an active task, in place of its previous booking.
     pub(crate) fn book_with(&mut self, key: &TaskKey, terms: BookingTerms) {
         let task = &self.tables.tasks[key];
         let version = self.tables.version(&key.job, task.version);
-        let holder = BookingKey::Task(key.clone());
-        let mut booking =
-            self.view().new_booking(holder, version, &task.agent_id, self.view().resources_of(key));
+        let mut booking = self.plain_booking(key);
         let notice = self.view().preemption_notice(&version.spec, &booking.standing);
-        if version.spec.queue.exclusive {
+        if version.spec.placement.queue.exclusive {
             booking.size = crate::usage::size_of_instance(&version.spec, task);
         }
         if terms.is_lost {

@@ -69,7 +69,7 @@ impl<'a> HostSearch<'a> {
             Obstacle::VolumeNeighbor(job) => format!("'{job}' shares its volumes, and cannot run there"),
             Obstacle::Lender(job) => format!("the volume of '{job}' is not there"),
             Obstacle::Resource(name) => {
-                let volumes = spec.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
+                let volumes = spec.task.persistent_volumes().map(|(_, size)| Resource::scalar("disk", size));
                 let needed = self.demand.shape().size.clone()
                     + volumes.collect::<protocol::Resources>()
                     + self.view.sites.volumes.space_for_named_volumes(spec);
@@ -80,14 +80,16 @@ impl<'a> HostSearch<'a> {
                     amounts.max().unwrap_or(Scalar::ZERO)
                 )
             }
-            Obstacle::Gpus(shortage) => shortage.describe(&spec.resources, self.demand.shape().size.gpus()),
+            Obstacle::Gpus(shortage) => {
+                shortage.describe(&spec.task.resources, self.demand.shape().size.gpus())
+            }
             Obstacle::Port(Some(port)) => format!("the port {port} is not available"),
             Obstacle::Port(None) => "no port is available".to_owned(),
         }
     }
 
     /// Returns the most lasting reason why the task does not start.
-    pub(crate) fn explain(self) -> Wait {
+    pub(super) fn explain(self) -> Wait {
         let plan = &self.view.queue.plan;
         let is_borrowing = plan.borrowed.values().any(|borrower| *borrower == self.demand.group)
             && self

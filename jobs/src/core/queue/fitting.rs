@@ -27,7 +27,7 @@ const LONG_SEARCH: &str = "the search for a suitable number of nodes takes too l
 fn size_of_node(spec: &JobSpec, spread: TaskSpread, nodes: u32) -> Result<TaskSize, Refusal> {
     let tasks = spread.tasks.div_ceil(nodes);
     let times = |amount: Scalar| Scalar::from_millis(amount.millis().saturating_mul(tasks.into()));
-    let mut size = spec.resources.clone();
+    let mut size = spec.task.resources.clone();
     size.cpus = Written::new(&times(*size.cpus))?;
     if spread.mem_per_task {
         size.mem = times(size.mem.amount()).to_string().parse()?;
@@ -40,8 +40,8 @@ fn size_of_node(spec: &JobSpec, spread: TaskSpread, nodes: u32) -> Result<TaskSi
 
 fn spread_over_nodes(version: &JobVersion, spread: TaskSpread, nodes: u32) -> Result<JobVersion, Refusal> {
     let mut candidate = version.clone();
-    candidate.spec.resources = size_of_node(&version.spec, spread, nodes)?;
-    candidate.spec.nodes = Some(nodes);
+    candidate.spec.task.resources = size_of_node(&version.spec, spread, nodes)?;
+    candidate.spec.edit_batch("nodes")?.gang.get_or_insert_default().nodes = nodes;
     Ok(candidate)
 }
 

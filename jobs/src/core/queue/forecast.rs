@@ -360,7 +360,7 @@ impl QueueView<'_> {
             place: self.place_in(forecast, demand.name()),
             class: demand.standing().tier.class,
             user: Some(demand.standing().account.person.clone()),
-            time_limit_secs: demand.version().spec.time_limit.as_ref().map(|limit| limit.0.as_secs()),
+            time_limit_secs: demand.version().spec.time_limit().map(|limit| limit.as_secs()),
             waiting: forecast.starts[demand.name()].reason,
             team: demand.name().team(),
             name: Some(demand.name().clone()),

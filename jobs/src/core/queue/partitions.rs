@@ -14,7 +14,7 @@ use crate::core::fleet::Host;
 use crate::usage::raised_to;
 
 impl Host {
-    pub(crate) fn state(&self) -> NodeState {
+    fn state(&self) -> NodeState {
         let is_idle = self.free_load == self.total_load;
         if !self.capacity.connected {
             NodeState::Down
@@ -86,10 +86,11 @@ impl QueueView<'_> {
 
     /// Refuses a partition without agents, unless the job has named it before.
     pub(in crate::core) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let previous = self.tables.find_current(&spec.name).map_or(&[][..], |old| &old.spec.queue.partitions);
+        let previous =
+            self.tables.find_current(&spec.name).map_or(&[][..], |old| &old.spec.placement.queue.partitions);
         let is_unknown =
             |name: &&String| !previous.contains(name) && !self.partition_names().any(|known| known == **name);
-        match spec.queue.partitions.iter().find(is_unknown) {
+        match spec.placement.queue.partitions.iter().find(is_unknown) {
             Some(name) if !self.queue.awaits_agents(self.now) => Err(Refusal::Invalid(format!(
                 "there is no partition '{name}'; the partitions are: {:.1000}",
                 self.sorted_partitions().join(", ")

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use api::job_file::JobId;
 use libactor::Time;
 
-use super::JobQueue;
 use super::conflicts::ConflictPause;
 use super::handles::{QueueEditor, QueueView};
 use super::lineup::{Lineup, QueueTurn};
@@ -82,12 +81,6 @@ struct Waiter<'a> {
 impl<'a> Waiter<'a> {
     fn search(&self, view: &'a QueueView<'a>) -> HostSearch<'a> {
         HostSearch::new(view, self.demand, self.placer).starting_from(self.opening.at)
-    }
-}
-
-impl JobQueue {
-    pub(in crate::core) fn next_pass(&self, now: Time) -> Option<Time> {
-        self.pass_due.filter(|time| *time > now)
     }
 }
 
@@ -317,7 +310,7 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
         }
         let mut rest = demand.wanted.clone();
         for placement in &placements {
-            if demand.version().spec.nodes.is_none() {
+            if demand.version().spec.gang().is_none() {
                 placer.count(view.fleet.visit(&placement.agent_id), true);
             }
             rest.positions.subtract(&only(placement.position));

@@ -127,7 +127,7 @@ impl<'a> DryRun<'a> {
                 return Some(wait);
             }
             let Some(host) = self.place(search, &mut hosts) else { return Some(self.explain(search)) };
-            if demand.version().spec.nodes.is_none() {
+            if demand.version().spec.gang().is_none() {
                 placer.count(host, true);
             }
             if demand.tenure == Tenure::Endless {
@@ -139,7 +139,7 @@ impl<'a> DryRun<'a> {
         None
     }
 
-    pub(in crate::core) fn explain(&self, search: HostSearch<'_>) -> Wait {
+    fn explain(&self, search: HostSearch<'_>) -> Wait {
         let of_host = |host: &Host| {
             let busy = search.explain_busy(host, self.free.get(&host.id).unwrap_or(&host.free));
             busy.or_else(|| {
@@ -192,7 +192,11 @@ impl QueueView<'_> {
         JobPlan {
             name: name.clone(),
             exists,
-            changes: if exists { spec.changes_since(&self.tables.current(name).spec) } else { Vec::new() },
+            changes: if exists {
+                spec.to_file().changes_since(&self.tables.current(name).spec.to_file())
+            } else {
+                Vec::new()
+            },
             keep: run.kept.len(),
             stop: run.stopped,
             start,

@@ -122,7 +122,7 @@ impl Consumption {
         }
     }
 
-    pub(crate) fn remove(&mut self, booking: &Booking) {
+    pub(super) fn remove(&mut self, booking: &Booking) {
         for scope in &booking.standing.scopes {
             let Some(used) = self.0.get_mut(scope) else { continue };
             used.all -= &booking.size;

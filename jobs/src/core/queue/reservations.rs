@@ -62,15 +62,19 @@ impl AgentKind {
     fn of(demand: &Demand) -> Self {
         let spec = &demand.version().spec;
         let names = demand.shape().size.iter().map(|resource| &resource.name);
-        let selecting =
-            spec.constraints.iter().filter(|one| !matches!(one.rule, Rule::MaxPer(_) | Rule::GroupBy(_)));
+        let selecting = spec
+            .placement
+            .constraints
+            .iter()
+            .filter(|one| !matches!(one.rule, Rule::MaxPer(_) | Rule::GroupBy(_)));
         Self {
             tier: demand.standing().tier,
             gpu_filter: demand.shape().gpu_filter.clone(),
             special: names.filter(|name| !["cpus", "mem", "disk"].contains(&&***name)).cloned().collect(),
             constraints: selecting.map(ToString::to_string).collect(),
             partitions: demand.shape().partitions.clone(),
-            bound_job: (spec.every_agent || spec.is_bound() || spec.is_stateful()).then(|| spec.name.clone()),
+            bound_job: (spec.is_on_every_agent() || spec.task.is_bound() || spec.task.is_stateful())
+                .then(|| spec.name.clone()),
         }
     }
 }
@@ -104,7 +108,7 @@ impl QueuePlan {
     }
 
     /// Removes the reservation of a job from the plan of an earlier pass, in which agents are no longer looked up.
-    pub(crate) fn forget(&mut self, job: &JobId) {
+    pub(super) fn forget(&mut self, job: &JobId) {
         self.by_agent.clear();
         self.reservations.retain(|reservation| reservation.job != *job);
     }

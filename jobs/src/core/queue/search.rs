@@ -84,7 +84,7 @@ impl<'a> HostSearch<'a> {
         if let Some(claim) = self.placer.claim(&self.view.sites, self.position) {
             return Some(fleet.get(&claim.agent_id).into_iter().collect());
         }
-        let constraints = self.placer.version.spec.constraints.iter().chain(self.preferred);
+        let constraints = self.placer.version.spec.placement.constraints.iter().chain(self.preferred);
         let choices = constraints.filter_map(|constraint| {
             let Rule::Is(value) = &constraint.rule else { return None };
             Some(fleet.by_value(&constraint.field).get(value))
@@ -201,7 +201,7 @@ impl<'a> HostSearch<'a> {
 
     /// Returns this search with all preferences of the job, and then with fewer and fewer, down to none.
     pub(super) fn by_preference(self) -> impl Iterator<Item = Self> {
-        let all = self.demand.version().spec.prefer.as_slice();
+        let all = self.demand.version().spec.placement.prefer.as_slice();
         let with_first = (1..=all.len()).rev().map(move |count| &all[..count]);
         let choices = with_first.chain(all.chunks(1).skip(1)).chain([&all[..0]]);
         choices.map(move |preferred| Self { preferred, ..self })
@@ -227,9 +227,9 @@ impl<'a> HostSearch<'a> {
     /// different agents, and all others are alike.
     pub(super) fn each_instance(self) -> impl Iterator<Item = Self> {
         let wanted = &self.demand.wanted;
-        let count = if wanted.version.spec.every_agent {
+        let count = if wanted.version.spec.is_on_every_agent() {
             usize::MAX
-        } else if wanted.version.spec.is_stateful() {
+        } else if wanted.version.spec.task.is_stateful() {
             wanted.count
         } else {
             wanted.count.min(1)

@@ -83,7 +83,7 @@ impl ShareAccount {
     pub(super) fn of(version: &JobVersion, policy: &RolePolicy) -> Self {
         let team = version.spec.name.team();
         let role = version.spec.role();
-        let mut person = version.principal.clone().unwrap_or_else(|| version.spec.user.clone());
+        let mut person = version.principal.clone().unwrap_or_else(|| version.spec.task.user.clone());
         let mut personal_role = None;
         let is_personal = version.principal.as_deref().is_some_and(|name| TeamName::personal(name) == team)
             || role.is_in(&team.personal_role());

@@ -43,29 +43,30 @@ pub(super) struct Shape {
 impl Shape {
     fn of(spec: &JobSpec, partitions: &[String]) -> Self {
         let size = size_of_task(spec);
-        let is_unique = spec.every_agent
-            || spec.is_bound()
-            || spec.is_stateful()
-            || (spec.nodes.is_none() && counts_tasks(spec));
+        let is_unique = spec.is_on_every_agent()
+            || spec.task.is_bound()
+            || spec.task.is_stateful()
+            || (spec.gang().is_none() && counts_tasks(spec));
         Self {
             load: Load::of(&size),
-            members: spec.nodes.unwrap_or(1) as usize,
+            members: spec.members() as usize,
             size,
-            gpu_filter: spec.resources.gpu_filter(),
+            gpu_filter: spec.task.resources.gpu_filter(),
             ports: spec
+                .task
                 .ports
                 .iter()
                 .enumerate()
-                .filter(|(index, _)| spec.needs_host_port(*index))
+                .filter(|(index, _)| spec.task.needs_host_port(*index))
                 .map(|(_, port)| port.host_port)
                 .chain(std::iter::repeat_n(None, spec.gang_ports()))
                 .collect(),
-            constraints: spec.constraints.iter().map(ToString::to_string).collect(),
+            constraints: spec.placement.constraints.iter().map(ToString::to_string).collect(),
             partitions: partitions.to_vec(),
-            is_whole_agent: spec.queue.exclusive,
+            is_whole_agent: spec.placement.queue.exclusive,
             protocol: protocol::version::required_protocol(spec),
             needs_meseta_agent: spec.needs_meseta_agent(),
-            joins_cluster_network: spec.joins_cluster_network(),
+            joins_cluster_network: spec.task.joins_cluster_network(),
             job: is_unique.then(|| spec.name.clone()),
         }
     }
@@ -193,7 +194,7 @@ impl QueueView<'_> {
         let queued_at = job.map_or(self.now, |job| job.submitted_at.max(job.queued_at.unwrap_or_default()));
         Demand {
             group: known.unwrap_or_else(|| Arc::new(key)),
-            rank: Rank { priority: Reverse(current.priority), queued_at, job: name.clone() },
+            rank: Rank { priority: Reverse(current.placement.priority), queued_at, job: name.clone() },
             tenure,
             since: self.now,
             wanted,

@@ -1,5 +1,6 @@
 //! Batch jobs: arrays, gangs and retries.
 
+use api::job_file::BatchSpec;
 use protocol::{Ranges, TaskState};
 
 use super::JobView;
@@ -9,7 +10,7 @@ use crate::limits::MAX_RETRYING;
 
 impl JobView<'_> {
     /// Plans a batch job.
-    pub(in crate::core) fn plan_batch(&self) -> Plan {
+    pub(in crate::core) fn plan_batch(&self, batch: &BatchSpec) -> Plan {
         let mut plan = Plan::default();
         if !self.record.released {
             return plan;
@@ -20,7 +21,7 @@ impl JobView<'_> {
         if is_paused || self.record.hold.is_some() {
             return plan;
         }
-        let wanted = self.wanted_elements(startable);
+        let wanted = self.wanted_elements(batch, startable);
         if wanted.count == 0 {
             return plan;
         }
@@ -40,11 +41,11 @@ impl JobView<'_> {
     }
 
     /// Returns the tasks of these open elements that can start now.
-    fn wanted_elements(&self, mut elements: Ranges) -> Wanted {
+    fn wanted_elements(&self, batch: &BatchSpec, mut elements: Ranges) -> Wanted {
         let spec = self.spec;
         // A gang starts again only after all its members have ended.
         let present =
-            elements_of(spec, self.attempts().filter(|task| spec.nodes.is_some() || !self.is_lost(task)));
+            elements_of(spec, self.attempts().filter(|task| batch.gang.is_some() || !self.is_lost(task)));
         let delayed = self.record.retries.iter().filter(|(_, retry)| retry.at > self.now);
         elements.subtract(&present);
         elements.subtract(&delayed.map(|(element, _)| (*element, *element)).collect());
@@ -54,7 +55,7 @@ impl JobView<'_> {
         }
         let members = spec.members() as usize;
         let mut limit = max_active(spec) / members;
-        if spec.retries > 0 {
+        if batch.retry.retries > 0 {
             // Each active task may add a retry to the job's record, which must fit into a value of the store.
             limit = limit.min(8 * MAX_RETRYING);
         }

@@ -2,7 +2,7 @@
 //! success is the last condition for the release of the version. The service records the run in the same write that
 //! creates it, so a failover does not repeat it.
 
-use api::job_file::JobId;
+use api::job_file::{JobId, ServiceSpec, UpdatePolicy};
 
 use super::JobView;
 use super::plan::{Plan, PlanStep, RolloutFailure};
@@ -11,9 +11,12 @@ use crate::core::store::JobResult;
 impl JobView<'_> {
     /// Starts or follows the task before an update, and releases the version after its success.
     pub(super) fn plan_preparation(&self) -> Plan {
-        let Some(task) = self.spec.before_update.as_deref().filter(|_| !self.continues_rollback()) else {
+        let Some(ServiceSpec { before_update: Some(task), update, .. }) = self.spec.service() else {
             return Plan::from_iter([PlanStep::Release]);
         };
+        if self.continues_rollback() {
+            return Plan::from_iter([PlanStep::Release]);
+        }
         if self.record.is_overdue() {
             return Plan::default();
         }
@@ -21,10 +24,10 @@ impl JobView<'_> {
             // Two migrations never run at once. The end of the earlier one causes another review.
             let may_start = self.tables.active_runs(self.name).is_empty();
             return Plan::from_iter(
-                may_start.then(|| PlanStep::StartPreparation(task.job_for(self.spec).into())),
+                may_start.then(|| PlanStep::StartPreparation(task.job_for(self.spec, update).into())),
             );
         };
-        if let Some(failure) = self.problem_of_preparation(&run) {
+        if let Some(failure) = self.problem_of_preparation(&run, update) {
             return Plan::from_iter([PlanStep::FailRollout(failure)]);
         }
         if self.tables.is_active(&run) {
@@ -41,7 +44,7 @@ impl JobView<'_> {
     /// migration would reject the newer database, and so no new secret could reach the service.
     fn continues_rollback(&self) -> bool {
         let mut first = self.version;
-        if first.spec.force_pull && first.digests.by_name.is_empty() {
+        if first.spec.task.force_pull && first.digests.by_name.is_empty() {
             // The restart may bring a newer build.
             return false;
         }
@@ -60,7 +63,7 @@ impl JobView<'_> {
     }
 
     /// Returns the reason why a run will not succeed.
-    fn problem_of_preparation(&self, run: &JobId) -> Option<RolloutFailure> {
+    fn problem_of_preparation(&self, run: &JobId, update: &UpdatePolicy) -> Option<RolloutFailure> {
         let failure = |problem: &str| Some(RolloutFailure::Preparation(problem.to_owned()));
         let Some(record) = self.tables.jobs.get(run) else { return failure("was removed") };
         match record.result() {
@@ -70,8 +73,7 @@ impl JobView<'_> {
                 failure(&format!("failed ({}); 'meseta logs {run}' shows its output", record.result_reason()))
             }
             None => {
-                let is_late =
-                    self.record.rollout.as_ref()?.progress_at + self.spec.update.deadline.0 <= self.now;
+                let is_late = self.record.rollout.as_ref()?.progress_at + update.deadline.0 <= self.now;
                 (is_late && !self.tables.tasks.has_any(run))
                     .then(|| RolloutFailure::LatePreparation(run.clone()))
             }

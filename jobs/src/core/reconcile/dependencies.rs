@@ -14,17 +14,18 @@ use crate::time::format_briefly;
 
 /// Returns the earliest start that a job requests.
 pub(super) fn begin_of(spec: &JobSpec) -> Option<Time> {
-    spec.queue.begin.as_ref().map(|begin| Time::from_nanos(begin.0))
+    spec.placement.queue.begin.as_ref().map(|begin| Time::from_nanos(begin.0))
 }
 
 /// Reports whether a job has any condition for its entry into the queue.
 pub(in crate::core) fn has_conditions(spec: &JobSpec) -> bool {
-    !spec.after.is_empty() || spec.queue.begin.is_some() || spec.queue.singleton
+    !spec.lifecycle.after.is_empty() || spec.placement.queue.begin.is_some() || spec.placement.queue.singleton
 }
 
 /// Returns the dependencies that each array task has on the task with the same index.
 pub(in crate::core) fn same_indices(spec: &JobSpec) -> impl Iterator<Item = &Dependency> {
-    spec.after
+    spec.lifecycle
+        .after
         .iter()
         .map(|written| &**written)
         .filter(|dependency| dependency.scope == DependencyScope::SameIndex)
@@ -39,7 +40,7 @@ pub(in crate::core) fn problem_with_tasks(
     if matches!(dependency.scope, DependencyScope::End | DependencyScope::Start) {
         return None;
     }
-    let Some(array) = other.array.as_ref().filter(|array| array.size() <= MAX_FOLLOWED_TASKS) else {
+    let Some(array) = other.array().filter(|array| array.size() <= MAX_FOLLOWED_TASKS) else {
         return Some(format!(
             "which is no array of up to {MAX_FOLLOWED_TASKS} tasks; wait for the whole job"
         ));
@@ -47,7 +48,7 @@ pub(in crate::core) fn problem_with_tasks(
     if let DependencyScope::Indices(indices) = &dependency.scope {
         return array.elements_with(indices).is_empty().then(|| "which has no such index".to_owned());
     }
-    let is_covered = spec.array.as_ref().filter(|own| own.size() <= array.size()).is_some_and(|own| {
+    let is_covered = spec.array().filter(|own| own.size() <= array.size()).is_some_and(|own| {
         let indices = (0..own.size()).map(|element| u64::from(own.index(element)));
         array.elements_with(&indices.map(|index| (index, index)).collect()).count() == u64::from(own.size())
     });
@@ -104,7 +105,7 @@ impl Tables {
     fn have_succeeded(&self, name: &JobId, indices: &Ranges) -> Option<bool> {
         let job = &self.jobs[name];
         let spec = &self.current(name).spec;
-        let Some(array) = &spec.array else { return Some(false) };
+        let Some(array) = spec.array() else { return Some(false) };
         let elements = array.elements_with(indices);
         let has_open = !elements.intersection(&self.open_elements(name)).is_empty();
         if (has_open && job.is_active())
@@ -116,8 +117,8 @@ impl Tables {
     }
 
     fn counterparts(&self, spec: &JobSpec, other: &JobId) -> Counterparts {
-        let array = self.find_current(other).and_then(|version| version.spec.array.as_ref());
-        let Some((own, array)) = spec.array.as_ref().zip(array) else {
+        let array = self.find_current(other).and_then(|version| version.spec.array());
+        let Some((own, array)) = spec.array().zip(array) else {
             return Counterparts { failed: free_positions(spec.elements(), []), ..Counterparts::default() };
         };
         let index = |element: u64| u64::from(array.index(element as u32));
@@ -135,27 +136,25 @@ impl Tables {
         if let Some(begin) = begin_of(spec).filter(|begin| *begin > now) {
             return Some(Wait::new(WaitReason::BeginTime, format!("waits until {}", format_briefly(begin))));
         }
-        let dependency = spec.after.iter().find(|after| self.is_met(after) != Some(true))?;
+        let dependency = spec.lifecycle.after.iter().find(|after| self.is_met(after) != Some(true))?;
         Some(Wait::new(WaitReason::Dependency, format!("waits for the dependency '{dependency}'")))
     }
 }
 
 impl JobView<'_> {
-    /// Checks the conditions of a job. `namesake` is the last earlier unfinished job with the same user and title.
+    /// Checks the conditions of a job that has not been released.
+    /// `namesake` is the last earlier unfinished job with the same user and title.
     pub(in crate::core) fn plan_release(&self, namesake: Option<&JobId>) -> Plan {
         let mut plan = Plan::default();
-        if self.record.released {
-            return plan;
-        }
         let is_update = self.record.stable.is_some();
         // The stable tasks have met their conditions. A sibling that has failed since must not block their return.
         if is_update && self.fallback().is_none() {
             return Plan::from_iter([PlanStep::Resume]);
         }
-        if let Some(earlier) = namesake.filter(|_| self.spec.queue.singleton) {
+        if let Some(earlier) = namesake.filter(|_| self.spec.placement.queue.singleton) {
             plan.steps.push(PlanStep::Await(AwaitedChange::Result(earlier.clone())));
         }
-        for dependency in &self.spec.after {
+        for dependency in &self.spec.lifecycle.after {
             match self.tables.is_met(dependency) {
                 Some(true) => {}
                 // The update of a service does not wait for a job that has left the history.
@@ -201,7 +200,7 @@ impl JobView<'_> {
     /// Returns the dependencies for which tasks of a job still wait.
     pub(in crate::core) fn unmet_dependencies(&self) -> impl Iterator<Item = &Dependency> {
         let is_released = self.record.released;
-        self.spec.after.iter().map(|written| &**written).filter(move |dependency| {
+        self.spec.lifecycle.after.iter().map(|written| &**written).filter(move |dependency| {
             if dependency.scope == DependencyScope::SameIndex {
                 !self.tables.counterparts(self.spec, &dependency.job).unfinished.is_empty()
             } else {
@@ -217,7 +216,8 @@ impl JobView<'_> {
             return Some(Wait::new(WaitReason::Dependency, message));
         }
         self.tables.explain_unmet_dependency(self.now, self.spec).or_else(|| {
-            let number = self.tables.current(namesake.filter(|_| self.spec.queue.singleton)?).job_number;
+            let number =
+                self.tables.current(namesake.filter(|_| self.spec.placement.queue.singleton)?).job_number;
             let message = format!("waits for job {number}, which has the same title");
             Some(Wait::new(WaitReason::Dependency, message))
         })

@@ -39,7 +39,7 @@ impl JobView<'_> {
 
     /// Derives the posts of a job again. An agent retains its position, which carries its record of failures.
     pub(in crate::core) fn plan_roster(&self) -> Plan {
-        if !self.spec.every_agent || !self.record.is_active() {
+        if !self.spec.is_on_every_agent() || !self.record.is_active() {
             return Plan::from_iter(self.roster.map(|_| PlanStep::SetRoster(None)));
         }
         let version = self.version_for_posts();
@@ -131,7 +131,8 @@ impl JobView<'_> {
     fn plan_replacements(&self, version: &JobVersion) -> Plan {
         let states = self.post_states(version);
         let changing = states.iter().filter(|state| **state == PostState::Changing).count();
-        let min_ready = version.spec.update.min_healthy.as_ref().map(|min| min.at_least(states.len()));
+        let min_healthy = version.spec.service().and_then(|service| service.update.min_healthy.as_ref());
+        let min_ready = min_healthy.map(|min| min.at_least(states.len()));
         let at_once = min_ready.map_or(1, |min| states.len().saturating_sub(min).max(1));
         let mut allowed = at_once.saturating_sub(changing);
         let is_updating = version.template == self.version.template;

@@ -33,7 +33,7 @@ impl JobView<'_> {
         if self.tables.is_frozen(self.name) {
             return JobState::Paused;
         }
-        if let Some(schedule) = &self.spec.schedule {
+        if let Some(schedule) = self.spec.schedule() {
             return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
         }
         let lacks_tasks = self.unfinished_size() > 0 && self.attempts().next().is_none();
@@ -78,7 +78,7 @@ impl JobView<'_> {
     }
 
     pub(in crate::core) fn explain_unreachable(&self) -> Option<Wait> {
-        let is_awaited = |task| !self.is_lost(task) || self.spec.nodes.is_some();
+        let is_awaited = |task| !self.is_lost(task) || self.spec.gang().is_some();
         let task = self.attempts().find(|task| task.unreachable_since.is_some() && is_awaited(task))?;
         let message = format!(
             "waits for the unreachable agent {}, where {} may still run; mark the agent gone if it will not return",
@@ -135,7 +135,7 @@ impl JobView<'_> {
     }
 
     pub(in crate::core) fn explain_array_limit(&self) -> Option<Wait> {
-        let limit = self.spec.array.as_ref()?.limit?;
+        let limit = self.spec.array()?.limit?;
         let remaining = self.tables.open_elements(self.name).count();
         (remaining > u64::from(limit))
             .then(|| Wait::new(WaitReason::ArrayLimit, format!("runs at most {limit} tasks at once")))

@@ -49,7 +49,7 @@ impl JobVersion {
     /// client's input, as that of `salloc` does. Other commands with an input end by themselves.
     pub(crate) fn is_session(&self) -> bool {
         let spec = &self.spec;
-        spec.kind() == JobKind::Batch && (spec.tty || spec.holds_for_client())
+        spec.kind() == JobKind::Batch && (spec.task.tty || spec.task.holds_for_client())
     }
 }
 

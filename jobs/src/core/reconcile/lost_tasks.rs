@@ -25,7 +25,7 @@ impl JobView<'_> {
         if task.is_stopping() {
             return Some(since);
         }
-        let due = match &current.spec.replace_after {
+        let due = match &current.spec.lifecycle.replace_after {
             Some(delay) => since + delay.0,
             // The client of an attached job is waiting for this very task, and can give up itself.
             None if current.lease.is_some() => return None,
@@ -46,8 +46,8 @@ impl JobView<'_> {
         // The replacement of a task with a network disk needs the position and the disk of that task.
         if lost.is_empty()
             || version.lease.is_some()
-            || version.spec.disk().is_some()
-            || version.spec.queue.no_requeue
+            || version.spec.task.disk().is_some()
+            || version.spec.placement.queue.no_requeue
         {
             return lost;
         }
@@ -56,8 +56,8 @@ impl JobView<'_> {
         let mut taken = BTreeSet::new();
         let are_all_replaced = if spec.kind() == JobKind::Service {
             // No other agent replaces a task that serves its host.
-            spec.every_agent || live.count() >= self.size() as usize
-        } else if spec.nodes.is_some() {
+            spec.is_on_every_agent() || live.count() >= self.size() as usize
+        } else if spec.gang().is_some() {
             // The other members must end before a gang can start again.
             fits_again()
         } else {

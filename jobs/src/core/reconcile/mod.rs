@@ -17,6 +17,8 @@
 //! | `batch` | `plan_batch` | the elements to start or to cancel, and the result |
 //! | `scheduled` | `plan_schedule` | the runs to start, to queue or to skip |
 //!
+//! `flows/runs.rs` applies `plan_run` outside of a review, when the run of a parent has ended.
+//!
 //! `restarts`, `lost_tasks` and `idleness` classify attempts for these decisions. `explain` and `rows`
 //! describe a job to users. `memory` has the findings that outlast a review.
 

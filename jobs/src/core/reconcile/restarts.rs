@@ -78,7 +78,7 @@ impl JobView<'_> {
 
     /// Describes the failure of a service with an instance that has used up its restarts.
     pub(in crate::core) fn describe_exhaustion(&self) -> Option<String> {
-        let attempts = self.spec.restart.attempts?;
+        let attempts = self.spec.lifecycle.restart.attempts?;
         let position = self.ended_positions(self.version.template, InstanceEnd::Exhausted).pop_first()?;
         let mut ended = self.tables.ended.of(self.name).rev().map(|(_, task)| task);
         let last = ended.find(|task| task.has_failed() && task.position == position);
@@ -97,7 +97,7 @@ impl JobView<'_> {
     /// Returns the result of a service of which no instance will start again. A service on every agent continues,
     /// because agents can join.
     pub(super) fn service_outcome(&self) -> Option<Outcome> {
-        if self.has_attempts() || self.spec.every_agent {
+        if self.has_attempts() || self.spec.is_on_every_agent() {
             return None;
         }
         let ended = self.count_ended(InstanceEnd::Finished) + self.count_ended(InstanceEnd::Exhausted);

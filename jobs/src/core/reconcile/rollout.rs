@@ -6,6 +6,8 @@
 //!                      no progress until the deadline ──► rollback, or paused with the stable version as a substitute
 //! ```
 
+use api::job_file::UpdatePolicy;
+
 use super::JobView;
 use super::plan::{Plan, PlanStep, RolloutFailure};
 
@@ -20,18 +22,18 @@ pub(super) struct RolloutProgress {
 
 impl JobView<'_> {
     /// Plans the end of a service, or the progress of its update. `awaits_files`: tasks have yet to confirm new files.
-    pub(in crate::core) fn plan_rollout(&self, awaits_files: bool) -> Plan {
+    pub(in crate::core) fn plan_rollout(&self, update: &UpdatePolicy, awaits_files: bool) -> Plan {
         if let Some(outcome) = self.service_outcome() {
             return Plan::from_iter([PlanStep::Conclude(outcome)]);
         }
         let mut plan: Plan = self.obsolete_preparations().map(PlanStep::StopRun).collect();
         plan.steps.extend(self.tables.has_started(self.name).then_some(PlanStep::AnnounceStart));
-        self.track_rollout(&mut plan, awaits_files);
+        self.track_rollout(update, &mut plan, awaits_files);
         plan
     }
 
     /// Records the progress of an update, and detects its end.
-    fn track_rollout(&self, plan: &mut Plan, awaits_files: bool) {
+    fn track_rollout(&self, update: &UpdatePolicy, plan: &mut Plan, awaits_files: bool) {
         let Some(mut rollout) = self.record.rollout.clone().filter(|_| self.record.released) else { return };
         let RolloutProgress { settled, goal, is_complete } =
             if self.roster.is_some() { self.progress_of_posts() } else { self.progress_of_instances() };
@@ -44,8 +46,8 @@ impl JobView<'_> {
             rollout.ready = settled;
             rollout.progress_at = self.now;
         }
-        rollout.promoted |= settled >= goal && self.spec.update.auto_promote;
-        let is_late = rollout.progress_at + self.spec.update.deadline.0 <= self.now;
+        rollout.promoted |= settled >= goal && update.auto_promote;
+        let is_late = rollout.progress_at + update.deadline.0 <= self.now;
         let can_fail = rollout.failure.is_none();
         if self.record.rollout.as_ref() != Some(&rollout) {
             plan.steps.push(PlanStep::AdvanceRollout(rollout));
@@ -60,7 +62,7 @@ impl JobView<'_> {
     /// Returns the number of canaries of an update that has not been promoted.
     pub(crate) fn canaries(&self) -> Option<usize> {
         let rollout = self.record.rollout.as_ref()?;
-        let count = self.spec.update.canaries.min(self.size()) as usize;
+        let count = self.spec.service()?.update.canaries.min(self.size()) as usize;
         (count > 0 && !rollout.promoted && self.fallback().is_some()).then_some(count)
     }
 
@@ -82,7 +84,7 @@ impl JobView<'_> {
 
     /// Reports whether a service can scale to zero at present.
     pub(in crate::core) fn may_sleep(&self) -> bool {
-        let rules = self.spec.autoscale.as_deref();
+        let rules = self.spec.autoscale();
         self.record.is_active() && self.record.rollout.is_none() && rules.is_some_and(|rules| rules.min == 0)
     }
 }

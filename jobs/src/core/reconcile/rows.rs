@@ -22,7 +22,7 @@ fn of_all_members(spec: &JobSpec, size: &Resources) -> Resources {
 
 /// Returns copies of a row for some elements.
 fn spread_over(row: &JobRow, spec: &JobSpec, elements: &Ranges) -> Vec<JobRow> {
-    match &spec.array {
+    match spec.array() {
         Some(array) => array
             .progressions(elements)
             .chunks(MAX_ROW_RANGES)
@@ -35,7 +35,7 @@ fn spread_over(row: &JobRow, spec: &JobSpec, elements: &Ranges) -> Vec<JobRow> {
 
 /// Returns the row of the element to which a task belongs.
 fn with_task(row: &JobRow, spec: &JobSpec, task: &Attempt) -> JobRow {
-    let indices = spec.array.as_ref().map(|array| array.progressions(&only(spec.element(task.position))));
+    let indices = spec.array().map(|array| array.progressions(&only(spec.element(task.position))));
     JobRow {
         partition: task.partition().to_owned(),
         started_at: Some(seconds(task.launched_at)),
@@ -57,27 +57,27 @@ impl JobView<'_> {
         let version = self.version;
         let spec = &version.spec;
         let partitions = self.sites.partitions_of(spec);
-        let directory = spec.cwd.as_ref().or(spec.queue.submit_dir.as_ref());
+        let directory = spec.task.cwd.as_ref().or(spec.placement.queue.submit_dir.as_ref());
         JobRow {
             number: version.job_number,
             job_number: version.job_number,
-            array_limit: spec.array.as_ref().and_then(|array| array.limit),
+            array_limit: spec.array().and_then(|array| array.limit),
             name: Some(self.name.clone()),
             title: Some(spec.title_or_name().to_owned()),
             team: Some(self.name.team()),
             submitter: version.principal.clone(),
-            user: Some(user_of(None, &spec.user).to_owned()),
+            user: Some(user_of(None, &spec.task.user).to_owned()),
             class: spec.class(),
-            priority: spec.priority,
+            priority: spec.placement.priority,
             partition: if partitions.is_empty() { ALL_AGENTS.to_owned() } else { partitions.join(",") },
             submitted_at: seconds(self.record.submitted_at),
             begin_at: begin_of(spec).map(seconds),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             nodes: spec.members(),
             resources: (&of_all_members(spec, &crate::launch::sizes(spec).iter().sum())).into(),
-            exclusive: spec.queue.exclusive,
+            exclusive: spec.placement.queue.exclusive,
             directory: directory.map(|path| path.chars().take(MAX_NOTE_BYTES).collect()),
-            comment: spec.queue.comment.clone(),
+            comment: spec.placement.queue.comment.clone(),
             ..JobRow::default()
         }
     }

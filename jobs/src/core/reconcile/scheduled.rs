@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::job_file::{Missed, Overlap};
+use api::job_file::{Missed, Overlap, Schedule};
 use libactor::Time;
 
 use super::JobView;
@@ -20,8 +20,8 @@ impl JobRecord {
         version: &JobVersion,
         old: Option<&JobVersion>,
     ) {
-        let Some(schedule) = &version.spec.schedule else { return };
-        let old = old.and_then(|old| old.spec.schedule.as_ref());
+        let Some(schedule) = version.spec.schedule() else { return };
+        let old = old.and_then(|old| old.spec.schedule());
         if old == Some(schedule) {
             return;
         }
@@ -39,8 +39,7 @@ impl JobRecord {
 
 impl JobView<'_> {
     /// Plans the first time of a schedule that has come. The next one depends on whether this run can be started.
-    pub(in crate::core) fn plan_schedule(&self) -> Option<Plan> {
-        let schedule = self.spec.schedule.as_ref()?;
+    pub(in crate::core) fn plan_schedule(&self, schedule: &Schedule) -> Option<Plan> {
         let timetable = &self.record.timetable;
         if let Some(due) = timetable.queued
             && self.tables.active_runs(self.name).is_empty()

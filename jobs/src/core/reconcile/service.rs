@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::job_file::{JobSpec, Rule};
+use api::job_file::{JobSpec, Rule, ServiceSpec, UpdatePolicy};
 
 use super::JobView;
 use super::plan::{Plan, PlanStep};
@@ -48,12 +48,12 @@ fn stops_beside<'a>(stable: &JobVersion, tasks: impl IntoIterator<Item = &'a Key
 }
 
 impl Bounds {
-    fn of(spec: &JobSpec, size: usize) -> Self {
-        let min_ready = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
+    fn of(spec: &JobSpec, update: &UpdatePolicy, size: usize) -> Self {
+        let min_ready = update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
         if spec.is_exclusive() {
             return Self { min_ready: min_ready.min(size.saturating_sub(1)), max_total: size };
         }
-        let surged = size + spec.update.max_surge.at_most(size);
+        let surged = size + update.max_surge.at_most(size);
         Self { min_ready, max_total: surged.max(min_ready + 1) }
     }
 }
@@ -70,56 +70,58 @@ impl Census<'_> {
 
 impl JobView<'_> {
     /// Plans the instances of a service.
-    pub(in crate::core) fn plan_service(&self) -> Plan {
+    pub(in crate::core) fn plan_service(&self, service: &ServiceSpec) -> Plan {
         let mut plan = match self.roster {
             Some(roster) => self.plan_posts(roster),
-            None => self.plan_instances(),
+            None => self.plan_instances(&service.update),
         };
         plan.steps.extend(self.recovered_instances().into_iter().map(PlanStep::EndFailures));
         plan
     }
 
-    fn plan_instances(&self) -> Plan {
+    fn plan_instances(&self, update: &UpdatePolicy) -> Plan {
         let mut steps = Vec::new();
         let mut census = self.census();
         if self.attempts().any(|task| self.must_move(task)) {
             steps.push(PlanStep::NoteMove);
-            let moved = self.finish_moves(&census);
+            let moved = self.finish_moves(update, &census);
             census.subtract_moved(&moved);
             steps.extend(stops(moved, StopCause::Move));
         }
-        let Plan { steps: further, wanted } = self.choose_moves(&census);
+        let Plan { steps: further, wanted } = self.choose_moves(update, &census);
         steps.extend(further);
         Plan { steps, wanted }
     }
 
-    fn choose_moves(&self, census: &Census<'_>) -> Plan {
+    fn choose_moves(&self, update: &UpdatePolicy, census: &Census<'_>) -> Plan {
         let Some(stable) = self.fallback() else {
-            return if self.record.released { self.roll(census) } else { Plan::default() };
+            return if self.record.released { self.roll(update, census) } else { Plan::default() };
         };
         if self.record.is_overdue() || !self.record.released {
             return self.hold(census, stable);
         }
         match self.canaries() {
             Some(count) => self.try_canaries(census, stable, count),
-            None => self.roll(census),
+            None => self.roll(update, census),
         }
     }
 
     /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
-    fn roll(&self, census: &Census<'_>) -> Plan {
+    fn roll(&self, update: &UpdatePolicy, census: &Census<'_>) -> Plan {
         let Census { new, old, moving, settled, leaving } = census;
         let size = self.size() as usize;
-        let Bounds { min_ready, max_total } = Bounds::of(self.spec, size);
-        let misplaced =
-            new.iter().filter(|(_, task)| self.spec.is_stateful() && task.position >= self.size()).count();
+        let Bounds { min_ready, max_total } = Bounds::of(self.spec, update, size);
+        let misplaced = new
+            .iter()
+            .filter(|(_, task)| self.spec.task.is_stateful() && task.position >= self.size())
+            .count();
         let mut stop = stops(keys(&new[..new.len().saturating_sub(size).max(misplaced)]), StopCause::Surplus);
         let mut available =
             settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
         stop.extend(stops(self.spare_instances(old, &mut available, min_ready), StopCause::Update));
         if self.lacks_room()
             && stop.is_empty()
-            && self.spec.update.min_healthy.is_none()
+            && update.min_healthy.is_none()
             && *leaving == 0
             && available == new.len() + old.len() + moving.len()
             && available >= size
@@ -169,7 +171,7 @@ impl JobView<'_> {
         let holds_position = |task: &&Attempt| {
             version.spec.is_exclusive() || (task.template == version.template && self.stays(task))
         };
-        let size = self.size().min(if version.spec.single { 1 } else { u32::MAX });
+        let size = self.size().min(if version.spec.lifecycle.single { 1 } else { u32::MAX });
         let held = self.attempts().filter(holds_position).map(|task| task.position);
         let positions = free_positions(size, held.chain(delayed));
         Wanted { count: count.min(positions.count() as usize), positions, version: version.clone() }
@@ -196,7 +198,9 @@ impl JobView<'_> {
     /// Reports whether a task has been ready for long enough to replace an old one.
     pub(super) fn is_settled(&self, spec: &JobSpec, task: &Attempt) -> bool {
         self.is_available(task)
-            && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
+            && task.ready_since.is_some_and(|since| {
+                spec.service().is_some_and(|service| since + service.update.min_healthy_time.0 <= self.now)
+            })
     }
 
     /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
@@ -204,8 +208,8 @@ impl JobView<'_> {
     pub(crate) fn must_move(&self, task: &Attempt) -> bool {
         self.sites.fleet.agent(&task.agent_id).is_some_and(|agent| agent.draining)
             && !self.spec.is_exclusive()
-            && !self.spec.is_bound()
-            && !self.spec.every_agent
+            && !self.spec.task.is_bound()
+            && !self.spec.is_on_every_agent()
     }
 
     /// Reports whether an instance needs no replacement of the same version.
@@ -215,9 +219,9 @@ impl JobView<'_> {
 
     /// Returns the instances on draining agents that can stop: those that have ready replacements. Only if these find no
     /// room does the service shrink, as far as its update policy allows.
-    fn finish_moves(&self, census: &Census<'_>) -> Vec<TaskKey> {
+    fn finish_moves(&self, update: &UpdatePolicy, census: &Census<'_>) -> Vec<TaskKey> {
         let size = self.size() as usize;
-        let needed = if self.lacks_room() { Bounds::of(self.spec, size).min_ready } else { size };
+        let needed = if self.lacks_room() { Bounds::of(self.spec, update, size).min_ready } else { size };
         let needed = needed.saturating_sub(self.count_ended(InstanceEnd::Exhausted));
         let others = census.old.iter().chain(&census.moving);
         let mut available = census.settled + others.filter(|(_, task)| self.is_available(task)).count();
@@ -272,7 +276,8 @@ impl JobView<'_> {
     /// highest positions.
     fn sort_for_stopping(&self, tasks: &mut [Keyed<'_>]) {
         let spec = self.spec;
-        let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
+        let spread =
+            spec.placement.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
         let mut sizes = BTreeMap::new();
         let mut ranks = BTreeMap::new();
@@ -283,7 +288,7 @@ impl JobView<'_> {
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Attempt| spec.is_stateful() && task.position >= self.size();
+        let is_surplus = |task: &Attempt| spec.task.is_stateful() && task.position >= self.size();
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
                 is_surplus(task),

@@ -76,6 +76,22 @@ impl SampleState {
         self.snapshot().job(&"sample".into())
     }
 
+    fn plan_service(&self) -> super::Plan {
+        self.job().plan_service(self.job().spec.service().unwrap())
+    }
+
+    fn plan_rollout(&self, awaits_files: bool) -> super::Plan {
+        self.job().plan_rollout(&self.job().spec.service().unwrap().update, awaits_files)
+    }
+
+    fn plan_batch(&self) -> super::Plan {
+        self.job().plan_batch(self.job().spec.batch().unwrap())
+    }
+
+    fn plan_schedule(&self) -> Option<super::Plan> {
+        self.job().plan_schedule(self.job().spec.schedule().unwrap())
+    }
+
     fn record(&mut self) -> &mut JobRecord {
         self.tables.jobs.edit(&"sample".into())
     }
@@ -112,9 +128,9 @@ fn starts(plan: &Plan) -> Vec<u32> {
 fn service_fills_its_gaps_and_stops_its_surplus() {
     let mut state = SampleState::new("type='service';instances=3");
     state.run(1);
-    assert_eq!(starts(&state.job().plan_service()), [0, 2]);
+    assert_eq!(starts(&state.plan_service()), [0, 2]);
     let [_, _, highest] = [0, 2, 3].map(|position| state.run(position));
-    let plan = state.job().plan_service();
+    let plan = state.plan_service();
     assert_eq!(plan.steps, [Stop(highest, StopCause::Surplus)]);
     assert!(starts(&plan).is_empty());
 }
@@ -124,13 +140,13 @@ fn update_starts_a_new_instance_before_it_stops_the_old_one() {
     let mut state = SampleState::new("type='service'");
     let old = state.run(0);
     state.update("type='service'");
-    let plan = state.job().plan_service();
+    let plan = state.plan_service();
     assert_eq!((starts(&plan), plan.steps), (vec![0], vec![]));
     state.run(0);
-    assert_eq!(state.job().plan_service().steps, [Stop(old.clone(), StopCause::Update)]);
+    assert_eq!(state.plan_service().steps, [Stop(old.clone(), StopCause::Update)]);
     state.tables.remove_task(&old);
-    assert_eq!(state.job().plan_rollout(false).steps.last(), Some(&CompleteRollout));
-    assert!(!state.job().plan_rollout(true).steps.contains(&CompleteRollout));
+    assert_eq!(state.plan_rollout(false).steps.last(), Some(&CompleteRollout));
+    assert!(!state.plan_rollout(true).steps.contains(&CompleteRollout));
 }
 
 #[test]
@@ -138,7 +154,7 @@ fn update_without_progress_fails_at_its_deadline() {
     let mut state = SampleState::new("type='service'");
     state.update("type='service';update.deadline='1m'");
     for has_failed in [false, false, true] {
-        let steps = state.job().plan_rollout(false).steps;
+        let steps = state.plan_rollout(false).steps;
         assert_eq!(steps.contains(&FailRollout(RolloutFailure::Stalled)), has_failed);
         state.now = state.now + Duration::from_secs(30);
     }
@@ -154,7 +170,7 @@ fn service_on_every_agent_starts_on_the_agents_without_a_task() {
     assert_eq!(steps, [Stop(duplicate, StopCause::Duplicate)]);
     assert_eq!(roster[&1].agent_id.as_str(), "a1");
     state.rosters.insert("sample".into(), roster);
-    assert_eq!(starts(&state.job().plan_service()), [1]);
+    assert_eq!(starts(&state.plan_service()), [1]);
 }
 
 #[test]
@@ -163,21 +179,21 @@ fn array_skips_finished_running_and_delayed_elements_and_ends_with_the_last_one(
     state.record().tally.add_success(0);
     state.run(1);
     state.record().retries.entry(2).or_default().at = state.now + Duration::from_secs(5);
-    assert_eq!(starts(&state.job().plan_batch()), [3, 4]);
+    assert_eq!(starts(&state.plan_batch()), [3, 4]);
     assert_eq!(state.job().next_review(), Some(state.now + Duration::from_secs(5)));
     for position in 1..6 {
         state.record().tally.add_success(position);
     }
-    let steps = state.job().plan_batch().steps;
+    let steps = state.plan_batch().steps;
     assert!(matches!(&steps[..], [PlanStep::Conclude(outcome)] if outcome.result == JobResult::Succeeded));
 }
 
 #[test]
 fn gang_starts_again_only_after_all_ranks_have_ended() {
     let mut state = SampleState::new("type='batch';nodes=2");
-    assert_eq!(starts(&state.job().plan_batch()), [0, 1]);
+    assert_eq!(starts(&state.plan_batch()), [0, 1]);
     state.run(1);
-    assert!(starts(&state.job().plan_batch()).is_empty());
+    assert!(starts(&state.plan_batch()).is_empty());
 }
 
 #[test]
@@ -187,7 +203,7 @@ fn dependency_fails_delays_or_releases_a_job() {
     assert!(matches!(state.job().plan_release(None).steps[..], [PlanStep::Conclude(_)]));
     state.tables.jobs.insert("first".into(), JobRecord::default());
     assert_eq!(state.job().plan_release(None).steps, [Await(AwaitedChange::Result("first".into()))]);
-    assert!(starts(&state.job().plan_batch()).is_empty());
+    assert!(starts(&state.plan_batch()).is_empty());
     state.tables.jobs.edit(&"first".into()).stable = Some(0);
     assert_eq!(state.job().plan_release(None).steps, [Release]);
 }
@@ -206,11 +222,11 @@ fn schedule_follows_its_rule_for_overlapping_runs() {
             SampleState::new(&format!("type='scheduled';schedule={{interval='1m',overlap='{overlap}'}}"));
         state.tables.jobs.insert("sample:1".into(), JobRecord::default());
         state.record().timetable.next = Some(now);
-        let steps = state.job().plan_schedule().unwrap().steps;
+        let steps = state.plan_schedule().unwrap().steps;
         assert_eq!(steps[0], SetNextRun(next));
         assert_eq!(steps[1..], expected);
         state.record().timetable.next = next;
-        assert!(state.job().plan_schedule().is_none());
+        assert!(state.plan_schedule().is_none());
     }
 }
 
@@ -221,6 +237,6 @@ fn stable_instance_that_nothing_replaces_stops_as_surplus_during_an_update() {
         let [_, second] = [state.run(0), state.run(1)];
         state.update("type='service';update.canaries=1");
         state.record().released = is_released;
-        assert_eq!(state.job().plan_service().steps, [Stop(second, StopCause::Surplus)]);
+        assert_eq!(state.plan_service().steps, [Stop(second, StopCause::Surplus)]);
     }
 }

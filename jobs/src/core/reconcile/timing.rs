@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::job_file::JobKind;
 use libactor::Time;
 
 use super::JobView;
@@ -54,17 +53,18 @@ impl JobView<'_> {
     /// Returns the first time at which a decision can change.
     pub(in crate::core) fn next_review(&self) -> Option<Time> {
         let job = self.record;
-        let update = &self.spec.update;
+        let update = self.spec.service().map(|service| &service.update);
         let is_replacing =
             job.rollout.is_some() || self.replacements.moving.contains(self.name) || self.roster.is_some();
         let is_failing = self.is_failing();
         let of_tasks = self.attempts().flat_map(|task| {
             let ready_since = task.ready_since.filter(|_| is_replacing);
-            let settles_at = ready_since.map(|since| since + update.min_healthy_time.0);
+            let settles_at = ready_since.zip(update).map(|(since, update)| since + update.min_healthy_time.0);
             let recovers_at = task.ready_since.filter(|_| is_failing).map(|since| since + SHORT_RUN);
             [task.stop.map(|stop| stop.kill_at), self.lost_at(task), settles_at, recovers_at]
         });
-        let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
+        let update_deadline =
+            job.rollout.as_ref().zip(update).map(|(rollout, update)| rollout.progress_at + update.deadline.0);
         let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);
         // An update whose new instance finds no room checks again and again whether an old one should make way.
         let blocked_since = self.waiting_since.filter(|_| is_replacing && self.has_attempts());
@@ -78,17 +78,11 @@ impl JobView<'_> {
     }
 
     pub(in crate::core) fn shutdown_delay(&self, task: &Attempt, cause: StopCause) -> Duration {
-        if !task.is_serving() {
-            return Duration::ZERO;
-        }
-        match &self.spec.shutdown_delay {
+        let Some(service) = self.spec.service().filter(|_| task.is_serving()) else { return Duration::ZERO };
+        match &service.shutdown_delay {
             Some(delay) if cause == StopCause::Preemption => delay.0.min(SHUTDOWN_DELAY),
             Some(delay) => delay.0,
-            None if self.spec.kind() == JobKind::Service
-                && (!task.ports.is_empty() || self.spec.joins_cluster_network()) =>
-            {
-                SHUTDOWN_DELAY
-            }
+            None if !task.ports.is_empty() || self.spec.task.joins_cluster_network() => SHUTDOWN_DELAY,
             None => Duration::ZERO,
         }
     }

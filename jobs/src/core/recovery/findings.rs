@@ -121,9 +121,9 @@ impl RecoveryView<'_> {
     /// Reports whether the constraints of a job admit an agent. When no operator reviews the reports, only such an agent
     /// is believed: it could have got the job's tasks anyway.
     pub(super) fn could_run_on(&self, spec: &JobSpec, id: &AgentId) -> bool {
-        self.fleet
-            .agent(id)
-            .is_some_and(|agent| spec.constraints.iter().all(|constraint| constraint.admits(&agent.info)))
+        self.fleet.agent(id).is_some_and(|agent| {
+            spec.placement.constraints.iter().all(|constraint| constraint.admits(&agent.info))
+        })
     }
 
     /// Leaves at most one task for each ID, and for each position of an exclusive job.
@@ -177,7 +177,7 @@ impl RecoveryView<'_> {
         last_ends.retain(|position, _| *position < spec.size() && !running.contains(position));
         let killed = last_ends.values().filter(|end| end.entry.result == WorkResult::Killed).count();
         // The kills of the autoscaler are no sign that a user has changed the service.
-        let lowest = spec.autoscale.as_deref().map_or(spec.size(), |rules| rules.min) as usize;
+        let lowest = spec.autoscale().map_or(spec.size(), |rules| rules.min) as usize;
         if lowest > 0 && running.is_empty() && killed > 0 && killed == last_ends.len() {
             return JobFate::Stopped;
         }
@@ -225,11 +225,9 @@ impl RecoveryView<'_> {
             return;
         }
         let recorded: BTreeSet<&str> = self.tables.tasks(name).map(suffix_of).collect();
-        let ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
-        let mut attempts: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
-        for end in ends.iter().filter(|end| is_own(end.work) || recorded.contains(end.suffix().as_str())) {
-            attempts.entry(end.entry.position).or_default().push(end.entry.result);
-        }
+        let mut ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
+        ends.retain(|end| is_own(end.work) || recorded.contains(end.suffix().as_str()));
+        let mut attempts = self.results_by_position(&findings.vanished, &ends);
         let running = self.running_positions(name, findings);
         attempts.retain(|position, _| is_open(*position) && !running.contains(position));
         self.count_attempts(name, &attempts, findings);
@@ -265,6 +263,27 @@ impl RecoveryView<'_> {
         };
     }
 
+    /// Returns the results of each position, oldest first. A rank that was being stopped for the failure of another
+    /// rank has that failure as its result.
+    fn results_by_position(
+        &self,
+        vanished: &[TaskKey],
+        ends: &[ReportedEnd<'_>],
+    ) -> BTreeMap<u32, Vec<WorkResult>> {
+        let mut results: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
+        let mut stopped = BTreeSet::new();
+        for task in vanished.iter().map(|key| &self.tables.tasks[key]) {
+            if let Some(failure) = &task.element.pending_failure {
+                results.entry(task.position).or_default().push(WorkResult::Failed(failure.exit_status));
+                stopped.insert(suffix_of(task));
+            }
+        }
+        for end in ends.iter().filter(|end| !stopped.contains(end.suffix().as_str())) {
+            results.entry(end.entry.position).or_default().push(end.entry.result);
+        }
+        results
+    }
+
     fn count_attempts(
         &self,
         name: &JobId,
@@ -274,7 +293,7 @@ impl RecoveryView<'_> {
         let spec = &self.tables.current(name).spec;
         for (position, results) in attempts {
             // All members of a gang start again together, so only their last attempt counts.
-            let counted = if spec.nodes.is_some() { &results[results.len() - 1..] } else { results };
+            let counted = if spec.gang().is_some() { &results[results.len() - 1..] } else { results };
             if counted.contains(&WorkResult::Succeeded) {
                 findings.succeeded.insert(*position);
             } else if let Some(WorkResult::Failed(status)) = results.last() {
@@ -282,9 +301,8 @@ impl RecoveryView<'_> {
                 let failures =
                     results.iter().filter(|result| matches!(result, WorkResult::Failed(_))).count()
                         + earlier.map_or(0, |retry| retry.failures as usize);
-                let may_retry =
-                    spec.retry_on.is_empty() || status.is_some_and(|status| spec.retry_on.contains(&status));
-                if !may_retry || failures > spec.retries as usize {
+                let failures = u32::try_from(failures).unwrap_or(u32::MAX);
+                if !spec.batch().is_some_and(|batch| batch.retry.allows(failures, *status)) {
                     findings.failed.insert(*position, status.unwrap_or(1).max(1));
                 }
             }

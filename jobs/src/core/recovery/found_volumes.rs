@@ -75,11 +75,11 @@ impl RecoveryView<'_> {
         let mut findings = VolumeFindings::default();
         let spec = &self.tables.current(name).spec;
         let named = named_keys(spec);
-        if (!spec.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
+        if (!spec.task.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
             return findings;
         }
         let is_own = |volume: &FoundVolume| {
-            (spec.has_data() && volume.job() == Some(name))
+            (spec.task.has_data() && volume.job() == Some(name))
                 || volume.key.as_ref().is_some_and(|key| named.contains(key))
         };
         let mut ambiguous = Vec::new();

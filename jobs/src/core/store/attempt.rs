@@ -159,7 +159,7 @@ impl Attempt {
         version: &JobVersion,
     ) -> Self {
         let is_service = version.spec.kind() == JobKind::Service;
-        let tracked = if is_service { &[] } else { version.spec.sidecars.as_slice() };
+        let tracked = if is_service { &[] } else { version.spec.task.sidecars.as_slice() };
         Self {
             id,
             framework_id,

@@ -37,12 +37,13 @@ impl ImageDigests {
     /// again.
     pub(in crate::core) fn inherited_by(&self, spec: &JobSpec) -> Self {
         let mut by_name = self.by_name.clone();
-        by_name.retain(|name, _| !spec.force_pull && spec.tagged_images().any(|image| image == name));
+        by_name
+            .retain(|name, _| !spec.task.force_pull && spec.task.tagged_images().any(|image| image == name));
         Self { by_name, is_incomplete: false }
     }
 
     pub(in crate::core) fn are_awaited(&self, spec: &JobSpec) -> bool {
-        !self.is_incomplete && spec.tagged_images().any(|name| !self.by_name.contains_key(name))
+        !self.is_incomplete && spec.task.tagged_images().any(|name| !self.by_name.contains_key(name))
     }
 }
 

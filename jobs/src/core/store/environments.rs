@@ -70,7 +70,7 @@ impl Tables {
     pub(in crate::core) fn check_environments(&self) {
         for (key, version) in self.versions.iter().filter(|(key, _)| !self.is_unreadable(&key.job)) {
             assert!(
-                version.environment.is_none() || version.spec.is_shared(),
+                version.environment.is_none() || version.spec.task.is_shared(),
                 "{key} must not inherit variables"
             );
         }

@@ -174,7 +174,7 @@ pub struct Shortage {
 
 impl Table<EventId, LoggedEvent> {
     /// Returns the ID of the newest event, or zero.
-    pub(in crate::core) fn last_id(&self) -> EventId {
+    pub(crate) fn last_id(&self) -> EventId {
         self.keys().next_back().copied().unwrap_or_default()
     }
 }

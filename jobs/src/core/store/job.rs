@@ -59,8 +59,7 @@ pub struct JobVersion {
     pub at: Time,
     /// The time of the last change other than scaling.
     pub configured_at: Time,
-    /// The job file. It is stored without its defaults, so a changed default also changes the stored jobs.
-    #[serde(serialize_with = "JobSpec::serialize_briefly")]
+    /// The job. It is stored as a file without its defaults, so a changed default also changes the stored jobs.
     pub spec: JobSpec,
     /// The API through which the version was submitted.
     pub origin: JobOrigin,
@@ -70,7 +69,7 @@ pub struct JobVersion {
     pub service_ports: Vec<u16>,
     /// The kind of the change, such as "scaled to 3".
     pub note: String,
-    /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does
+    /// Whether `spec.task.user` replaces the user of the job's images. The default, which is the submitter, does
     /// not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sets_image_user: bool,
@@ -479,6 +478,6 @@ pub(crate) fn responsible_team(name: &JobId, principal: Option<&str>) -> TeamNam
 }
 
 /// Omits a field from the stored form. Each master has several copies of that form in memory.
-pub(in crate::core) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::job_file::{JobId, JobKind, JobSpec};
+use api::job_file::{JobFile, JobId, JobKind};
 use libactor::panics::contain;
 use protocol::FrameworkId;
 use serde::Serialize;
@@ -290,15 +290,16 @@ fn substitute_version(key: &VersionKey, job: &JobRecord, record: &FaultyRecord) 
     };
     let mut version = record.substitute(JobVersion {
         template: key.number,
-        spec: JobSpec { kind: Some(kind), ..JobSpec::default() },
+        spec: JobFile { kind: Some(kind), ..JobFile::default() }.draft(),
         principal: job.owner.clone(),
         ..JobVersion::default()
     });
     version.number = key.number;
     version.spec.name = key.job.clone();
     version.note = "only partly readable".to_owned();
-    if version.spec.kind() == JobKind::Service && version.spec.ports.len() != version.service_ports.len() {
-        version.spec.ports.clear();
+    if version.spec.kind() == JobKind::Service && version.spec.task.ports.len() != version.service_ports.len()
+    {
+        version.spec.task.ports.clear();
         version.service_ports.clear();
     }
     version

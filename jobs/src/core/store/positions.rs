@@ -56,7 +56,7 @@ pub(in crate::core) fn retry_key(spec: &JobSpec, position: u32) -> u64 {
 
 /// Returns the number of a job's tasks that may be active at once.
 pub(in crate::core) fn max_active(spec: &JobSpec) -> usize {
-    let limit = spec.array.as_ref().and_then(|array| array.limit);
+    let limit = spec.array().and_then(|array| array.limit);
     (limit.unwrap_or(u32::MAX).min(MAX_INSTANCES / spec.members()) * spec.members()) as usize
 }
 

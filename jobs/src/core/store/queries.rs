@@ -159,7 +159,7 @@ impl Tables {
     /// Estimates the size of the launch of one instance, which is never zero. Each container repeats parts of the job.
     pub(in crate::core) fn launch_bytes(&self, version: &JobVersion) -> u64 {
         let stored = self.versions.bytes_of(&VersionKey::new(&version.spec.name, version.number));
-        stored.max(1) * (1 + version.spec.sidecars.len() as u64) + self.environment_bytes(version)
+        stored.max(1) * (1 + version.spec.task.sidecars.len() as u64) + self.environment_bytes(version)
     }
 
     /// Returns the fingerprint of a job. That of a run omits its chosen size, because a recovery compares it with
@@ -168,7 +168,9 @@ impl Tables {
         let schedule = spec.name.parent().and_then(|parent| self.find_current(&parent));
         match schedule.filter(|schedule| schedule.is_size_open) {
             Some(schedule) => {
-                fingerprint(&JobSpec { resources: schedule.spec.resources.clone(), ..spec.clone() })
+                let mut submitted = spec.clone();
+                submitted.task.resources = schedule.spec.task.resources.clone();
+                fingerprint(&submitted)
             }
             None => fingerprint(spec),
         }

@@ -200,7 +200,7 @@ impl ChargedRecord for PanicMark {}
 
 impl ChargedRecord for JobVersion {
     fn memory_charge(&self) -> u64 {
-        let constraints = self.spec.constraints.iter().chain(&self.spec.prefer);
+        let constraints = self.spec.placement.constraints.iter().chain(&self.spec.placement.prefer);
         let bytes: usize = constraints.map(|constraint| constraint.pattern_bytes()).sum();
         bytes as u64 / PATTERN_BYTES_PER_STORED_BYTE
     }

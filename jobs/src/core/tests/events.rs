@@ -138,7 +138,7 @@ fn flood_is_bounded_and_announced_and_spares_other_teams() {
     cluster.fail_over();
     assert!(cluster.jobs.tables.events.len() <= MAX_LOGGED_EVENTS);
     assert_eq!(Vec::from_iter(cluster.jobs.teams_with_gap(EventId(0))), [&loud.team]);
-    assert_eq!(cluster.jobs.teams_with_gap(cluster.jobs.last_event()).count(), 0);
+    assert_eq!(cluster.jobs.teams_with_gap(cluster.jobs.tables().events.last_id()).count(), 0);
     assert_eq!(cluster.logged(Undelivered), 1);
     let dropped: u64 = cluster.answer(10, &Ok(())).iter().map(|one| one.dropped).sum();
     assert_eq!(dropped, MAX_LOGGED_EVENTS as u64 - MAX_TEAM_NOTICES);

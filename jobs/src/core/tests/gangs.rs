@@ -76,15 +76,50 @@ fn requeue_replaces_the_failure_of_a_rank() {
 }
 
 #[test]
-fn recovery_retains_the_failure_of_a_rank() {
+fn launch_error_of_a_stopped_rank_does_not_excuse_the_failure() {
     let mut cluster = with_failed_rank("");
+    let other = cluster.first_task();
+    cluster.report(&other, TaskState::Failed, |status| status.reason = Some(Reason::ContainerLaunchFailed));
+    cluster.run(10);
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (Some(JobResult::Failed), 2));
+}
+
+/// Takes a backup while the failure of rank 0 is pending, and restores it after further events.
+fn recovered_after(lines: &str, events: impl FnOnce(&mut ModelCluster)) -> ModelCluster {
+    let mut cluster = with_failed_rank(lines);
     let mut outputs = Vec::new();
     cluster.jobs.tick(cluster.now, &mut outputs);
     let Some(Output::Persist(changes)) = outputs.pop() else { panic!("the failure must be stored") };
     cluster.persist(changes);
     let backup = cluster.store.clone();
-    cluster.report(&cluster.first_task(), TaskState::Killed, |_| {});
+    events(&mut cluster);
     cluster.restore(backup);
     cluster.confirm();
+    cluster
+}
+
+#[test]
+fn recovery_retains_the_failure_of_a_rank() {
+    let cluster =
+        recovered_after("", |cluster| cluster.report(&cluster.first_task(), TaskState::Killed, |_| {}));
     assert_eq!((cluster.result("train"), cluster.launched.len()), (Some(JobResult::Failed), 2));
+}
+
+#[test]
+fn recovery_counts_the_failures_of_two_ranks_as_one() {
+    let mut cluster = recovered_after("retries=1", |cluster| {
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
+    });
+    cluster.run(10);
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (None, 4));
+}
+
+#[test]
+fn recovery_adopts_the_ranks_that_have_followed_a_pending_failure() {
+    let cluster = recovered_after("", |cluster| {
+        cluster.report(&cluster.first_task(), TaskState::Dropped, |_| {});
+        cluster.run(10);
+    });
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (None, 4));
+    assert_eq!(cluster.jobs.tables.tasks(&id("train")).count(), 2);
 }

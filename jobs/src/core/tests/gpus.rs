@@ -120,7 +120,7 @@ fn assert_devices_suffice(cluster: &ModelCluster, agent: &AgentId) {
     let mut shares: BTreeMap<u32, u64> = BTreeMap::new();
     for task in cluster.running.values().filter(|task| task.info.agent_id == *agent) {
         let plan = *task.info.supervision.gpus.clone().unwrap();
-        let size = &cluster.jobs.current(&id(command(&task.info))).spec.resources;
+        let size = &cluster.jobs.current(&id(command(&task.info))).spec.task.resources;
         assert_eq!(plan.models.iter().map(|one| one.count).sum::<u32>(), size.gpus.devices());
         let is_new = plan.share.is_none_or(|share| !shares.contains_key(&share));
         if let Some(share) = plan.share {

@@ -48,7 +48,7 @@ fn routes_and_labels_that_cannot_be_served_are_invalid() {
         "service",
         "command='x';ports=[{}];labels={HAPROXY_0_AUTH='x',MESETA_INGRESS='false'}",
     );
-    assert!(!left_out.spec.is_routed(0));
+    assert!(!left_out.spec.task.is_routed(0));
 }
 
 #[test]

@@ -164,7 +164,7 @@ fn cluster_with_faulty_service(site: &str) -> SupervisedCluster {
 #[test]
 fn job_whose_loading_panics_retains_its_description_and_gets_no_second_copy() {
     let mut cluster = cluster_with_faulty_service("load").cluster;
-    assert!(cluster.jobs.current(&id("bad")).spec.env.contains_key("FAULT"));
+    assert!(cluster.jobs.current(&id("bad")).spec.task.env.contains_key("FAULT"));
     assert_eq!(cluster.jobs.tasks(&id("bad")).filter(|task| task.is_serving()).count(), 1);
     cluster.submit("bad", "service", &faulty("load"), 30);
     assert!(cluster.jobs.tables().panics.is_empty());

@@ -67,7 +67,12 @@ fn processes_are_spread_over_the_fewest_nodes() {
             .admission()
             .choose_nodes(&job, TaskSpread { tasks, mem_per_task: true, ..TaskSpread::default() });
         let size = chosen.ok().map(|job| {
-            format!("{} x {}, {}", job.spec.members(), job.spec.resources.cpus, job.spec.resources.mem)
+            format!(
+                "{} x {}, {}",
+                job.spec.members(),
+                job.spec.task.resources.cpus,
+                job.spec.task.resources.mem
+            )
         });
         assert_eq!(size.as_deref(), expected);
     }

@@ -60,5 +60,5 @@ fn defaults_of_stored_jobs_stay_the_same() {
     let lines = "command='x';resources={cpus=0.1,mem=128,disk=0};restart={delay='1s',factor=2,max_delay='5m'};\
                  update={max_surge='25%',min_healthy_time='2s',deadline='10m',auto_rollback=true}";
     let spec = super::submission("web", "service", lines).spec;
-    assert_eq!(spec.to_json(), json!({ "name": "web", "type": "service", "command": "x" }));
+    assert_eq!(json!(spec), json!({ "name": "web", "type": "service", "command": "x" }));
 }

@@ -149,7 +149,7 @@ fn borrower_waits_for_the_volume_and_delays_its_destruction() {
     cluster.submit("db", "service", &format!("{DATABASE};resources.cpus=1000"), 3);
     assert_refused(cluster.try_submit("backup", "batch", &format!("{BACKUP};role='x'")), "needs the role");
     let mut foreign = submission("backup", "batch", BACKUP);
-    foreign.spec.volumes[0].from.as_mut().unwrap().job = "db@ml".to_owned();
+    foreign.spec.task.volumes[0].from.as_mut().unwrap().job = "db@ml".to_owned();
     assert_refused(cluster.jobs.submit(vec![foreign]), "same team");
     cluster.submit("backup", "batch", BACKUP, 3);
     cluster.submit("late", "batch", &format!("{BACKUP};resources.cpus=1000"), 3);

@@ -45,9 +45,9 @@ fn assert_nothing_idles(cluster: &ModelCluster, seed: u64) {
         cluster.agents.keys().filter(|id| !is_reserved(id)).map(|id| cluster.free(id)).collect();
     for name in cluster.jobs.queue.waiting_jobs() {
         let spec = &cluster.jobs.current(&name).spec;
-        let open = free.iter().filter(|free| free.contains(&spec.resources.resources())).count();
+        let open = free.iter().filter(|free| free.contains(&spec.task.resources.resources())).count();
         assert!(
-            open < spec.nodes.unwrap_or(1) as usize,
+            open < spec.members() as usize,
             "seed {seed}: {name} {}",
             cluster.jobs.explainer().explain(&name)
         );

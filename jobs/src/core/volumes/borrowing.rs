@@ -35,7 +35,8 @@ impl<'v> VolumeView<'v> {
         let stored = self.tables.find_current(&name).map(|version| &version.spec);
         let lender =
             submitted.get(&name).copied().or(stored).ok_or_else(|| invalid("which does not exist"))?;
-        let paths: Vec<&str> = lender.persistent_volumes().map(|(volume, _)| volume.path.as_str()).collect();
+        let paths: Vec<&str> =
+            lender.task.persistent_volumes().map(|(volume, _)| volume.path.as_str()).collect();
         if paths.is_empty() {
             return Err(invalid("which has no persistent volume"));
         }
@@ -43,7 +44,7 @@ impl<'v> VolumeView<'v> {
             return Err(invalid(&format!("and so needs the role '{}' too", lender.role())));
         }
         let mut numbers = Vec::new();
-        for (_, from) in spec.borrowed_volumes() {
+        for (_, from) in spec.task.borrowed_volumes() {
             if from.instance >= lender.size() && self.lent_claim(spec).is_none() {
                 return Err(invalid(&format!("which has no instance {}", from.instance)));
             }
@@ -63,7 +64,7 @@ impl<'v> VolumeView<'v> {
 
     /// Returns the claim of the volumes that a job borrows.
     pub(in crate::core) fn lent_claim(&self, spec: &JobSpec) -> Option<&'v VolumeClaim> {
-        let (_, from) = spec.borrowed_volumes().next()?;
+        let (_, from) = spec.task.borrowed_volumes().next()?;
         self.tables.volumes.get(&VolumeKey::of_instance(&spec.lender()?, from.instance))
     }
 
@@ -78,7 +79,7 @@ impl<'v> VolumeView<'v> {
             let claim = self.lent_claim(spec).filter(|claim| claim.agent_id == *agent_id)?;
             let total = &self.fleet.agent(agent_id)?.info.resources;
             let mut borrowed = Vec::new();
-            for ((volume, _), number) in spec.borrowed_volumes().zip(self.lent_numbers(spec).ok()?) {
+            for ((volume, _), number) in spec.task.borrowed_volumes().zip(self.lent_numbers(spec).ok()?) {
                 let role = spec.role();
                 let id = volume_id(&claim.id, number);
                 total.find_volume(&role, &id)?;

@@ -18,7 +18,7 @@ fn address(agent_id: &AgentId, role: Role, volume_id: String) -> VolumeAddress {
 impl VolumeView<'_> {
     /// Reports whether a new version raises the size of a volume above the size that an instance has.
     pub(in crate::core) fn exceeds_volumes(&self, old: &JobSpec, new: &JobSpec) -> bool {
-        let mut sizes = old.persistent_volumes().zip(new.persistent_volumes()).enumerate();
+        let mut sizes = old.task.persistent_volumes().zip(new.task.persistent_volumes()).enumerate();
         sizes.any(|(number, ((_, before), (_, wanted)))| {
             let is_smaller = |claim: &VolumeClaim| {
                 let id = volume_id(&claim.id, number);
@@ -112,7 +112,7 @@ impl VolumeView<'_> {
         volumes: &mut BTreeMap<VolumeAddress, VolumeSummary>,
     ) {
         let Some(version) = self.tables.find_current(job) else { return };
-        for (number, (spec, size)) in version.spec.persistent_volumes().enumerate() {
+        for (number, (spec, size)) in version.spec.task.persistent_volumes().enumerate() {
             let address = address(&claim.agent_id, claim.reserver.role.clone(), volume_id(&claim.id, number));
             if !claim.created && !volumes.contains_key(&address) {
                 continue;

@@ -37,9 +37,9 @@ impl VolumeGroup {
         }
         for other in &self.others {
             let spec = &other.spec;
-            let is_suitable = spec.constraints.iter().all(|constraint| constraint.admits(agent))
-                && agent.resources.gpus() >= spec.resources.gpus.amount()
-                && agent.resources.mem() >= spec.resources.mem.amount();
+            let is_suitable = spec.placement.constraints.iter().all(|constraint| constraint.admits(agent))
+                && agent.resources.gpus() >= spec.task.resources.gpus.amount()
+                && agent.resources.mem() >= spec.task.resources.mem.amount();
             if !is_suitable {
                 return Err(Obstacle::VolumeNeighbor(spec.name.clone()));
             }

@@ -85,7 +85,7 @@ pub(in crate::core) fn plan_volumes(
         labels,
     };
     let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
-    for (number, (spec, size)) in version.spec.persistent_volumes().enumerate() {
+    for (number, (spec, size)) in version.spec.task.persistent_volumes().enumerate() {
         let volume = PersistentVolume {
             id: volume_id(&plan.claim_id, number),
             shared: false,
@@ -219,7 +219,7 @@ impl VolumeView<'_> {
     pub(in crate::core) fn bound_peers(&self, name: &JobId) -> BTreeMap<u32, String> {
         let spec = &self.tables.current(name).spec;
         let mut addresses = BTreeMap::new();
-        if spec.kind() != JobKind::Service || !spec.has_data() {
+        if spec.kind() != JobKind::Service || !spec.task.has_data() {
             return addresses;
         }
         for index in 0..spec.size().min(MAX_LISTED_PEERS) {

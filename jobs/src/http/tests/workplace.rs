@@ -150,7 +150,7 @@ fn size_is_chosen_when_the_first_agent_with_gpus_arrives() {
 #[test]
 fn job_without_an_open_size_retains_its_size() {
     let cluster = &mut ModelCluster::new(1);
-    let spec = job("type='batch';command='x';resources.gpus=1").job;
+    let spec = job("type='batch';command='x';resources.gpus=1").job.draft();
     cluster
         .jobs
         .at(cluster.now)

@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::job_file::limits::MAX_SPEC_BYTES;
 
 use crate::exit::usage;
 
 /// Replaces each `source`, which is relative to a directory, by its `content`.
-pub(crate) fn read_file_sources(spec: &mut JobSpec, directory: &Path) -> anyhow::Result<()> {
+pub(crate) fn read_file_sources(spec: &mut JobFile, directory: &Path) -> anyhow::Result<()> {
     for file in spec.files.iter_mut().filter(|file| file.content.is_none()) {
         let Some(source) = file.source.take() else { continue };
         let path = directory.join(source);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use api::ingress::{AddressState, IngressCopy, JOB_NAME, RouteAddress};
-use api::job_file::{AcmeSpec, Constraint, IngressSpec, JobSpec, Written};
+use api::job_file::{AcmeSpec, Constraint, IngressSpec, JobFile, Written};
 use api::jobs::{JobAction, JobId, JobState, SubmitRequest};
 use clap::{Args, Subcommand};
 use client::Client;
@@ -82,7 +82,7 @@ fn job_name() -> JobId {
     JobId::from(JOB_NAME).exact()
 }
 
-fn stored_job(client: &Client) -> anyhow::Result<Option<JobSpec>> {
+fn stored_job(client: &Client) -> anyhow::Result<Option<JobFile>> {
     let spec = match client.job(&job_name()) {
         Err(error) if error.is_not_found() => return Ok(None),
         result => result?.spec,
@@ -166,7 +166,7 @@ impl IngressStartArgs {
 
     fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.connection.connect()?;
-        let mut spec = stored_job(&client)?.map_or_else(|| JobSpec::parse(JOB_FILE), Ok)?;
+        let mut spec = stored_job(&client)?.map_or_else(|| JobFile::parse(JOB_FILE), Ok)?;
         let previous = spec.ingress.take().unwrap_or_default();
         let settings = IngressSpec {
             http_port: self.http_port.or(previous.http_port),

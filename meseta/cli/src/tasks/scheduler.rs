@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::jobs::{JobId, JobUpdate, SubmitRequest, WatchQuery};
 use clap::Args;
 use client::{Client, ClientError};
@@ -59,7 +59,7 @@ impl SchedulerArgs {
     }
 
     /// Returns the request for a job. The flag `--team` replaces the team of its file.
-    pub(super) fn submission(&self, mut job: JobSpec) -> SubmitRequest {
+    pub(super) fn submission(&self, mut job: JobFile) -> SubmitRequest {
         job.team = self.team.team.clone().or(job.team);
         SubmitRequest { default_user: job.user.is_empty().then(default_user), ..SubmitRequest::new(job) }
     }

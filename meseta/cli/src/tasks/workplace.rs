@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use api::job_file::{JobSpec, VolumeSpec, Workplace};
+use api::job_file::{JobFile, VolumeSpec, Workplace};
 use api::jobs::{Export, SubmitRequest, SubmitterEnvironment};
 use nix::sys::stat::{Mode, umask};
 
@@ -46,14 +46,14 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
 }
 
 /// Reports whether the current directory is usable, and otherwise tells the user that the job gets a sandbox.
-pub(super) fn can_share_directory(spec: &JobSpec) -> bool {
+pub(super) fn can_share_directory(spec: &JobFile) -> bool {
     let Err(error) = working_directory(spec) else { return true };
     print_progress("", &format!("the job starts in an empty sandbox, not in the current directory: {error}"));
     false
 }
 
 /// Returns the absolute path of the directory in which a job starts on a shared file system.
-fn working_directory(spec: &JobSpec) -> io::Result<String> {
+fn working_directory(spec: &JobFile) -> io::Result<String> {
     let path = match &spec.cwd {
         Some(given) if given.starts_with('/') => return Ok(given.clone()),
         Some(given) => std::path::absolute(current_directory()?.join(given))?,

@@ -2,7 +2,7 @@
 
 use api::application::merge_tables;
 use api::job_file::limits::MAX_LIST_ITEMS;
-use api::job_file::{CheckSpec, JobSpec, PortSpec, RouteSpec};
+use api::job_file::{CheckSpec, JobFile, PortSpec, RouteSpec};
 use serde_json::Value;
 
 use super::ComposeService;
@@ -83,7 +83,7 @@ impl ComposeService<'_> {
         }
         let mut job = self.job.to_json();
         merge_tables(&mut job, Value::from_iter([(name, value)]), &GROWING_LISTS);
-        match JobSpec::parse_incomplete(&job.to_string()) {
+        match JobFile::parse_incomplete(&job.to_string()) {
             Ok(job) => self.job = job,
             Err(error) => {
                 for problem in error.problems {

@@ -59,9 +59,10 @@ impl<'a> ComposeService<'a> {
 
     /// Adds the secrets of the project that only `x-meseta` uses, such as a certificate.
     pub(super) fn read_further_secrets(&self, secrets: &mut BTreeMap<String, SecretOrigin>) {
-        let mut names = self.job.file_needs().secrets;
-        names.extend(self.job.certificate_secrets());
-        names.extend(self.job.startup_secrets().chain(&self.job.pull_secret).cloned());
+        let task = self.job.draft().task;
+        let mut names = task.file_needs().secrets;
+        names.extend(task.certificate_secrets());
+        names.extend(task.startup_secrets().chain(&self.job.pull_secret).cloned());
         names.retain(|name| !secrets.contains_key(name));
         let defined = self.project.root.get("secrets");
         for name in names.iter().filter(|name| defined.entry(name).is_some()) {

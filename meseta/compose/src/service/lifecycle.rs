@@ -229,7 +229,8 @@ impl ComposeService<'_> {
             return;
         }
         self.job.update.max_surge = "0".parse().expect("zero must be a portion");
-        self.job.update.min_healthy = self.key.convert(&self.job.size().saturating_sub(at_once).to_string());
+        self.job.update.min_healthy =
+            self.key.convert(&self.job.draft().size().saturating_sub(at_once).to_string());
     }
 
     pub(super) fn read_update(&mut self) {
@@ -256,7 +257,7 @@ impl ComposeService<'_> {
                 "a failed update is rolled back, or paused with 'pause'",
             ),
         }
-        if self.job.is_exclusive() || self.job.every_agent {
+        if self.job.draft().is_exclusive() || self.job.every_agent {
             return key.without_effect(
                 &["order", "parallelism"],
                 "the instances of this service stop first, one at a time",
@@ -264,7 +265,7 @@ impl ComposeService<'_> {
         }
         let parallelism = key.get("parallelism");
         let at_once =
-            parallelism.number::<u32>().map(|count| if count == 0 { self.job.size() } else { count });
+            parallelism.number::<u32>().map(|count| if count == 0 { self.job.draft().size() } else { count });
         match key.get("order").text() {
             Some("stop-first") => self.stop_first(at_once.unwrap_or(1)),
             None if self.job.update.min_healthy.is_some() => self.stop_first(at_once.unwrap_or(1)),

@@ -16,7 +16,7 @@ mod resources;
 use std::collections::BTreeMap;
 
 use api::application::SecretOrigin;
-use api::job_file::{JobKind, JobSpec};
+use api::job_file::{JobFile, JobKind};
 
 pub(crate) use binds::WrittenPaths;
 pub(crate) use container::ulimits;
@@ -34,15 +34,15 @@ pub(crate) struct ComposeService<'a> {
     project: &'a ComposeProject<'a>,
     name: &'a str,
     key: ComposeKey<'a>,
-    job: JobSpec,
+    job: JobFile,
 }
 
 impl<'a> ComposeService<'a> {
     pub(crate) fn new(project: &'a ComposeProject<'a>, name: &'a str, key: ComposeKey<'a>) -> Self {
-        let mut job = JobSpec {
+        let mut job = JobFile {
             name: name.into(),
             kind: Some(lifecycle::kind(project, name, &key)),
-            ..JobSpec::default()
+            ..JobFile::default()
         };
         job.runtime.docker_defaults = true;
         Self { project, name, key, job }
@@ -53,7 +53,7 @@ impl<'a> ComposeService<'a> {
         mut self,
         written: &WrittenPaths,
         secrets: &mut BTreeMap<String, SecretOrigin>,
-    ) -> JobSpec {
+    ) -> JobFile {
         let earlier_problems = self.key.log.problem_count();
         self.read_process();
         self.read_lifecycle();

@@ -128,7 +128,7 @@ impl ComposeService<'_> {
             );
         }
         aliases.remove(self.name);
-        if self.is_service() && self.job.joins_cluster_network() && !self.overrides("network") {
+        if self.is_service() && self.job.draft().task.joins_cluster_network() && !self.overrides("network") {
             self.job.discovery.aliases = aliases.into_iter().collect();
         } else {
             self.key.without_effect(

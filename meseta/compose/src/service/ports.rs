@@ -83,7 +83,7 @@ impl ComposeService<'_> {
         if self.job.network.is_none() {
             return self.key.without_effect(&["ports"], "the service opens its ports directly on its agent");
         }
-        if !self.job.joins_cluster_network() {
+        if !self.job.draft().task.joins_cluster_network() {
             return self.key.without_effect(&["ports"], "the service has no network");
         }
         if !self.is_service() {

@@ -4,7 +4,7 @@ mod documents;
 mod services;
 mod storage;
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 
 use crate::{ComposeApplication, ComposeError, ComposeSources, default_files};
 
@@ -24,7 +24,7 @@ fn load(text: &str) -> Result<ComposeApplication, ComposeError> {
         .load()
 }
 
-fn jobs(text: &str) -> Vec<JobSpec> {
+fn jobs(text: &str) -> Vec<JobFile> {
     load(text).unwrap().application.jobs
 }
 
@@ -33,13 +33,13 @@ fn with_keys(keys: &str) -> String {
     format!("services:\n  web: {{image: nginx, {keys}}}\n")
 }
 
-fn job(keys: &str) -> JobSpec {
+fn job(keys: &str) -> JobFile {
     jobs(&with_keys(keys)).remove(0)
 }
 
 /// Reads fields of a job file.
-fn expected(fields: &str) -> JobSpec {
-    JobSpec::parse_incomplete(fields).unwrap()
+fn expected(fields: &str) -> JobFile {
+    JobFile::parse_incomplete(fields).unwrap()
 }
 
 #[track_caller]

@@ -32,16 +32,16 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
 fn a_reader_sees_the_directory_that_another_service_writes() {
     let jobs =
         jobs("services: {a: {image: a, volumes: ['./up/a:/x']}, b: {image: a, volumes: ['./up:/x:ro']}}");
-    assert!(jobs[0].has_named_volumes());
-    assert_eq!(jobs[0].named_volumes(), jobs[1].named_volumes());
+    assert!(jobs[0].draft().task.has_named_volumes());
+    assert_eq!(jobs[0].draft().named_volumes(), jobs[1].draft().named_volumes());
 }
 
 #[test]
 fn a_database_in_a_host_path_neither_moves_nor_runs_twice() {
     let anywhere = job("volumes: ['/mnt/db:/x']");
-    assert!(anywhere.has_named_volumes() && anywhere.is_exclusive());
+    assert!(anywhere.draft().task.has_named_volumes() && anywhere.draft().is_exclusive());
     let placed = job("volumes: ['/mnt/db:/x'], x-meseta: {constraints: [hostname == a]}");
-    assert!(!placed.has_named_volumes() && placed.is_exclusive());
+    assert!(!placed.draft().task.has_named_volumes() && placed.draft().is_exclusive());
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The format that this program reads and writes. Raise it only for a change that makes all existing state unusable;
 /// compatible additions raise the protocol version instead.
-pub const STATE_FORMAT: u32 = 1;
+pub const STATE_FORMAT: u32 = 2;
 
 /// The kind of state in a directory. Several kinds can share one directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,7 +176,7 @@ mod tests {
         assert!(matches!(kind.check(path), Err(StateFormatError::Earlier { .. })));
         kind.record(path).unwrap();
         kind.check(path).unwrap();
-        for (content, expected) in [("0\n", "earlier build"), ("999\n", "newer release"), ("", "is damaged")]
+        for (content, expected) in [("1\n", "earlier build"), ("999\n", "newer release"), ("", "is damaged")]
         {
             fs::write(kind.format_file(path), content).unwrap();
             let error = kind.check(path).unwrap_err().to_string();

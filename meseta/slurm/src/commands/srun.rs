@@ -75,7 +75,7 @@ fn enter(call: &Invocation<'_>, job: &JobSelector) -> Result<ExitCode> {
     ensure!(!details.summary.state.has_ended(), "job {job} has ended; check --jobid and SLURM_JOB_ID");
     ensure!(details.spec.steps.is_some(), "job {job} cannot run steps; use 'meseta exec {job}'");
     // Otherwise, the paths of this host mean nothing in the container.
-    let shares_files = details.spec.is_shared() && details.spec.image.is_none();
+    let shares_files = details.spec.draft().task.is_shared() && details.spec.image.is_none();
     let mut words = ["/bin/sh", "-c", INNER_SRUN, "srun"].map(str::to_owned).to_vec();
     words.extend(options.to_words(is_of_step));
     if shares_files {

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::ErrorCode;
-use api::job_file::{JobKind, JobSpec, VolumeSpec, Written};
+use api::job_file::{JobFile, JobKind, VolumeSpec, Written};
 use api::jobs::{Export, SubmitRequest, TaskSignal, TaskSpread};
 use client::{Client, ClientError};
 use protocol::time_limit::WarningSignal;
@@ -30,7 +30,7 @@ use crate::values::duration;
 #[derive(Clone, Debug, Default)]
 pub struct SlurmJob {
     /// The job, without the submitter's directory.
-    pub spec: JobSpec,
+    pub spec: JobFile,
     /// The tasks for which the scheduler chooses a number of nodes.
     pub spread: Option<TaskSpread>,
     /// Whether the job waits until it is released.
@@ -63,7 +63,7 @@ impl SlurmJob {
         spec.volumes = options.list(OptionKey::Mounts, parse_mount)?;
         spec.read_only = options.has(OptionKey::ReadOnly);
         job.set_size(options)?;
-        let has_one_node = job.spec.members() == 1 && job.spread.is_none();
+        let has_one_node = job.spec.draft().members() == 1 && job.spread.is_none();
         queueing::apply(&mut job.spec, options, has_one_node)?;
         job.set_class(options);
         job.set_time_limit(options)?;

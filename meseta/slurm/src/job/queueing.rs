@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use api::job_file::{Constraint, Dependency, FEATURES_ATTRIBUTE, JobSpec, Written, format_time};
+use api::job_file::{Constraint, Dependency, FEATURES_ATTRIBUTE, JobFile, Written, format_time};
 use api::jobs::JobSelector;
 use protocol::UnixTime;
 
@@ -17,7 +17,7 @@ const DEFAULT_NICE: i32 = 100;
 const HOSTS_BYTES: usize = 1000;
 const SINGLETON: &str = "singleton";
 
-pub(super) fn apply(spec: &mut JobSpec, options: &GivenOptions, has_one_node: bool) -> Result<()> {
+pub(super) fn apply(spec: &mut JobFile, options: &GivenOptions, has_one_node: bool) -> Result<()> {
     let items = |key| split_list(options.text(key).unwrap_or_default());
     spec.team = options.parse(OptionKey::Account)?;
     spec.role = options.parse(OptionKey::Reservation)?;

@@ -14,8 +14,8 @@ fn size(directives: &str) -> String {
     let size = &spec.resources;
     let cpus = if size.cpus.is_default() { "fair".to_owned() } else { size.cpus.to_string() };
     let mem = if size.mem.is_default() { "fair".to_owned() } else { size.mem.to_string() };
-    let count =
-        spread.map_or(format!("{} nodes", spec.members()), |spread| format!("{} tasks", spread.tasks));
+    let count = spread
+        .map_or(format!("{} nodes", spec.draft().members()), |spread| format!("{} tasks", spread.tasks));
     format!("{count}: cpus={cpus} mem={mem} gpus={}", size.gpus)
 }
 
@@ -55,7 +55,7 @@ fn dependencies_arrays_and_constraints_are_translated() {
     assert_eq!(joined(spec.array.as_slice()), "1-3,7%2");
     assert_eq!(joined(spec.signal.as_slice()), "SIGUSR1@90");
     assert!(spec.queue.singleton && spec.steps.as_ref().unwrap().signal_script);
-    assert_eq!(spec.title_or_name(), "job.sh");
+    assert_eq!(spec.draft().title_or_name(), "job.sh");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
-use api::job_file::{CommandLine, FilePattern, JobSpec, PatternValues, Written};
+use api::job_file::{CommandLine, FilePattern, JobFile, PatternValues, Written};
 use api::jobs::{JobRow, JobSelector, RowState, WaitReason};
 use client::Client;
 use nix::unistd::{Group, User};
@@ -26,7 +26,7 @@ const NO_LIMIT: &str = "UNLIMITED";
 pub(crate) struct ShownJob {
     pub(crate) row: JobRow,
     /// The job file, if [`load_files`] has found it.
-    pub(crate) spec: Option<Rc<JobSpec>>,
+    pub(crate) spec: Option<Rc<JobFile>>,
     pub(crate) clock: LocalClock,
     /// The unit of sizes that the user has chosen.
     pub(crate) unit: Option<SizeUnit>,
@@ -44,7 +44,7 @@ pub(crate) fn expand_arrays(rows: &[JobRow]) -> Result<Vec<JobRow>> {
 
 /// Adds the files that the client may read, with one request for each job.
 pub(crate) fn load_files(client: &Client, jobs: &mut [ShownJob]) -> Result<()> {
-    let mut files: BTreeMap<u64, Rc<JobSpec>> = BTreeMap::new();
+    let mut files: BTreeMap<u64, Rc<JobFile>> = BTreeMap::new();
     for job in jobs.iter_mut().filter(|job| job.row.name.is_some()) {
         let number = job.row.job_number;
         job.spec = files.get(&number).cloned();

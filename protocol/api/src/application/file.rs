@@ -12,7 +12,7 @@ use super::{Application, ApplicationError, MAX_APPLICATION_JOBS, SecretOrigin};
 use crate::job_file::diagnose::{malformed_part, problem_at, read_alone, syntax_problem};
 use crate::job_file::nesting::from_toml;
 use crate::job_file::outline::PathStep::{self, Field};
-use crate::job_file::{JobFileError, JobSpec};
+use crate::job_file::{JobFile, JobFileError};
 
 const TABLES: [&str; 3] = ["variables", "secrets", "jobs"];
 const TOP_FIELDS: &str = "an application has name, team, [variables], [secrets] and [jobs.NAME]; \
@@ -187,7 +187,7 @@ impl ApplicationFiles {
         Ok(application)
     }
 
-    fn job(&self, name: &str, mut fields: Value) -> Result<JobSpec, ApplicationError> {
+    fn job(&self, name: &str, mut fields: Value) -> Result<JobFile, ApplicationError> {
         let path = [Field("jobs"), Field(name)];
         if !fields.is_object() {
             return Err(
@@ -201,11 +201,11 @@ impl ApplicationFiles {
             return Err(self.mistake(&[Field("jobs"), Field(name), Field(field)], &sentence));
         }
         self.expand(&path, &mut fields, &mut VariableExpander::new(&self.variables))?;
-        let spec = JobSpec::deserialize(&fields).map_err(|error| {
+        let spec = JobFile::deserialize(&fields).map_err(|error| {
             let file = self.file_with(&path);
             file.fault(malformed_part(&file.text, &path, &fields, &error.to_string()))
         })?;
-        Ok(JobSpec { name: name.into(), ..spec })
+        Ok(JobFile { name: name.into(), ..spec })
     }
 
     fn typed<T: DeserializeOwned>(
@@ -287,7 +287,7 @@ impl Application {
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         let mut jobs = BTreeMap::new();
         for spec in &self.jobs {
-            let unnamed = JobSpec { name: Default::default(), ..spec.clone() };
+            let unnamed = JobFile { name: Default::default(), ..spec.clone() };
             jobs.insert(spec.name.as_str(), unnamed.to_pruned_json());
         }
         let Self { name, team, variables, secrets, .. } = self;

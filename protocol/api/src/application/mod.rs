@@ -21,7 +21,7 @@ pub use self::requests::{
     ApplicationPlan, ApplicationReceipt, ApplicationStatus, DOWN, DownRequest, MemberChange, MemberEffect,
     PLAN, STATUS, UP, UpRequest,
 };
-use crate::job_file::{JobFileError, JobSpec, SpecError};
+use crate::job_file::{JobFile, JobFileError, SpecError};
 
 /// Maximum number of jobs in an application.
 pub const MAX_APPLICATION_JOBS: usize = 100;
@@ -68,7 +68,7 @@ pub struct Application {
     pub team: Option<TeamName>,
     /// The jobs as their author has written them: they name themselves, each other and the application's secrets
     /// without the name of the application.
-    pub jobs: Vec<JobSpec>,
+    pub jobs: Vec<JobFile>,
     /// The secrets that `meseta up` stores, by their short names. Jobs can also use the other secrets of their team.
     pub secrets: BTreeMap<String, SecretOrigin>,
     /// The values of the variables, for the templates that name them.

@@ -6,7 +6,7 @@ use protocol::container::{CLUSTER_NETWORK, HOST_NETWORK};
 
 use super::{Application, ApplicationError, MAX_APPLICATION_JOBS};
 use crate::job_file::limits::MAX_NAME_BYTES;
-use crate::job_file::{CertificateSource, JobId, JobKind, JobSpec, SpecError, ValueError};
+use crate::job_file::{CertificateSource, JobFile, JobId, JobKind, SpecError, ValueError};
 
 /// The number inside the container for a job's first port, if the port has no number at all.
 const FIRST_CONTAINER_PORT: u16 = 8080;
@@ -26,14 +26,14 @@ pub fn check_application_name(name: &str) -> Result<(), ApplicationError> {
 ///
 /// # Errors
 /// The dependencies have a cycle.
-pub fn start_order(jobs: &[JobSpec]) -> Result<Vec<Vec<&JobSpec>>, ApplicationError> {
-    let mut remaining: Vec<&JobSpec> = jobs.iter().collect();
+pub fn start_order(jobs: &[JobFile]) -> Result<Vec<Vec<&JobFile>>, ApplicationError> {
+    let mut remaining: Vec<&JobFile> = jobs.iter().collect();
     let mut stages = Vec::new();
     while !remaining.is_empty() {
         let names: BTreeSet<JobId> = remaining.iter().map(|job| job.name.clone()).collect();
         let can_start =
-            |job: &mut &JobSpec| job.after.iter().all(|dependency| !names.contains(&dependency.job));
-        let stage: Vec<&JobSpec> = remaining.extract_if(.., can_start).collect();
+            |job: &mut &JobFile| job.after.iter().all(|dependency| !names.contains(&dependency.job));
+        let stage: Vec<&JobFile> = remaining.extract_if(.., can_start).collect();
         if stage.is_empty() {
             return Err(ApplicationError::Cycle(names.iter().map(ToString::to_string).collect()));
         }
@@ -42,7 +42,7 @@ pub fn start_order(jobs: &[JobSpec]) -> Result<Vec<Vec<&JobSpec>>, ApplicationEr
     Ok(stages)
 }
 
-fn choose_network(job: &mut JobSpec) {
+fn choose_network(job: &mut JobFile) {
     let stays_on_host = job.network.take_if(|name| name.as_str() == HOST_NETWORK).is_some();
     let can_join = job.image.is_some() && job.docker.is_none() && job.nodes.is_none();
     if stays_on_host || job.network.is_some() || !can_join {
@@ -76,19 +76,19 @@ impl Application {
     ///
     /// # Errors
     /// The name or a job is invalid, or the dependencies have a cycle.
-    pub fn qualified_jobs(&self) -> Result<Vec<JobSpec>, ApplicationError> {
+    pub fn qualified_jobs(&self) -> Result<Vec<JobFile>, ApplicationError> {
         check_application_name(&self.name)?;
         if !(1..=MAX_APPLICATION_JOBS).contains(&self.jobs.len()) {
             return Err(ApplicationError::Size);
         }
-        let qualify = |job: &JobSpec| {
+        let qualify = |job: &JobFile| {
             self.qualify(job.clone())
                 .map_err(|error| ApplicationError::Job { job: job.name.to_string(), error })
         };
         start_order(&self.jobs)?.into_iter().flatten().map(qualify).collect()
     }
 
-    fn qualify(&self, mut job: JobSpec) -> Result<JobSpec, SpecError> {
+    fn qualify(&self, mut job: JobFile) -> Result<JobFile, SpecError> {
         let invalid = |error: ValueError| SpecError {
             field: "name".to_owned(),
             problem: format!("is invalid: {error}"),
@@ -105,7 +105,7 @@ impl Application {
     }
 
     /// Other names stay as they are, and mean jobs outside of the application.
-    fn qualify_siblings(&self, job: &mut JobSpec) -> Result<(), ValueError> {
+    fn qualify_siblings(&self, job: &mut JobFile) -> Result<(), ValueError> {
         let is_member = |name: &str| self.jobs.iter().any(|member| member.name == name);
         let parents = job.schedule.iter_mut().flat_map(|schedule| &mut schedule.parents);
         for dependency in job.after.iter_mut().chain(parents).filter(|dependency| is_member(&dependency.job))
@@ -119,7 +119,7 @@ impl Application {
         Ok(())
     }
 
-    fn qualify_secrets(&self, job: &mut JobSpec) -> Result<(), ValueError> {
+    fn qualify_secrets(&self, job: &mut JobFile) -> Result<(), ValueError> {
         let mut names: Vec<&mut String> = job.secrets.values_mut().chain(&mut job.pull_secret).collect();
         names.extend(job.volumes.iter_mut().filter_map(|volume| volume.secret.as_mut()));
         for sidecar in &mut job.sidecars {
@@ -148,7 +148,7 @@ impl Application {
     }
 
     /// A template gets only the variables that it names. The others would restart its tasks, and may be passwords.
-    fn share_variables(&self, job: &mut JobSpec) {
+    fn share_variables(&self, job: &mut JobFile) {
         for file in job.files.iter_mut().filter(|file| file.template) {
             let text = file.content.as_deref().unwrap_or_default();
             for (name, value) in self.variables.iter().filter(|(name, _)| reads_variable(text, name)) {

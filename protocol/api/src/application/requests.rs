@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::MAX_APPLICATION_JOBS;
-use crate::job_file::{JobId, JobSpec};
+use crate::job_file::{JobFile, JobId};
 use crate::jobs::{JobPlan, JobSummary};
 
 /// `GET` with a [`JobQuery`](crate::jobs::JobQuery) returns an [`ApplicationStatus`].
@@ -28,7 +28,7 @@ pub struct UpRequest {
     /// The job files, with whole names such as `shop/db`.
     #[serde(serialize_with = "serialize_jobs", deserialize_with = "deserialize_jobs")]
     #[schema(value_type = Vec<Object>)]
-    pub jobs: Vec<JobSpec>,
+    pub jobs: Vec<JobFile>,
     /// The Unix account for the jobs that name none, as in the submission of one job.
     #[serde(default)]
     pub default_user: Option<String>,
@@ -38,12 +38,12 @@ pub struct UpRequest {
 }
 
 /// Stops at the first job above the limit, because a job needs far more memory than its text.
-fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobSpec>, D::Error> {
+fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobFile>, D::Error> {
     bounded(deserializer, MAX_APPLICATION_JOBS, "jobs in an application")
 }
 
-fn serialize_jobs<S: Serializer>(jobs: &[JobSpec], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(jobs.iter().map(JobSpec::to_json))
+fn serialize_jobs<S: Serializer>(jobs: &[JobFile], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(jobs.iter().map(JobFile::to_json))
 }
 
 /// Stops and removes all jobs of an application at once.

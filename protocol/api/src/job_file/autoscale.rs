@@ -5,8 +5,8 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_INSTANCES, MAX_START_TIMEOUT};
-use super::validate::{Validity, require};
-use super::{JobKind, JobSpec, Written};
+use super::validate::{CHOSEN_BY_AUTOSCALE, ONLY_FOR_SERVICES, Validity, require};
+use super::{JobFile, JobKind, JobSpec, Written};
 use crate::scaling::LoadMetric;
 
 /// The bounds and targets by which a service scales. With several targets, the one that needs the most instances
@@ -98,19 +98,11 @@ impl AutoscaleSpec {
     }
 }
 
-impl JobSpec {
-    pub(super) fn validate_autoscale(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_autoscale(&self, job: &JobSpec) -> Validity {
         let Some(rules) = self.autoscale.as_deref() else { return Ok(()) };
-        require(
-            self.kind() == JobKind::Service,
-            "autoscale",
-            "is only for services: remove it, or change the type",
-        )?;
-        require(
-            self.instances.is_none(),
-            "instances",
-            "is chosen by 'autoscale': remove it, and set autoscale.min and autoscale.max",
-        )?;
+        require(self.kind() == JobKind::Service, "autoscale", ONLY_FOR_SERVICES)?;
+        require(self.instances.is_none(), "instances", CHOSEN_BY_AUTOSCALE)?;
         require(
             (1..=MAX_INSTANCES).contains(&rules.max),
             "autoscale.max",
@@ -125,7 +117,7 @@ impl JobSpec {
             "and 'every_agent' both choose the number of instances: remove one",
         )?;
         require(
-            !rules.needs_traffic() || self.balanced_ports().next().is_some(),
+            !rules.needs_traffic() || job.task.balanced_ports().next().is_some(),
             "autoscale",
             "needs the ingress to count requests and to wake the service: give a port a route, or scale by \
              cpu_percent with a min of at least 1",
@@ -145,10 +137,5 @@ impl JobSpec {
             "autoscale.start_timeout",
             &format!("must be more than 0 and at most {}", Span(MAX_START_TIMEOUT)),
         )
-    }
-
-    /// Returns the part of the table `autoscale` that tasks depend on: whether their agents measure them.
-    pub(super) fn autoscale_of_tasks(&self) -> Option<Box<AutoscaleSpec>> {
-        self.autoscale.as_deref().is_some_and(AutoscaleSpec::needs_samples).then(Box::default)
     }
 }

@@ -203,14 +203,14 @@ impl JobSpec {
     /// # Errors
     /// The first label that is unsupported, invalid, or without effect.
     pub fn validate_balancer_labels(&self) -> Result<(), SpecError> {
-        if opts_out(&self.labels) {
+        if opts_out(&self.task.labels) {
             return Ok(());
         }
-        for name in self.labels.keys().filter_map(|name| name.strip_prefix("HAPROXY_")) {
+        for name in self.task.labels.keys().filter_map(|name| name.strip_prefix("HAPROXY_")) {
             self.check_balancer_label(name)?;
         }
-        for (index, port) in self.ports.iter().enumerate() {
-            let route = PortBalancing::read(&self.labels, index, port.route.as_deref())?.route;
+        for (index, port) in self.task.ports.iter().enumerate() {
+            let route = PortBalancing::read(&self.task.labels, index, port.route.as_deref())?.route;
             require(
                 route.paths.is_empty() || !route.hosts.is_empty(),
                 &format!("labels.HAPROXY_{index}_PATH"),
@@ -229,7 +229,7 @@ impl JobSpec {
         }
         let (number, name) = name.split_once('_').unwrap_or_default();
         require(is_supported(name), &field, UNSUPPORTED)?;
-        let mut ports = self.ports.iter().enumerate();
+        let mut ports = self.task.ports.iter().enumerate();
         let has_port =
             ports.any(|(index, port)| index.to_string() == number && (port.has_tcp() || name == "ENABLED"));
         require(

@@ -19,7 +19,10 @@ const MAX_REGEX_BYTES: usize = 32 << 10;
 const MAX_CONSTRAINT_BYTES: usize = 1024;
 
 /// Reads the constraints of a job. They are counted first, because each one may compile a regular expression.
-pub(super) fn read_list<'de, D: Deserializer<'de>>(
+///
+/// # Errors
+/// A constraint is malformed, or the list exceeds its limits.
+pub fn read_constraints<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Written<Constraint>>, D::Error> {
     let texts = Vec::<String>::deserialize(deserializer)?;

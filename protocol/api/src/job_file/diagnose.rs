@@ -11,7 +11,7 @@ use super::limits::{MAX_INSPECTED_FIELDS, MAX_PROBLEMS};
 use super::nesting::from_toml;
 use super::outline::{FileOutline, PathStep, is_json};
 use super::shape::FieldShape;
-use super::{FileProblem, JobFileError, JobSpec, SpecError, habits};
+use super::{FileProblem, JobFile, JobFileError, SpecError, habits};
 
 /// Explains a text that the parser has rejected with this message at these bytes.
 pub(super) fn malformed(text: &str, message: &str, span: Option<Range<usize>>) -> JobFileError {
@@ -124,7 +124,7 @@ impl ProblemSearch<'_> {
 }
 
 /// Reads a job that has nothing but one value.
-pub(crate) fn read_alone(path: &[PathStep<'_>], value: &Value) -> serde_json::Result<JobSpec> {
+pub(crate) fn read_alone(path: &[PathStep<'_>], value: &Value) -> serde_json::Result<JobFile> {
     serde_json::from_value(path.iter().rev().fold(value.clone(), |inner, step| match *step {
         PathStep::Field(name) => Value::from_iter([(name, inner)]),
         PathStep::Item(_) => Value::Array(vec![inner]),

@@ -1,10 +1,10 @@
 //! The features that the Docker runtime excludes. All other containers have all features, alone or with sidecars.
 
 use super::validate::{Validity, require};
-use super::{JobSpec, is_default};
+use super::{JobFile, JobSpec, is_default};
 
-impl JobSpec {
-    pub(super) fn validate_docker(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_docker(&self, job: &JobSpec) -> Validity {
         const NATIVE: &str = "does not work with 'docker': remove that table to run the image without Docker";
         if self.docker.is_none() {
             return Ok(());
@@ -18,7 +18,7 @@ impl JobSpec {
                 "files",
                 "do not work with 'docker': remove that table to run the image without Docker",
             ),
-            (self.is_shared(), "workplace", NATIVE),
+            (job.task.is_shared(), "workplace", NATIVE),
             (self.streams.is_some(), "streams", NATIVE),
             (self.steps.is_some(), "steps", NATIVE),
             (self.tty, "tty", "does not work with 'docker'"),
@@ -28,7 +28,7 @@ impl JobSpec {
                 "does not work in an interactive job: submit the job, and use 'meseta exec -it'",
             ),
             // The daemon pulls and unpacks the image.
-            (self.has_uploaded_image(), "docker", "cannot run an uploaded image: remove the table"),
+            (job.task.has_uploaded_image(), "docker", "cannot run an uploaded image: remove the table"),
             (self.pull_secret.is_some(), "pull_secret", NATIVE),
             (
                 has_seeds,
@@ -44,10 +44,10 @@ impl JobSpec {
             ),
             (!is_default(&self.runtime), "runtime", "does not work with 'docker': use 'docker.parameters'"),
             (self.read_only, "read_only", NATIVE),
-            (self.disk().is_some(), "volumes.profile", NATIVE),
+            (job.task.disk().is_some(), "volumes.profile", NATIVE),
             (!self.extra_networks.is_empty(), "extra_networks", NATIVE),
             (
-                self.joins_cluster_network(),
+                job.task.joins_cluster_network(),
                 "docker",
                 "cannot join the network \"cluster\": remove it to run the image without Docker",
             ),

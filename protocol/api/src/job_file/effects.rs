@@ -5,20 +5,31 @@
 use std::collections::BTreeMap;
 
 use super::validate::{Validity, require};
-use super::{CheckSpec, FetchSpec, JobKind, JobSpec, Missed, RestartPolicy, SpecError, UpdatePolicy};
+use super::{
+    CheckSpec, FetchSpec, JobFile, JobKind, JobSpec, Missed, RestartPolicy, SpecError, UpdatePolicy,
+};
 use crate::events::EventKind;
 use crate::notifications::MAX_RULES;
 
-impl JobSpec {
+impl JobFile {
     /// Checks that a new job is [valid](Self::validate), and that each of its fields is applied.
     ///
     /// # Errors
     /// The first field that is invalid or has no effect.
     pub fn validate_new(&self) -> Result<(), SpecError> {
-        self.validate()?;
+        self.to_spec().map(drop)
+    }
+
+    /// Converts the file of a new job.
+    ///
+    /// # Errors
+    /// As for [`Self::validate_new`].
+    pub fn to_spec(&self) -> Result<JobSpec, SpecError> {
+        let job = self.draft();
+        self.check(&job)?;
         check_notifications(self)?;
-        self.validate_vips()?;
-        self.validate_balancer_labels()?;
+        job.validate_vips()?;
+        job.validate_balancer_labels()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
         check_probe("health", self.health.as_deref())?;
         check_probe("readiness", self.readiness.as_deref())?;
@@ -35,8 +46,8 @@ impl JobSpec {
         )?;
         require(
             self.update.max_surge == UpdatePolicy::default().max_surge
-                || self.update.max_surge.at_most(self.size() as usize) == 0
-                || !self.is_exclusive(),
+                || self.update.max_surge.at_most(job.size() as usize) == 0
+                || !job.is_exclusive(),
             "update.max_surge",
             "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
         )?;
@@ -61,11 +72,11 @@ impl JobSpec {
                 &format!("and the Docker parameter '{key}' replace each other: remove one"),
             )?;
         }
-        Ok(())
+        Ok(job)
     }
 }
 
-fn check_notifications(spec: &JobSpec) -> Validity {
+fn check_notifications(spec: &JobFile) -> Validity {
     require(spec.notify.len() <= MAX_RULES, "notify", &format!("can have at most {MAX_RULES} entries"))?;
     for rule in spec.notify.iter() {
         let problem = "contains a password, which all who see the job could read: store the URL with \
@@ -79,7 +90,7 @@ fn check_notifications(spec: &JobSpec) -> Validity {
     Ok(())
 }
 
-fn can_happen(event: EventKind, spec: &JobSpec) -> bool {
+fn can_happen(event: EventKind, spec: &JobFile) -> bool {
     let job = spec.kind();
     match event {
         EventKind::Stopped | EventKind::TaskFailed | EventKind::RolledBack | EventKind::Info => true,

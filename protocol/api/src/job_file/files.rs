@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_PATH_BYTES};
 use super::validate::{Validity, require};
-use super::{JobKind, JobSpec, SpecError};
+use super::{JobFile, JobKind, JobSpec, SpecError, TaskTemplate};
 
 /// The permission bits of a file without a mode. Many images switch to another user after their start.
 const DEFAULT_MODE: u32 = 0o444;
@@ -148,7 +148,7 @@ impl JobFileEntry {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Returns the secrets and the services that the files of a valid job name.
     pub fn file_needs(&self) -> TemplateNeeds {
         let mut all = TemplateNeeds::default();
@@ -166,22 +166,17 @@ impl JobSpec {
         let volumes = self.all_volumes();
         self.secrets.values().chain(of_sidecars).chain(volumes.filter_map(|volume| volume.secret.as_ref()))
     }
+}
 
-    /// Removes the parts of the names and the files that can change while the tasks continue.
-    pub(super) fn clear_live_configuration(&mut self) {
-        self.discovery = Default::default();
-        for port in &mut self.ports {
-            port.loopback = false;
-        }
-        if std::mem::take(&mut self.on_change).rewrites() {
-            for file in self.files.iter_mut() {
-                file.content = None;
-                file.variables.clear();
-            }
-        }
+impl JobSpec {
+    /// Reports whether running tasks get new contents for their files.
+    pub fn rewrites_files(&self) -> bool {
+        self.service().is_some_and(|service| service.on_change.rewrites())
     }
+}
 
-    pub(super) fn validate_files(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_files(&self, job: &JobSpec) -> Validity {
         require(
             self.on_change == ChangeReaction::Update || self.kind() == JobKind::Service,
             "on_change",
@@ -209,14 +204,14 @@ impl JobSpec {
                 "must differ from the other files, the scripts and the volumes",
             )?;
         }
-        let needs = self.file_needs();
+        let needs = job.task.file_needs();
         require(
             needs.secrets.len() + needs.services.len() + needs.instances.len() <= MAX_LIST_ITEMS,
             "files",
             &format!("can use at most {MAX_LIST_ITEMS} secrets and services"),
         )?;
         require(
-            needs.services.is_empty() || self.joins_cluster_network(),
+            needs.services.is_empty() || job.task.joins_cluster_network(),
             "files",
             "can use service() only with network = \"cluster\": use instances() instead",
         )

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::validate::{Validity, require};
 use super::written::Notation;
-use super::{JobSpec, TaskSize, ValueError, Written};
+use super::{TaskSize, TaskTemplate, ValueError, Written};
 
 /// The smallest part of a GPU, in thousandths. Each process needs some hundred megabytes of the device for its context.
 const MIN_PART: u64 = 10;
@@ -229,7 +229,7 @@ impl TaskSize {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     pub(super) fn validate_gpus(&self) -> Validity {
         let size = &self.resources;
         let sidecars_have_gpus = self.sidecars.iter().any(|sidecar| !sidecar.resources.gpus.is_zero());

@@ -16,7 +16,7 @@ const TEAM_SEPARATOR: char = '@';
 
 /// A job name, such as `shop/web`, or the name of a scheduled job's run, such as `backup:3`. Outside the
 /// `default` team, names include the team: `shop/web@ml` and `backup@ml:3`.
-// Any string converts, because lookups need no valid name. `JobSpec::validate` checks new names.
+// Any string converts, because lookups need no valid name. `JobFile::validate` checks new names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 #[schema(value_type = String)]

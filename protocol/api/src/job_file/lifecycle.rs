@@ -7,8 +7,11 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIMITED_INSTANCES, MAX_RESTART_ATTEMPTS};
-use super::validate::{Validity, require};
-use super::{CommandLine, JobKind, JobSpec, Rule, TaskLimits, TaskSize, UpdatePolicy, Written};
+use super::validate::{NOT_ON_EVERY_AGENT, ONLY_FOR_SERVICES, Validity, require};
+use super::{
+    BatchSpec, CommandLine, JobFile, JobKind, JobSpec, RetryPolicy, Rule, TaskLimits, TaskSize, TaskTemplate,
+    UpdatePolicy, Workload, Written,
+};
 
 /// A task that must succeed before a new version of a service starts, such as a database migration. It has the image,
 /// the environment, the secrets, the files and the network of the new version.
@@ -31,42 +34,40 @@ pub struct BeforeUpdate {
 impl BeforeUpdate {
     /// Returns the batch job that runs this task for a service. It gets no traffic, and none of the volumes that belong
     /// to single instances.
-    pub fn job_for(&self, service: &JobSpec) -> JobSpec {
-        let mut job = JobSpec {
-            kind: Some(JobKind::Batch),
+    pub fn job_for(&self, service: &JobSpec, update: &UpdatePolicy) -> JobSpec {
+        let mut job = service.task_fields();
+        job.workload = Workload::Batch(BatchSpec {
+            retry: RetryPolicy { retries: self.retries, retry_on: Vec::new() },
+            time_limit: self.time_limit.clone().or_else(|| Some(update.deadline.clone())),
+            ..BatchSpec::default()
+        });
+        job.placement.class = service.placement.class.filter(|class| *class != JobClass::Service);
+        job.lifecycle.single = true;
+        job.task = TaskTemplate {
             command: self.command.clone(),
             args: Vec::new(),
-            class: service.class.filter(|class| *class != JobClass::Service),
-            single: true,
-            retries: self.retries,
-            time_limit: self.time_limit.clone().or_else(|| Some(service.update.deadline.clone())),
             ports: Vec::new(),
             health: None,
             ready: None,
-            readiness: None,
-            before_update: None,
-            every_agent: false,
-            autoscale: None,
-            ingress: None,
-            files: service.files.clone(),
-            ..service.task_fields()
+            files: service.task.files.clone(),
+            ..job.task
         };
         if let Some(size) = &self.resources {
-            job.resources = size.clone();
-            *job.limits = TaskLimits::default();
+            job.task.resources = size.clone();
+            *job.task.limits = TaskLimits::default();
         }
-        job.secrets.retain(|name, _| !self.env.contains_key(name));
+        job.task.secrets.retain(|name, _| !self.env.contains_key(name));
         // The templates of the service may name its ports, which this task does not have.
         for variable in
-            service.files.iter().flat_map(super::JobFileEntry::needs).flat_map(|needs| needs.variables)
+            service.task.files.iter().flat_map(super::JobFileEntry::needs).flat_map(|needs| needs.variables)
         {
             if let Some(name) = variable.strip_prefix("env.").filter(|name| name.starts_with("PORT")) {
-                job.env.entry(name.to_owned()).or_insert_with(|| "0".to_owned());
+                job.task.env.entry(name.to_owned()).or_insert_with(|| "0".to_owned());
             }
         }
-        job.env.extend(self.env.clone());
-        job.volumes.retain(|volume| volume.size.is_none() || volume.name.is_some() || volume.tmpfs);
-        for sidecar in &mut job.sidecars {
+        job.task.env.extend(self.env.clone());
+        job.task.volumes.retain(|volume| volume.size.is_none() || volume.name.is_some() || volume.tmpfs);
+        for sidecar in &mut job.task.sidecars {
             sidecar.health = None;
             sidecar.ready.take_if(|check| check.command.is_none());
         }
@@ -93,10 +94,12 @@ impl JobSpec {
         let application = self.application.as_deref();
         application.and_then(|prefix| name.strip_prefix(prefix)?.strip_prefix('/')).unwrap_or(name)
     }
+}
 
-    pub(super) fn validate_lifecycle(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_lifecycle(&self, job: &JobSpec) -> Validity {
         require(
-            self.application.is_none() || self.short_name() != self.name.base(),
+            self.application.is_none() || job.short_name() != self.name.base(),
             "application",
             "must be the first part of the job's name, as \"shop\" is in \"shop/db\": remove it",
         )?;
@@ -104,7 +107,7 @@ impl JobSpec {
         for (field, is_set) in
             [("every_agent", self.every_agent), ("before_update", self.before_update.is_some())]
         {
-            require(is_service || !is_set, field, "is only for services: remove it, or change the type")?;
+            require(is_service || !is_set, field, ONLY_FOR_SERVICES)?;
         }
         for (field, is_set) in [
             ("restart.attempts", self.restart.attempts.is_some()),
@@ -112,7 +115,7 @@ impl JobSpec {
         ] {
             require(is_service || !is_set, field, "is only for services: use 'retries' for other jobs")?;
             require(
-                !is_set || self.size() <= MAX_LIMITED_INSTANCES,
+                !is_set || job.size() <= MAX_LIMITED_INSTANCES,
                 field,
                 &format!("works for at most {MAX_LIMITED_INSTANCES} instances: remove it"),
             )?;
@@ -127,11 +130,11 @@ impl JobSpec {
             "restart.window",
             "has no effect without attempts: remove it, or set 'restart.attempts'",
         )?;
-        self.validate_every_agent()?;
+        self.validate_every_agent(job)?;
         self.validate_before_update()
     }
 
-    fn validate_every_agent(&self) -> Validity {
+    fn validate_every_agent(&self, job: &JobSpec) -> Validity {
         if !self.every_agent {
             return Ok(());
         }
@@ -143,14 +146,10 @@ impl JobSpec {
             ("update.canaries", self.update.canaries > 0),
             ("update.max_surge", self.update.max_surge != UpdatePolicy::default().max_surge),
         ] {
-            require(
-                !is_set,
-                field,
-                "does not work with 'every_agent', which runs one task per agent: remove it",
-            )?;
+            require(!is_set, field, NOT_ON_EVERY_AGENT)?;
         }
         require(
-            !self.is_stateful() && !self.is_bound(),
+            !job.task.is_stateful() && !job.task.is_bound(),
             "volumes",
             "cannot be persistent with 'every_agent': use 'host_path' for data that belongs to each agent",
         )?;

@@ -1,40 +1,10 @@
 //! The fields that keep a job away from agents of Apache Mesos, which would run the job without their effects.
 
-use super::{CheckSpec, JobSpec, PortSpec, Sidecar, TaskSize, VolumeSpec, is_default};
+use super::{
+    CheckSpec, JobSpec, PortSpec, Scale, Sidecar, TaskSize, TaskTemplate, VolumeSpec, Workload, is_default,
+};
 
-impl JobSpec {
-    /// Reports whether the job uses a feature that is supported only on agents of Meseta.
-    pub fn needs_meseta_agent(&self) -> bool {
-        let mut checks = [&self.health, &self.readiness].into_iter().flatten();
-        self.extends_execution()
-            || self.extends_image()
-            || self.resources.needs_meseta_agent()
-            || self.ports.iter().any(PortSpec::needs_meseta_agent)
-            || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
-            || self.sidecars.iter().any(Sidecar::needs_meseta_agent)
-            || checks.any(|check| check.needs_meseta_agent())
-    }
-
-    fn extends_execution(&self) -> bool {
-        self.workplace.is_some()
-            || self.project.is_some()
-            || !self.results.is_empty()
-            || self.streams.is_some()
-            || self.session.is_some()
-            || self.steps.is_some()
-            || self.ingress.is_some()
-            || self.autoscale.is_some()
-            || self.every_agent
-            || self.signal.is_some()
-            || self.ready.is_some()
-            || !self.retry_on.is_empty()
-            || self.has_uploaded_image()
-            || !self.files.is_empty()
-            || !is_default(&self.on_change)
-            || !is_default(&self.runtime)
-            || !is_default(&self.discovery)
-    }
-
+impl TaskTemplate {
     /// Reports whether the job sets a field that Meseta has added to `ContainerInfo.MesosInfo`.
     fn extends_image(&self) -> bool {
         let has_any_image =
@@ -42,6 +12,51 @@ impl JobSpec {
         let protects_root = self.read_only && has_any_image;
         let sets_directory = self.cwd.is_some() && self.image.is_some();
         self.docker.is_none() && (protects_root || sets_directory)
+    }
+}
+
+impl Workload {
+    fn needs_meseta_agent(&self) -> bool {
+        match self {
+            Self::Service(service) => {
+                !matches!(service.scale, Scale::Fixed(_))
+                    || service.ingress.is_some()
+                    || service.readiness.as_ref().is_some_and(|check| check.needs_meseta_agent())
+                    || !is_default(&service.on_change)
+                    || !is_default(&service.discovery)
+            }
+            Self::Batch(batch) | Self::Scheduled { run: batch, .. } => {
+                !batch.results.is_empty()
+                    || batch.streams.is_some()
+                    || batch.gang.as_ref().is_some_and(|gang| gang.steps.is_some())
+                    || batch.signal.is_some()
+                    || !batch.retry.retry_on.is_empty()
+            }
+        }
+    }
+}
+
+impl JobSpec {
+    /// Reports whether the job uses a feature that is supported only on agents of Meseta.
+    pub fn needs_meseta_agent(&self) -> bool {
+        self.workload.needs_meseta_agent()
+            || self.extends_execution()
+            || self.task.extends_image()
+            || self.task.resources.needs_meseta_agent()
+            || self.task.ports.iter().any(PortSpec::needs_meseta_agent)
+            || self.task.volumes.iter().any(VolumeSpec::needs_meseta_agent)
+            || self.task.sidecars.iter().any(Sidecar::needs_meseta_agent)
+            || self.task.health.as_ref().is_some_and(|check| check.needs_meseta_agent())
+    }
+
+    fn extends_execution(&self) -> bool {
+        self.task.workplace.is_some()
+            || self.task.project.is_some()
+            || self.task.session.is_some()
+            || self.task.ready.is_some()
+            || self.task.has_uploaded_image()
+            || !self.task.files.is_empty()
+            || !is_default(&self.task.runtime)
     }
 }
 
@@ -110,12 +125,12 @@ mod tests {
             (r#"{"volumes": [{"path": "/a", "tmpfs": true}]}"#, true),
             (r#"{"health": {"grpc": ""}}"#, true),
             (r#"{"retry_on": [3]}"#, true),
-            (r#"{"every_agent": true}"#, true),
+            (r#"{"type": "service", "every_agent": true}"#, true),
             (r#"{"workplace": "shared"}"#, true),
             (r#"{"image": "upload://abc"}"#, true),
             (r#"{"resources": {"gpus": 0.5}}"#, true),
             (r#"{"ports": [{"loopback": true}]}"#, true),
-            (r#"{"readiness": {"from_image": true}}"#, true),
+            (r#"{"type": "service", "readiness": {"from_image": true}}"#, true),
             (r#"{"sidecars": [{"name": "s"}]}"#, true),
             (r#"{"sidecars": [{"name": "s", "init": true}]}"#, true),
             (r#"{"sidecars": [{"name": "s", "main": true}]}"#, false),

@@ -1,7 +1,7 @@
 //! The job file, which describes a service, a batch job or a scheduled job.
 //!
-//! The docstrings of its fields are also the descriptions in `docs/job.schema.json`. CONTRIBUTING.md lists
-//! the steps for a new field.
+//! A [`JobFile`] is what users write. [`JobFile::to_spec`] converts it into a [`JobSpec`], in which each kind of job has
+//! its own type. CONTRIBUTING.md lists the steps for a new field.
 //!
 //! ```
 //! use api::job_file::JobSpec;
@@ -15,10 +15,12 @@ mod autoscale;
 mod balancing;
 mod calendar;
 mod constraint;
+mod convert;
 pub(crate) mod diagnose;
 mod docker;
 mod effects;
 mod error;
+mod fields;
 mod file_pattern;
 mod files;
 mod gpus;
@@ -40,6 +42,7 @@ mod runtime;
 mod session;
 mod shape;
 mod sparse;
+mod spec;
 mod steps;
 mod team;
 #[cfg(test)]
@@ -54,20 +57,18 @@ mod written;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::notation::{ByteSize, Span};
-use protocol::time_limit::WarningSignal;
+use protocol::notation::ByteSize;
 use protocol::upload::ChunkHash;
-use protocol::{JobClass, Resource, Resources, Role, Scalar, TeamName};
+use protocol::{JobClass, Resource, Resources, Role, Scalar};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::notifications::NotifyRule;
 
 pub use autoscale::AutoscaleSpec;
 pub use balancing::PortBalancing;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
-pub use constraint::{Constraint, Pattern, Rule};
+pub use constraint::{Constraint, Pattern, Rule, read_constraints};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
+pub use fields::{JobFile, LifecycleSpec, PlacementSpec, TaskTemplate};
 pub use file_pattern::{FilePattern, PatternField, PatternValues};
 pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
@@ -80,6 +81,7 @@ pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_h
 pub use runtime::{RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
+pub use spec::{BatchSpec, Gang, JobSpec, RetryPolicy, Scale, ServiceSpec, Workload};
 pub use steps::StepsSpec;
 pub use values::{Array, Dependency, DependencyScope, Portion, Progression};
 pub use words::{WordCondition, attribute_words};
@@ -99,223 +101,6 @@ const SERVICE_KILL_GRACE: Duration = Duration::from_secs(3);
 /// Omits an unused field from the stored form of a job.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
-}
-
-/// A service, a batch job or a scheduled job.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-pub struct JobSpec {
-    /// The job's name (required). Use letters, digits, '-', '_' and '.', and separate groups with '/'.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub name: JobId,
-    /// A free text that several jobs may share. If a job has a title and no name, each submission creates a new job
-    /// with a generated name.
-    #[serde(skip_serializing_if = "is_default")]
-    pub title: Option<String>,
-    /// The team that owns the job. Default: your personal team.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub team: Option<TeamName>,
-    /// The application that the job belongs to. 'meseta up' sets it.
-    #[serde(skip_serializing_if = "is_default")]
-    pub application: Option<String>,
-    /// The job type (required). A service runs until it is stopped, a batch job runs to completion, and a
-    /// scheduled job starts batch runs on a schedule.
-    #[serde(rename = "type")]
-    pub kind: Option<JobKind>,
-    /// A shell command, or a program and its arguments as a list. Default: the image's command.
-    pub command: Option<CommandLine>,
-    /// Arguments to pass to the image's entrypoint. Use this instead of `command`.
-    pub args: Vec<String>,
-    /// Executable scripts to write into the sandbox before the command starts. Maps each file name to its
-    /// contents.
-    pub scripts: BTreeMap<String, String>,
-    /// Working directory on the agent. Default: the image's working directory, or the task's sandbox.
-    pub cwd: Option<String>,
-    /// Where the job works: "shared" (your directory and environment, on a shared file system), "upload" (a
-    /// copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting for batch jobs
-    /// from the command line, and otherwise "sandbox".
-    #[serde(skip_serializing_if = "is_default")]
-    pub workplace: Option<Workplace>,
-    /// The hash of the uploaded project. The command line sets it; remove it to upload the current directory again.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub project: Option<Box<ChunkHash>>,
-    /// Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
-    /// 'meseta run', 'meseta submit --wait' and 'meseta results' copy them into the current directory.
-    #[serde(skip_serializing_if = "is_default")]
-    pub results: Vec<String>,
-    /// Batch jobs: files for the command's input and output. 'meseta logs' still shows the output.
-    #[serde(skip_serializing_if = "is_default")]
-    pub streams: Option<Box<StreamFiles>>,
-    /// A container image, such as "nginx:1.27".
-    pub image: Option<String>,
-    /// Check the tag for a newer build at each update and restart, even if the agent has the image.
-    pub force_pull: bool,
-    /// Name of a secret that holds registry credentials, in the format of Docker's config.json.
-    pub pull_secret: Option<String>,
-    /// Make the images read-only, except /tmp and volumes.
-    pub read_only: bool,
-    /// Run the image with the Docker daemon instead of the built-in container runtime.
-    pub docker: Option<DockerSpec>,
-    /// Capabilities, kernel parameters, devices and other settings for the container of an image.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
-    pub runtime: Sparse<RuntimeSpec>,
-    /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
-    /// network. Default: the host network.
-    pub network: Option<String>,
-    /// Services in the network "cluster": further names, and other teams that may connect.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
-    pub discovery: Sparse<DiscoverySpec>,
-    /// Additional CNI networks to join. Port mappings apply only to the first network.
-    #[serde(skip_serializing_if = "is_default")]
-    pub extra_networks: Vec<String>,
-    /// Host name inside the containers. Default: the agent's host name, or the container ID if the container
-    /// has its own network.
-    #[serde(skip_serializing_if = "is_default")]
-    pub hostname: Option<String>,
-    /// Run the command in a terminal that you can connect to with 'meseta attach'.
-    #[serde(skip_serializing_if = "is_default")]
-    pub tty: bool,
-    /// Marks an interactive job, which needs a lease. 'meseta run -it', 'srun' and 'salloc' set this table.
-    #[serde(skip_serializing_if = "is_default")]
-    pub session: Option<Box<SessionSpec>>,
-    /// User to run the tasks as. Jobs with an image also accept "UID:GID". Default: the image's user if it
-    /// sets one, otherwise your own account.
-    pub user: String,
-    /// The role (a named share of the cluster) to take resources from. Default: the team's role. An
-    /// administrator's job defaults to "*", or to "jobs" if it has persistent volumes.
-    pub role: Option<String>,
-    /// Queue class. From highest to lowest priority: "service", "urgent", "normal" or "scavenger". Default:
-    /// "service" for services, and "normal" for other jobs.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub class: Option<JobClass>,
-    /// Priority among your own jobs. Jobs with higher values start first.
-    pub priority: i32,
-    /// Partitions, whole agents, the earliest start, and other options for the queue.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "QueueOptions"))]
-    pub queue: Sparse<QueueOptions>,
-    /// Resources to allocate to each task.
-    pub resources: TaskSize,
-    /// Hard CPU and memory limits. A task may exceed its `resources` up to these limits when the agent has
-    /// spare capacity.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "TaskLimits"))]
-    pub limits: Sparse<TaskLimits>,
-    /// Placement constraints, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
-    #[serde(deserialize_with = "constraint::read_list")]
-    pub constraints: Vec<Written<Constraint>>,
-    /// Placement preferences, such as "gpu_model == h100", with the most important first. A preference is
-    /// ignored if no matching agent has room.
-    #[serde(deserialize_with = "constraint::read_list", skip_serializing_if = "is_default")]
-    pub prefer: Vec<Written<Constraint>>,
-    /// Environment variables to set.
-    pub env: BTreeMap<String, String>,
-    /// Secrets to expose as environment variables. Maps each variable name to a secret name.
-    pub secrets: BTreeMap<String, String>,
-    /// Configuration files for each task. Their templates can use secrets, variables and addresses.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Vec<JobFileEntry>"))]
-    pub files: Sparse<Vec<JobFileEntry>>,
-    /// Services: what to do when a file, a secret or an address in a template changes. Default: "update".
-    #[serde(skip_serializing_if = "is_default")]
-    pub on_change: ChangeReaction,
-    /// Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress.
-    pub labels: BTreeMap<String, String>,
-    /// Files to download into the sandbox.
-    pub fetch: Vec<FetchSpec>,
-    /// Ports to allocate to each task. The port numbers are passed in the environment variables PORT, PORT0,
-    /// PORT1 and so on, and in PORT_NAME for a named port.
-    pub ports: Vec<PortSpec>,
-    /// Volumes to mount in each task.
-    pub volumes: Vec<VolumeSpec>,
-    /// Additional containers that run alongside each task, on the same agent and network.
-    #[serde(deserialize_with = "parse::read_sidecars")]
-    pub sidecars: Vec<Sidecar>,
-    /// Let a task and its sidecars pool their resources, except for containers that set `limits`. By default,
-    /// each container has its own resources.
-    #[serde(skip_serializing_if = "is_default")]
-    pub share_cgroups: bool,
-    /// Startup check for jobs with sidecars. It must pass once before the containers count as running.
-    #[serde(skip_serializing_if = "is_default")]
-    pub ready: Option<Box<CheckSpec>>,
-    /// Health check. The task is killed if this check fails repeatedly.
-    pub health: Option<Box<CheckSpec>>,
-    /// Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services.
-    pub kill_grace: Option<Written<Span>>,
-    /// How long a task may be unreachable before it is replaced. Default: 0s.
-    pub replace_after: Option<Written<Span>>,
-    /// Never run two copies of a task at once. The old task stops before its replacement starts, and tasks
-    /// are not replaced while their agent is unreachable.
-    pub single: bool,
-    /// How long to wait before restarting a failed task, and when to give up.
-    #[cfg_attr(test, schemars(with = "RestartPolicy"))]
-    pub restart: Sparse<RestartPolicy>,
-    /// Jobs to wait for. "JOB" or "ok:JOB" waits until the job succeeds (or a service is ready), "failed:JOB"
-    /// until it fails, and "any:JOB" until it ends either way. JOB is a name or a number. "started:JOB" waits for
-    /// a start. In a batch job, "ok:42_3" waits for one array task, and "each:JOB" lets each array task wait for
-    /// the success of the task with the same index.
-    pub after: Vec<Written<Dependency>>,
-    /// Webhooks and email addresses to notify about this job, in addition to the team's recipients.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Vec<NotifyRule>"))]
-    pub notify: Sparse<Vec<NotifyRule>>,
-    /// Services: the number of tasks. Default: 1.
-    pub instances: Option<u32>,
-    /// Services: a check that a task must pass to receive traffic. Failing it never kills the task.
-    pub readiness: Option<Box<CheckSpec>>,
-    /// Services: let the load decide the number of tasks. Use this instead of `instances`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub autoscale: Option<Box<AutoscaleSpec>>,
-    /// Services: how to roll out a new version.
-    #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
-    pub update: Sparse<UpdatePolicy>,
-    /// Services: a task that must succeed before the first start and before each update, such as a migration.
-    #[serde(skip_serializing_if = "is_default")]
-    pub before_update: Option<Box<BeforeUpdate>>,
-    /// Services: run one task on every agent that meets the constraints, including agents that join later. These
-    /// tasks stay on an agent that is drained.
-    #[serde(skip_serializing_if = "is_default")]
-    pub every_agent: bool,
-    /// Services: how long to wait after removing a task from DNS and load balancers before sending it
-    /// SIGTERM. Default: 2s if the service has ports, or is in the network "cluster".
-    pub shutdown_delay: Option<Written<Span>>,
-    /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
-    #[serde(skip_serializing_if = "is_default")]
-    pub ingress: Option<Box<IngressSpec>>,
-    /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
-    /// task gets its index in MESETA_INDEX.
-    pub array: Option<Written<Array>>,
-    /// Batch jobs: run on this many agents at once, with one task per agent. The tasks start together, and if
-    /// one fails, the rest are stopped.
-    pub nodes: Option<u32>,
-    /// Jobs with `nodes`: succeed as soon as the first task (rank 0) succeeds, and stop the other tasks. Use
-    /// this if the other tasks are workers that never exit.
-    #[serde(skip_serializing_if = "is_default")]
-    pub end_with_rank_0: bool,
-    /// Jobs with `nodes`: run the command only on the first node, and let it start tasks on all nodes with
-    /// 'meseta step', 'srun' or 'mpirun'. The job ends with the command.
-    #[serde(skip_serializing_if = "is_default")]
-    pub steps: Option<Box<StepsSpec>>,
-    /// Batch jobs: how many times to retry a failed task.
-    pub retries: u32,
-    /// Batch jobs: retry only on these exit statuses. Default: retry on any failure.
-    pub retry_on: Vec<i32>,
-    /// Batch jobs: kill a task once it has run for this long. Default: the limit set by an administrator, if
-    /// any.
-    pub time_limit: Option<Written<Span>>,
-    /// Batch jobs: a signal to warn each task of its time limit. For example, "USR1@2m" sends SIGUSR1 two
-    /// minutes before the limit.
-    #[serde(skip_serializing_if = "is_default")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub signal: Option<Written<WarningSignal>>,
-    /// Scheduled jobs: when the job runs.
-    pub schedule: Option<Box<Schedule>>,
 }
 
 /// The type of a job.
@@ -606,46 +391,7 @@ pub struct Sidecar {
     pub ready: Option<Box<CheckSpec>>,
 }
 
-impl JobSpec {
-    /// Returns the type of a valid job.
-    pub fn kind(&self) -> JobKind {
-        self.kind.unwrap_or_default()
-    }
-
-    /// Returns the class of the job in the queue.
-    pub fn class(&self) -> JobClass {
-        self.class.unwrap_or(if self.kind() == JobKind::Service {
-            JobClass::Service
-        } else {
-            JobClass::Normal
-        })
-    }
-
-    /// Returns the time after which a task is killed.
-    pub fn time_limit(&self) -> Option<Duration> {
-        self.time_limit.as_ref().map(|limit| limit.0)
-    }
-
-    /// Returns the time between SIGTERM and SIGKILL.
-    pub fn kill_grace(&self) -> Duration {
-        let default = if self.kind() == JobKind::Service { SERVICE_KILL_GRACE } else { BATCH_KILL_GRACE };
-        self.kill_grace.as_ref().map_or(default, |grace| grace.0)
-    }
-
-    /// Returns the number of instances, array tasks or nodes.
-    /// For a service that scales by its load, this is the upper bound.
-    pub fn size(&self) -> u32 {
-        if let Some(rules) = self.autoscale.as_deref() {
-            return rules.max;
-        }
-        self.instances.unwrap_or_else(|| self.elements().saturating_mul(self.members()))
-    }
-
-    /// Returns the index that users see for the task at a position.
-    pub fn index(&self, position: u32) -> u32 {
-        self.array.as_ref().map_or(position, |array| array.index(self.element(position)))
-    }
-
+impl TaskTemplate {
     /// Returns the images of the main container and of the sidecars.
     pub fn images(&self) -> impl Iterator<Item = &str> {
         self.image.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.image)).map(String::as_str)
@@ -654,11 +400,6 @@ impl JobSpec {
     /// Returns the images whose tags can move.
     pub fn tagged_images(&self) -> impl Iterator<Item = &str> {
         self.images().filter(|name| protocol::container::has_movable_tag(name))
-    }
-
-    /// Returns the role of the job's tasks.
-    pub fn role(&self) -> Role {
-        self.role.as_deref().or(self.is_bound().then_some(VOLUME_ROLE)).map(Role::from).unwrap_or_default()
     }
 
     /// Returns the persistent volumes on agents with their sizes.
@@ -690,53 +431,9 @@ impl JobSpec {
         self.volumes.iter().filter_map(|volume| Some((volume, volume.from.as_ref()?)))
     }
 
-    /// Returns the job whose volumes this job mounts.
-    pub fn lender(&self) -> Option<JobId> {
-        let (_, from) = self.borrowed_volumes().next()?;
-        Some(JobId::from(from.job.as_str()).in_team(&self.name.team()))
-    }
-
     /// Reports whether own, named or borrowed volumes bind the job's tasks to agents.
     pub fn is_bound(&self) -> bool {
         self.has_data() || self.has_named_volumes() || self.borrowed_volumes().next().is_some()
-    }
-
-    /// Reports whether a task must have ended before its replacement starts.
-    pub fn is_exclusive(&self) -> bool {
-        self.single || self.is_stateful() || self.serves_named_volume()
-    }
-
-    /// Returns the job without the fields that can change while its tasks continue.
-    pub fn task_fields(&self) -> Self {
-        let mut spec = Self {
-            instances: None,
-            priority: 0,
-            class: None,
-            autoscale: self.autoscale_of_tasks(),
-            prefer: Vec::new(),
-            time_limit: None,
-            update: Sparse::default(),
-            restart: Sparse::default(),
-            after: Vec::new(),
-            notify: Sparse::default(),
-            replace_after: None,
-            shutdown_delay: None,
-            retries: 0,
-            retry_on: Vec::new(),
-            results: Vec::new(),
-            array: self.array.as_ref().and_then(|array| array.with_limit(None).ok()),
-            ..self.clone()
-        };
-        spec.ingress = self.ingress.is_some().then(Box::default);
-        for (index, port) in spec.ports.iter_mut().enumerate() {
-            // In the network of the cluster, only a routed port takes a port of its host.
-            let is_mapped = self.joins_cluster_network() && self.is_routed(index);
-            port.route = is_mapped.then(Box::default);
-            port.service_port = None;
-        }
-        spec.clear_live_configuration();
-        spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
-        spec
     }
 
     /// Returns the port that a check connects to, given the ports that the task listens on.
@@ -746,5 +443,98 @@ impl JobSpec {
             Some(position) => ports.get(position).copied(),
             None => wanted.parse().ok(),
         }
+    }
+}
+
+impl JobSpec {
+    /// Returns the class of the job in the queue.
+    pub fn class(&self) -> JobClass {
+        self.placement.class.unwrap_or(if self.kind() == JobKind::Service {
+            JobClass::Service
+        } else {
+            JobClass::Normal
+        })
+    }
+
+    /// Returns the time after which a task is killed.
+    pub fn time_limit(&self) -> Option<Duration> {
+        self.batch()?.time_limit.as_ref().map(|limit| limit.0)
+    }
+
+    /// Returns the time between SIGTERM and SIGKILL.
+    pub fn kill_grace(&self) -> Duration {
+        let default = if self.kind() == JobKind::Service { SERVICE_KILL_GRACE } else { BATCH_KILL_GRACE };
+        self.task.kill_grace.as_ref().map_or(default, |grace| grace.0)
+    }
+
+    /// Returns the number of instances, array tasks or nodes.
+    /// For a service that scales by its load, this is the upper bound.
+    pub fn size(&self) -> u32 {
+        match self.service().map(|service| &service.scale) {
+            Some(Scale::Fixed(instances)) => instances.unwrap_or(1),
+            Some(Scale::Auto(rules)) => rules.max,
+            Some(Scale::EveryAgent) => 1,
+            None => self.elements().saturating_mul(self.members()),
+        }
+    }
+
+    /// Returns the index that users see for the task at a position.
+    pub fn index(&self, position: u32) -> u32 {
+        self.array().map_or(position, |array| array.index(self.element(position)))
+    }
+
+    /// Returns the role of the job's tasks.
+    pub fn role(&self) -> Role {
+        self.placement
+            .role
+            .as_deref()
+            .or(self.task.is_bound().then_some(VOLUME_ROLE))
+            .map(Role::from)
+            .unwrap_or_default()
+    }
+
+    /// Returns the job whose volumes this job mounts.
+    pub fn lender(&self) -> Option<JobId> {
+        let (_, from) = self.task.borrowed_volumes().next()?;
+        Some(JobId::from(from.job.as_str()).in_team(&self.name.team()))
+    }
+
+    /// Reports whether a task must have ended before its replacement starts.
+    pub fn is_exclusive(&self) -> bool {
+        self.lifecycle.single || self.task.is_stateful() || self.serves_named_volume()
+    }
+
+    /// Returns the job without the fields that can change while its tasks continue.
+    pub fn task_fields(&self) -> Self {
+        let mut spec = self.clone();
+        spec.notify = Sparse::default();
+        spec.placement = PlacementSpec { priority: 0, class: None, prefer: Vec::new(), ..spec.placement };
+        spec.lifecycle = LifecycleSpec { single: spec.lifecycle.single, ..LifecycleSpec::default() };
+        match &mut spec.workload {
+            Workload::Service(service) => service.clear_live_fields(),
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => batch.clear_live_fields(),
+        }
+        for (index, port) in spec.task.ports.iter_mut().enumerate() {
+            // In the network of the cluster, only a routed port takes a port of its host.
+            let is_mapped = self.task.joins_cluster_network() && self.task.is_routed(index);
+            port.route = is_mapped.then(Box::default);
+            port.service_port = None;
+            port.loopback = false;
+        }
+        if self.rewrites_files() {
+            for file in spec.task.files.iter_mut() {
+                file.content = None;
+                file.variables.clear();
+            }
+        }
+        spec.task.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
+        spec
+    }
+}
+
+impl JobFile {
+    /// Returns the type of a valid job.
+    pub fn kind(&self) -> JobKind {
+        self.kind.unwrap_or_default()
     }
 }

@@ -7,7 +7,7 @@ use protocol::upload::{ChunkHash, MOUNT_PREFIX};
 
 use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
 use super::validate::{Validity, is_word, require};
-use super::{JobId, JobKind, JobSpec, VolumeSpec};
+use super::{JobFile, JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
 
 impl VolumeSpec {
     /// Reports whether each instance gets a persistent volume or a network disk of its own.
@@ -91,12 +91,19 @@ impl VolumeSpec {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Returns the volumes of the job's own container, and then those of its sidecars.
     pub fn all_volumes(&self) -> impl Iterator<Item = &VolumeSpec> {
         self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes))
     }
 
+    /// Reports whether the job mounts a named volume.
+    pub fn has_named_volumes(&self) -> bool {
+        self.all_volumes().any(|volume| volume.name.is_some())
+    }
+}
+
+impl JobSpec {
     /// Returns the full name of a named volume: `shop/data@ml` for the volume `data` of the job `shop/db@ml`.
     pub fn volume_name(&self, volume: &VolumeSpec) -> Option<JobId> {
         let name = volume.name.as_deref()?;
@@ -107,27 +114,24 @@ impl JobSpec {
 
     /// Returns the full names of the job's named volumes.
     pub fn named_volumes(&self) -> BTreeSet<JobId> {
-        self.all_volumes().filter_map(|volume| self.volume_name(volume)).collect()
+        self.task.all_volumes().filter_map(|volume| self.volume_name(volume)).collect()
     }
 
     /// Returns the mounts of the volume with a full name.
     pub fn mounts_of<'a>(&'a self, name: &'a JobId) -> impl Iterator<Item = &'a VolumeSpec> {
-        self.all_volumes().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
-    }
-
-    /// Reports whether the job mounts a named volume.
-    pub fn has_named_volumes(&self) -> bool {
-        self.all_volumes().any(|volume| volume.name.is_some())
+        self.task.all_volumes().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
     }
 
     /// Reports whether the job is a service that writes to a named volume, as a database does.
     pub fn serves_named_volume(&self) -> bool {
         self.kind() == JobKind::Service
-            && self.all_volumes().any(|volume| volume.name.is_some() && !volume.read_only)
+            && self.task.all_volumes().any(|volume| volume.name.is_some() && !volume.read_only)
     }
+}
 
-    pub(super) fn validate_mounts(&self) -> Validity {
-        if !self.has_named_volumes() {
+impl JobFile {
+    pub(super) fn validate_mounts(&self, job: &JobSpec) -> Validity {
+        if !job.task.has_named_volumes() {
             return Ok(());
         }
         require(
@@ -152,7 +156,7 @@ impl JobSpec {
             "can fill a named volume only in a job with an image",
         )?;
         require(
-            self.named_volumes().iter().all(|name| name.base().len() <= MAX_NAME_BYTES),
+            job.named_volumes().iter().all(|name| name.base().len() <= MAX_NAME_BYTES),
             "volumes.name",
             &format!("can have at most {MAX_NAME_BYTES} bytes together with the group of the job"),
         )

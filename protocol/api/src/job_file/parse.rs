@@ -10,16 +10,16 @@ use super::diagnose::malformed;
 use super::limits::MAX_LIST_ITEMS;
 use super::nesting::from_toml;
 use super::outline::is_json;
-use super::{JobFileError, JobSpec, Sidecar};
+use super::{JobFile, JobFileError, Sidecar};
 
 /// Stops at the first sidecar above the limit, because a sidecar needs far more memory than its text.
 pub(super) fn read_sidecars<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sidecar>, D::Error> {
     bounded(deserializer, MAX_LIST_ITEMS, "sidecars")
 }
 
-static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobSpec::default().to_complete_json());
+static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobFile::default().to_complete_json());
 
-impl JobSpec {
+impl JobFile {
     /// Reads and validates a job file in TOML or JSON.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use protocol::upload::ChunkHash;
 
 use super::limits::MAX_LIST_ITEMS;
 use super::validate::{Validity, require};
-use super::{JobKind, JobSpec, Workplace};
+use super::{JobFile, JobKind, JobSpec, TaskTemplate, Workplace};
 
 /// Maximum length of an entry of `results`, in bytes.
 const MAX_PATTERN_BYTES: usize = 1024;
@@ -13,7 +13,7 @@ fn stays_inside(path: &str) -> bool {
     !path.is_empty() && !path.starts_with(['/', '~']) && path.split('/').all(|name| name != "..")
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Reports whether the job works in a copy of its submitter's project.
     pub fn works_in_upload(&self) -> bool {
         self.workplace == Some(Workplace::Upload)
@@ -27,10 +27,16 @@ impl JobSpec {
         let uris = files.map(|file| file.uri.as_str()).chain(self.images());
         uris.filter_map(ChunkHash::in_uri).chain(mounted).chain(self.project.as_deref().copied())
     }
+}
 
-    pub(super) fn validate_project(&self) -> Validity {
-        require(self.project.is_none() || self.works_in_upload(), "project", "needs workplace = \"upload\"")?;
-        if self.works_in_upload() {
+impl JobFile {
+    pub(super) fn validate_project(&self, job: &JobSpec) -> Validity {
+        require(
+            self.project.is_none() || job.task.works_in_upload(),
+            "project",
+            "needs workplace = \"upload\"",
+        )?;
+        if job.task.works_in_upload() {
             require(
                 self.cwd.as_deref().is_none_or(stays_inside),
                 "cwd",
@@ -47,7 +53,7 @@ impl JobSpec {
         }
         require(self.kind() != JobKind::Service, "results", "is not for services: use 'meseta cp'")?;
         require(
-            !self.is_shared(),
+            !job.task.is_shared(),
             "results",
             "has no effect, because a shared job writes into your directory: remove it",
         )?;

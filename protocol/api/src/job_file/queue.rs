@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_ARRAY_TASKS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NOTE_BYTES, MAX_TITLE_BYTES};
 use super::validate::{Validity, require};
-use super::{Array, JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
+use super::{JobFile, JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
 
 /// The attribute of an agent that lists its partitions, separated by commas.
 pub const PARTITION_ATTRIBUTE: &str = "partition";
@@ -71,12 +71,12 @@ impl JobSpec {
 
     /// Returns the number of indices of an array, or 1 for other jobs.
     pub fn elements(&self) -> u32 {
-        self.array.as_deref().map_or(1, Array::size)
+        self.array().map_or(1, |array| array.size())
     }
 
     /// Returns the number of tasks that start together, which is at least 1.
     pub fn members(&self) -> u32 {
-        self.nodes.unwrap_or(1).max(1)
+        self.gang().map_or(1, |gang| gang.nodes.max(1))
     }
 
     /// Returns the element of the batch task at a position, counting from 0.
@@ -91,10 +91,12 @@ impl JobSpec {
 
     /// Reports whether a gang succeeds as soon as its first member does.
     pub fn ends_with_rank_0(&self) -> bool {
-        self.end_with_rank_0 || self.steps.is_some()
+        self.gang().is_some_and(|gang| gang.end_with_rank_0 || gang.steps.is_some())
     }
+}
 
-    pub(super) fn validate_queue_options(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_queue_options(&self, job: &JobSpec) -> Validity {
         let options = &self.queue;
         check_line("title", self.title.as_deref(), MAX_TITLE_BYTES)?;
         check_line("queue.comment", options.comment.as_deref(), MAX_NOTE_BYTES)?;
@@ -132,7 +134,7 @@ impl JobSpec {
             "can name array tasks only in a batch job, and a schedule cannot follow a start",
         )?;
         require(
-            self.nodes.is_none() || self.size() <= MAX_ARRAY_TASKS,
+            self.nodes.is_none() || job.size() <= MAX_ARRAY_TASKS,
             "array",
             &format!("can have at most {MAX_ARRAY_TASKS} tasks on all its nodes together"),
         )

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
 use super::validate::{Validity, require};
-use super::{JobKind, JobSpec, PortSpec};
+use super::{JobFile, JobKind, JobSpec, PortSpec, TaskTemplate};
 
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
@@ -92,7 +92,7 @@ impl PortSpec {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Reports whether the job's containers are in the network `cluster`.
     pub fn joins_cluster_network(&self) -> bool {
         self.network.as_deref() == Some(CLUSTER_NETWORK)
@@ -107,9 +107,32 @@ impl JobSpec {
             || port.metrics_path().is_some()
             || self.is_routed(index)
     }
+}
 
-    pub(super) fn validate_reach(&self) -> Validity {
-        let is_member = self.joins_cluster_network();
+impl JobSpec {
+    /// Checks the `VIP_n` labels of a new job.
+    ///
+    /// # Errors
+    /// A label is malformed, or the job is no service.
+    pub fn validate_vips(&self) -> Result<(), super::SpecError> {
+        for (count, text) in self.task.ports.iter().flat_map(PortSpec::vip_texts).enumerate() {
+            let problem =
+                format!("has the VIP '{text:.100}': write /NAME:PORT, or an IPv4 address and a port");
+            require(VipLabel::parse(text).is_some(), "ports.labels", &problem)?;
+            require(self.kind() == JobKind::Service, "ports.labels", "can have a VIP only in a service")?;
+            require(
+                count < MAX_LIST_ITEMS,
+                "ports.labels",
+                &format!("can have at most {MAX_LIST_ITEMS} VIPs"),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl JobFile {
+    pub(super) fn validate_reach(&self, job: &JobSpec) -> Validity {
+        let is_member = job.task.joins_cluster_network();
         let DiscoverySpec { aliases, open_to } = &*self.discovery;
         require(
             (aliases.is_empty() && open_to.is_empty()) || (is_member && self.kind() == JobKind::Service),
@@ -147,25 +170,6 @@ impl JobSpec {
                 !port.loopback || (is_member && port.service_port.is_some()),
                 "ports.loopback",
                 "needs a service_port, and network = \"cluster\"",
-            )?;
-        }
-        Ok(())
-    }
-
-    /// Checks the `VIP_n` labels of a new job.
-    ///
-    /// # Errors
-    /// A label is malformed, or the job is no service.
-    pub fn validate_vips(&self) -> Result<(), super::SpecError> {
-        for (count, text) in self.ports.iter().flat_map(PortSpec::vip_texts).enumerate() {
-            let problem =
-                format!("has the VIP '{text:.100}': write /NAME:PORT, or an IPv4 address and a port");
-            require(VipLabel::parse(text).is_some(), "ports.labels", &problem)?;
-            require(self.kind() == JobKind::Service, "ports.labels", "can have a VIP only in a service")?;
-            require(
-                count < MAX_LIST_ITEMS,
-                "ports.labels",
-                &format!("can have at most {MAX_LIST_ITEMS} VIPs"),
             )?;
         }
         Ok(())

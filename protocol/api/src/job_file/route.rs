@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_DRAIN_TIMEOUT, MAX_HOST_BYTES, MAX_LIST_ITEMS, MAX_ROUTE_PATHS};
 use super::validate::{Validity, require};
-use super::{JobKind, JobSpec, Notation, PortBalancing, ValueError, Written};
+use super::{JobFile, JobKind, Notation, PortBalancing, TaskTemplate, ValueError, Written};
 
 /// Default time for which an instance that is being replaced may finish its streams.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -183,7 +183,7 @@ impl RouteSpec {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Returns the ports that have a route or valid labels of marathon-lb.
     pub fn balanced_ports(&self) -> impl Iterator<Item = PortBalancing> {
         let ports = self.ports.iter().enumerate().filter(|(_, port)| port.has_tcp());
@@ -209,7 +209,9 @@ impl JobSpec {
             routes.map(|route| route.drain_timeout.as_ref().map_or(DRAIN_TIMEOUT, |timeout| timeout.0));
         timeouts.max().unwrap_or(DRAIN_TIMEOUT)
     }
+}
 
+impl JobFile {
     pub(super) fn validate_routes(&self) -> Validity {
         let is_service = self.kind() == JobKind::Service;
         for port in &self.ports {

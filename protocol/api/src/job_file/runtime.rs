@@ -9,7 +9,7 @@ use protocol::wire::v1::r_limit_info::r_limit;
 use serde::{Deserialize, Serialize};
 
 use super::validate::{Validity, require};
-use super::{JobSpec, Notation, SpecError, ValueError, Written, is_default};
+use super::{Notation, SpecError, TaskTemplate, ValueError, Written, is_default};
 use crate::jobs::TaskSignal;
 
 crate::share_defaults!(RuntimeSpec);
@@ -160,7 +160,7 @@ impl RuntimeSpec {
     }
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Reports whether an image of the job comes from the upload store.
     pub fn has_uploaded_image(&self) -> bool {
         self.images().any(|name| name.starts_with(URI_PREFIX))

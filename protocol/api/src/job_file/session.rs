@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::validate::{Validity, require};
-use super::{CommandLine, JobSpec};
+use super::{CommandLine, JobFile, JobSpec, TaskTemplate};
 
 /// The connection between an interactive job and the command that has submitted it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,14 +21,8 @@ pub struct SessionSpec {
 /// The command of a job that only holds resources. It succeeds at the end of its input.
 const HOLDER_PROGRAM: &str = "/bin/cat";
 
-impl JobSpec {
-    /// Makes the job hold its resources until its client closes the input, as `salloc` needs.
-    pub fn hold_for_client(&mut self) {
-        self.command = Some(CommandLine::Words(vec![HOLDER_PROGRAM.to_owned()]));
-        self.session = Some(Box::new(SessionSpec { input: true, ..SessionSpec::default() }));
-    }
-
-    /// Reports whether the job has no work of its own, after [`Self::hold_for_client`].
+impl TaskTemplate {
+    /// Reports whether the job has no work of its own, after [`JobFile::hold_for_client`].
     pub fn holds_for_client(&self) -> bool {
         self.has_piped_input()
             && matches!(&self.command, Some(CommandLine::Words(words)) if words == &[HOLDER_PROGRAM])
@@ -38,13 +32,15 @@ impl JobSpec {
     pub fn has_piped_input(&self) -> bool {
         !self.tty && self.session.as_ref().is_some_and(|session| session.input)
     }
+}
 
+impl JobSpec {
     pub(super) fn validate_session(&self) -> Validity {
-        let Some(session) = self.session.as_deref() else { return Ok(()) };
-        let has_input_file = self.streams.as_ref().is_some_and(|streams| streams.stdin.is_some());
+        let Some(session) = self.task.session.as_deref() else { return Ok(()) };
+        let has_input_file = self.streams().is_some_and(|streams| streams.stdin.is_some());
         for (is_set, field) in [
-            (self.array.is_some(), "array"),
-            (self.retries > 0, "retries"),
+            (self.array().is_some(), "array"),
+            (self.batch().is_some_and(|batch| batch.retry.retries > 0), "retries"),
             (session.input && has_input_file, "streams.stdin"),
         ] {
             require(
@@ -54,9 +50,17 @@ impl JobSpec {
             )?;
         }
         require(
-            self.tty || session.rows.or(session.columns).is_none(),
+            self.task.tty || session.rows.or(session.columns).is_none(),
             "session",
             "has a size, which needs 'tty'",
         )
+    }
+}
+
+impl JobFile {
+    /// Makes the job hold its resources until its client closes the input, as `salloc` needs.
+    pub fn hold_for_client(&mut self) {
+        self.command = Some(CommandLine::Words(vec![HOLDER_PROGRAM.to_owned()]));
+        self.session = Some(Box::new(SessionSpec { input: true, ..SessionSpec::default() }));
     }
 }

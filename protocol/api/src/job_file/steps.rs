@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_STEP_NODES, MAX_TASKS_PER_NODE};
 use super::validate::{Validity, require};
-use super::{JobSpec, is_default};
+use super::{JobFile, JobSpec, is_default};
 
 /// The default size of a job's steps. The job's `resources` still describe each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,13 +46,15 @@ impl JobSpec {
     /// Returns the number of ports that each task gets in addition to `ports`: one at which the members of a gang
     /// meet, and after it one for the step server.
     pub fn gang_ports(&self) -> usize {
-        usize::from(self.nodes.is_some()) + usize::from(self.steps.is_some())
+        usize::from(self.gang().is_some()) + usize::from(self.steps().is_some())
     }
+}
 
-    pub(super) fn validate_steps(&self) -> Validity {
+impl JobFile {
+    pub(super) fn validate_steps(&self, job: &JobSpec) -> Validity {
         let Some(steps) = self.steps.as_deref() else { return Ok(()) };
         require(self.nodes.is_some(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
-        let nodes = self.members();
+        let nodes = job.members();
         require(nodes <= MAX_STEP_NODES, "nodes", &format!("can be at most {MAX_STEP_NODES} with 'steps'"))?;
         for (field, count, most) in [
             ("steps.tasks", steps.tasks, MAX_TASKS_PER_NODE * MAX_STEP_NODES),

@@ -4,14 +4,9 @@ use protocol::TeamName;
 
 use super::limits::MAX_TEAM_BYTES;
 use super::validate::{Validity, require};
-use super::{Dependency, JobSpec, SpecError, Written};
+use super::{Dependency, JobFile, JobSpec, SpecError, Workload, Written};
 
 impl JobSpec {
-    /// Returns the team that a job names before its submission, in its name or in `team`.
-    pub fn named_team(&self) -> Option<TeamName> {
-        self.name.named_team().map(|_| self.name.team()).or_else(|| self.team.clone())
-    }
-
     pub(super) fn validate_team(&self) -> Validity {
         let Some(named) = self.name.named_team() else { return Ok(()) };
         let is_valid = named.len() <= MAX_TEAM_BYTES && named.parse::<TeamName>().is_ok();
@@ -29,13 +24,22 @@ impl JobSpec {
         self.validate_team()?;
         self.name = self.name.or_team(self.team.take().as_ref().unwrap_or(home)).canonical();
         let team = self.name.team();
-        for dependency in &mut self.after {
+        for dependency in &mut self.lifecycle.after {
             qualify("after", dependency, &team)?;
         }
-        for dependency in self.schedule.iter_mut().flat_map(|schedule| &mut schedule.parents) {
-            qualify("schedule.parents", dependency, &team)?;
+        if let Workload::Scheduled { schedule, .. } = &mut self.workload {
+            for dependency in &mut schedule.parents {
+                qualify("schedule.parents", dependency, &team)?;
+            }
         }
         Ok(())
+    }
+}
+
+impl JobFile {
+    /// Returns the team that a job names before its submission, in its name or in `team`.
+    pub fn named_team(&self) -> Option<TeamName> {
+        self.name.named_team().map(|_| self.name.team()).or_else(|| self.team.clone())
     }
 }
 

@@ -1,6 +1,7 @@
 use std::borrow::Cow;
 
 use protocol::UnixTime;
+use protocol::notation::Span;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, schema_for};
 use serde_json::{Value, json};
 
@@ -29,7 +30,7 @@ fn remove_nulls(value: &mut Value) {
 
 #[test]
 fn published_schema_is_current() {
-    let mut schema = schema_for!(JobSpec).to_value();
+    let mut schema = schema_for!(JobFile).to_value();
     remove_nulls(&mut schema);
     schema["required"] = json!(["name", "type"]);
     let text = format!("{schema:#}\n");
@@ -51,9 +52,9 @@ fn documented_files_are_valid_and_survive_json() {
         .collect();
     assert!(files.len() >= 4);
     for file in files {
-        let spec = JobSpec::parse(file).unwrap();
-        assert_eq!(JobSpec::parse(&spec.to_toml().unwrap()).as_ref(), Ok(&spec));
-        assert_eq!(JobSpec::parse(&spec.to_json().to_string()), Ok(spec));
+        let spec = JobFile::parse(file).unwrap();
+        assert_eq!(JobFile::parse(&spec.to_toml().unwrap()).as_ref(), Ok(&spec));
+        assert_eq!(JobFile::parse(&spec.to_json().to_string()), Ok(spec));
     }
 }
 
@@ -70,12 +71,12 @@ fn errors_name_line_field_and_remedy() {
         ("kill_grace = -1", "is not a duration"),
         ("single = true\ninstances = 2", "line 5: 'instances' can be at most 1"),
     ] {
-        let error = JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}"))
+        let error = JobFile::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}"))
             .unwrap_err()
             .to_string();
         assert!(error.contains(expected), "{error}");
     }
-    let error = JobSpec::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err().to_string();
+    let error = JobFile::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err().to_string();
     assert!(error.starts_with("line 3: 'instances' must be a whole number"), "{error}");
 }
 
@@ -108,7 +109,7 @@ fn fields_without_an_effect_are_refused() {
         ("type = 'service'\nsingle = true\nupdate.max_surge = 1", "update.max_surge"),
         ("type = 'scheduled'\nschedule = { parents = ['b'], time_zone = 'UTC' }", "schedule.time_zone"),
     ] {
-        let error = JobSpec::parse(&format!("name = 'a'\ncommand = 'x'\n{rest}")).unwrap_err().to_string();
+        let error = JobFile::parse(&format!("name = 'a'\ncommand = 'x'\n{rest}")).unwrap_err().to_string();
         assert!(error.contains(&format!("'{field}' ")), "{error}");
     }
 }
@@ -217,7 +218,7 @@ fn mistakes_are_marked_and_get_a_remedy() {
         ),
         ("name='a'\ntype='batch'\nimage='i'\nports=[{}, {container_port=1}]", "container_port", "bridge"),
     ] {
-        let error = JobSpec::parse(text).unwrap_err();
+        let error = JobFile::parse(text).unwrap_err();
         let [problem] = &error.problems[..] else { panic!("{error}") };
         assert_eq!(problem.place.map(|place| &text[place.bytes(text)]), Some(marked), "{error}");
         assert!(problem.remedy.as_ref().is_some_and(|own| own.contains(remedy)), "{error}");
@@ -227,7 +228,7 @@ fn mistakes_are_marked_and_get_a_remedy() {
 #[test]
 fn several_mistakes_are_reported_up_to_a_limit() {
     let lines: Vec<String> = (0..50).map(|number| format!("x{number} = 1")).collect();
-    assert_eq!(JobSpec::parse(&lines.join("\n")).unwrap_err().problems.len(), limits::MAX_PROBLEMS);
+    assert_eq!(JobFile::parse(&lines.join("\n")).unwrap_err().problems.len(), limits::MAX_PROBLEMS);
 }
 
 #[test]
@@ -239,9 +240,9 @@ fn examples_for_foreign_fields_are_valid() {
                 "ports" | "volumes" => format!("[[{table}]]"),
                 _ => format!("[{table}]"),
             };
-            JobSpec::parse_incomplete(&format!("{header}\n{}", habit.example)).unwrap();
+            JobFile::parse_incomplete(&format!("{header}\n{}", habit.example)).unwrap();
             for name in habit.names.split(' ') {
-                let error = JobSpec::parse(&format!("{header}\n'{name}' = 1")).unwrap_err();
+                let error = JobFile::parse(&format!("{header}\n'{name}' = 1")).unwrap_err();
                 assert!(error.to_string().contains(habit.example), "{error}");
             }
         }
@@ -252,25 +253,25 @@ fn examples_for_foreign_fields_are_valid() {
 fn templates_are_valid_with_and_without_their_optional_lines() {
     for kind in [JobKind::Service, JobKind::Batch, JobKind::Scheduled] {
         let text = kind.template(&"shop/api".into());
-        assert_eq!(JobSpec::parse(&text).unwrap().name, "shop/api");
+        assert_eq!(JobFile::parse(&text).unwrap().name, "shop/api");
         let lines =
             text.lines().map(|line| if line.contains(" = ") { line.trim_start_matches('#') } else { line });
-        let spec = JobSpec::parse(&lines.collect::<Vec<_>>().join("\n")).unwrap();
+        let spec = JobFile::parse(&lines.collect::<Vec<_>>().join("\n")).unwrap();
         assert_eq!(spec.kind(), kind);
-        assert_eq!(JobSpec::parse(&spec.to_toml().unwrap()), Ok(spec));
+        assert_eq!(JobFile::parse(&spec.to_toml().unwrap()), Ok(spec));
     }
 }
 
 #[test]
 fn stored_array_of_gangs_is_read_back() {
-    let spec = JobSpec::parse("name = 'a'\ntype = 'batch'\ncommand = 'x'\narray = '1-3'\nnodes = 2").unwrap();
+    let spec = JobFile::parse("name = 'a'\ntype = 'batch'\ncommand = 'x'\narray = '1-3'\nnodes = 2").unwrap();
     let stored = spec.serialize_briefly(serde_json::value::Serializer).unwrap();
-    assert_eq!(JobSpec::parse(&stored.to_string()), Ok(spec));
+    assert_eq!(JobFile::parse(&stored.to_string()), Ok(spec));
 }
 
 #[test]
 fn request_compiles_a_limited_amount_of_patterns() {
-    let read = |text: &str| serde_json::from_value::<JobSpec>(json!({ "constraints": vec![text; 64] }));
+    let read = |text: &str| serde_json::from_value::<JobFile>(json!({ "constraints": vec![text; 64] }));
     read("rack LIKE r[1-4]").unwrap();
     let error = read(&format!("a LIKE {}", "x".repeat(300))).unwrap_err().to_string();
     assert!(error.contains("use fewer patterns"), "{error}");
@@ -279,7 +280,7 @@ fn request_compiles_a_limited_amount_of_patterns() {
 #[test]
 fn long_lists_of_sidecars_and_jobs_are_rejected_while_they_are_read() {
     let job = json!({ "sidecars": vec![json!({ "name": "s" }); 65] });
-    let error = serde_json::from_value::<JobSpec>(job).unwrap_err().to_string();
+    let error = serde_json::from_value::<JobFile>(job).unwrap_err().to_string();
     assert!(error.contains("more than 64 sidecars"), "{error}");
     let request = json!({ "name": "a", "jobs": vec![json!({}); 101] });
     let error = serde_json::from_value::<crate::application::UpRequest>(request).unwrap_err().to_string();
@@ -293,11 +294,11 @@ fn deeply_nested_toml_is_rejected_before_it_is_parsed() {
         format!("{}1{}", level.repeat(depth), "}".repeat(depth))
     };
     for start in ["x = ", "x: "] {
-        let error = JobSpec::parse_incomplete(&format!("{start}{}", nested(79))).unwrap_err().to_string();
+        let error = JobFile::parse_incomplete(&format!("{start}{}", nested(79))).unwrap_err().to_string();
         assert!(error.contains("nested brackets"), "{error}");
     }
-    JobSpec::parse_incomplete(&format!("x = {}", nested(limits::MAX_TOML_NESTING))).unwrap_err();
-    JobSpec::parse_incomplete(&format!("command = '{}'", nested(79))).unwrap();
+    JobFile::parse_incomplete(&format!("x = {}", nested(limits::MAX_TOML_NESTING))).unwrap_err();
+    JobFile::parse_incomplete(&format!("command = '{}'", nested(79))).unwrap();
 }
 
 #[test]
@@ -309,7 +310,7 @@ fn syntax_error_in_a_long_line_of_a_template_is_reported() {
 #[test]
 fn mismatched_brackets_do_not_hide_the_depth_of_toml() {
     let text = format!("x={}1{}", "{]a=".repeat(20), "}".repeat(20));
-    let error = JobSpec::parse_incomplete(&text).unwrap_err().to_string();
+    let error = JobFile::parse_incomplete(&text).unwrap_err().to_string();
     assert!(error.contains("nested brackets"), "{error}");
 }
 
@@ -318,9 +319,28 @@ fn job_slightly_above_the_limit_of_patterns_is_invalid_but_readable() {
     let text = format!("a LIKE {}", "x".repeat(300));
     let read = |count: usize| {
         let job = json!({ "name": "a", "type": "batch", "command": "x", "constraints": vec![&text; count] });
-        serde_json::from_value::<JobSpec>(job).unwrap()
+        serde_json::from_value::<JobFile>(job).unwrap()
     };
     let count = limits::MAX_PATTERN_MEMORY_BYTES / read(1).constraints[0].pattern_bytes() + 1;
     let error = read(count).validate().unwrap_err().to_string();
     assert!(error.contains("use fewer patterns"), "{error}");
+}
+
+#[test]
+fn conversion_retains_every_field_of_each_kind() {
+    for fields in [
+        "type='service';team='ml';title='t';priority=2;single=true;on_change='ignore'",
+        "type='service';instances=1;update.canaries=1;shutdown_delay=3;readiness.command='y'",
+        "type='service';autoscale={max=3,cpu_percent=50};before_update.command='y'",
+        "type='service';every_agent=true;network='cluster';discovery.aliases=['b']",
+        "type='batch';array='1-9%2';retries=2;retry_on=[3];results=['out'];streams.stdout='log'",
+        "type='batch';nodes=2;end_with_rank_0=true;time_limit='1h';signal='USR1@2m'",
+        "type='scheduled';schedule.interval='1h';nodes=2;steps.tasks=4",
+    ] {
+        let file = JobFile::parse(&format!("name='a';command='x';{fields}").replace(';', "\n")).unwrap();
+        let spec = file.to_spec().unwrap();
+        assert_eq!(spec.to_file(), file);
+        assert_eq!(json!(spec), file.to_json());
+        assert_eq!(serde_json::from_value::<JobSpec>(file.to_json()).unwrap(), spec);
+    }
 }

@@ -9,8 +9,16 @@ use super::limits::{
     MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
 };
 use super::{
-    CheckSpec, CommandLine, JobKind, JobSpec, Rule, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec,
+    CheckSpec, CommandLine, JobFile, JobKind, JobSpec, Rule, Sidecar, SpecError, TaskSize, TaskTemplate,
+    UpdatePolicy, VolumeSpec,
 };
+
+pub(super) const ONLY_FOR_SERVICES: &str = "is only for services: remove it, or change the type";
+pub(super) const NOT_FOR_SERVICES: &str = "is not for services: remove it, or change the type";
+pub(super) const CHOSEN_BY_AUTOSCALE: &str =
+    "is chosen by 'autoscale': remove it, and set autoscale.min and autoscale.max";
+pub(super) const NOT_ON_EVERY_AGENT: &str =
+    "does not work with 'every_agent', which runs one task per agent: remove it";
 
 /// The effect that the result of a check has.
 #[derive(Clone, Copy)]
@@ -43,89 +51,7 @@ fn count(conditions: &[bool]) -> usize {
     conditions.iter().filter(|holds| **holds).count()
 }
 
-impl JobSpec {
-    /// Checks everything that does not depend on the cluster or on other jobs. The scheduler also applies
-    /// the master's rules for tasks.
-    ///
-    /// # Errors
-    /// The first invalid field.
-    pub fn validate(&self) -> Result<(), SpecError> {
-        let rules = format!(
-            "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
-        );
-        // The scheduler names a job that has only a title.
-        let awaits_name = self.name.is_empty() && self.title.is_some();
-        require(
-            awaits_name || !self.name.is_empty(),
-            "name",
-            "is missing: add a line such as name = \"web\"",
-        )?;
-        let name = self.name.base();
-        let is_valid = name.len() <= MAX_NAME_BYTES && name.split('/').all(is_word) && !self.name.is_run();
-        require(awaits_name || is_valid, "name", &rules)?;
-        self.validate_team()?;
-        require(
-            self.kind.is_some(),
-            "type",
-            "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
-        )?;
-        self.validate_user()?;
-        self.validate_gpus()?;
-        self.validate_routes()?;
-        let lists = [
-            ("ports", self.ports.len()),
-            ("volumes", self.volumes.len()),
-            ("sidecars", self.sidecars.len()),
-            ("extra_networks", self.extra_networks.len()),
-            ("constraints", self.constraints.len()),
-        ];
-        for (field, length) in lists {
-            require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
-        }
-        self.validate_patterns()?;
-        let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
-        require(self.to_complete_json().to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
-        require(
-            protocol::validate::role(&self.role()).is_ok(),
-            "role",
-            "is not a valid role, such as \"eng/web\"",
-        )?;
-        require(
-            !self.labels.keys().any(|name| name.starts_with("meseta.")),
-            "labels",
-            "must not start with 'meseta.'",
-        )?;
-        self.validate_kind()?;
-        self.validate_autoscale()?;
-        self.validate_queueing()?;
-        self.validate_policies()?;
-        self.validate_lifecycle()?;
-        self.validate_queue_options()?;
-        self.validate_containers()?;
-        self.validate_docker()?;
-        self.validate_mounts()?;
-        self.validate_runtime()?;
-        self.validate_workplace()?;
-        self.validate_project()?;
-        self.validate_steps()?;
-        self.validate_session()?;
-        self.validate_pod()?;
-        self.validate_network()?;
-        self.validate_reach()?;
-        self.validate_files()?;
-        self.validate_ports()
-    }
-
-    fn validate_patterns(&self) -> Validity {
-        let problem =
-            format!("can use at most {MAX_PATTERN_MEMORY_BYTES} bytes of memory: use fewer patterns");
-        for (field, list) in [("constraints", &self.constraints), ("prefer", &self.prefer)] {
-            let bytes: usize = list.iter().map(|constraint| constraint.pattern_bytes()).sum();
-            require(bytes <= MAX_PATTERN_MEMORY_BYTES, field, &problem)?;
-        }
-        Ok(())
-    }
-
+impl TaskTemplate {
     fn validate_user(&self) -> Validity {
         require(
             self.user.is_empty() || protocol::validate::user_in_image(&self.user).is_ok(),
@@ -136,266 +62,6 @@ impl JobSpec {
             !protocol::container::has_group(&self.user) || self.image.is_some(),
             "user",
             "can name a group only in a job with an image: name a user of the agents",
-        )
-    }
-
-    fn validate_kind(&self) -> Validity {
-        let is_service = self.kind() == JobKind::Service;
-        for (field, is_set) in [
-            ("instances", self.instances.is_some()),
-            ("readiness", self.readiness.is_some()),
-            ("update", *self.update != UpdatePolicy::default()),
-            ("shutdown_delay", self.shutdown_delay.is_some()),
-            ("ports.service_port", self.ports.iter().any(|port| port.service_port.is_some())),
-        ] {
-            require(is_service || !is_set, field, "is only for services: remove it, or change the type")?;
-        }
-        for (field, is_set) in [
-            ("array", self.array.is_some()),
-            ("nodes", self.nodes.is_some()),
-            ("retries", self.retries > 0),
-            ("time_limit", self.time_limit.is_some()),
-            ("signal", self.signal.is_some()),
-            ("volumes.from", self.borrowed_volumes().next().is_some()),
-            ("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
-        ] {
-            require(!is_service || !is_set, field, "is not for services: remove it, or change the type")?;
-        }
-        require(
-            self.schedule.is_some() == (self.kind() == JobKind::Scheduled),
-            "schedule",
-            "and the type \"scheduled\" need each other",
-        )?;
-        let Some(schedule) = &self.schedule else { return Ok(()) };
-        let triggers =
-            count(&[schedule.cron.is_some(), schedule.interval.is_some(), !schedule.parents.is_empty()]);
-        require(triggers == 1, "schedule", "needs exactly one of cron, interval and parents")?;
-        require(
-            !self.is_exclusive() || schedule.overlap != super::Overlap::Allow,
-            "schedule.overlap",
-            "cannot allow two runs of a single job, or of a job with a persistent volume",
-        )?;
-        require(self.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
-    }
-
-    fn validate_queueing(&self) -> Validity {
-        require(
-            self.kind() == JobKind::Service || self.class() != JobClass::Service,
-            "class",
-            "can be \"service\" only for a service: choose urgent, normal or scavenger",
-        )?;
-        require(
-            self.prefer.len() <= MAX_PREFERENCES,
-            "prefer",
-            &format!("can have at most {MAX_PREFERENCES} entries"),
-        )?;
-        for preference in &self.prefer {
-            require(
-                matches!(
-                    preference.rule,
-                    Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_)
-                ),
-                "prefer",
-                &format!("allows only ==, !=, HAS, LIKE and UNLIKE: make '{preference}' a constraint"),
-            )?;
-        }
-        Ok(())
-    }
-
-    fn validate_policies(&self) -> Validity {
-        require(
-            self.instances <= Some(MAX_INSTANCES),
-            "instances",
-            &format!("can be at most {MAX_INSTANCES}"),
-        )?;
-        require(!self.single || self.instances <= Some(1), "instances", "can be at most 1 for a single job")?;
-        require(
-            self.nodes.is_none_or(|nodes| (1..=MAX_NODES).contains(&nodes)),
-            "nodes",
-            &format!("must be 1 to {MAX_NODES}"),
-        )?;
-        require(
-            self.nodes.is_none() || self.network.is_none(),
-            "network",
-            "cannot be set for a gang, whose tasks use the addresses of their hosts",
-        )?;
-        require(
-            self.nodes.is_some() || !self.end_with_rank_0,
-            "end_with_rank_0",
-            "has no effect without nodes: remove it, or set 'nodes'",
-        )?;
-        require(self.retry_on.is_empty() || self.retries > 0, "retry_on", "has no effect without retries")?;
-        require(*self.restart.factor >= Scalar::from_units(1), "restart.factor", "must be at least 1")?;
-        require(
-            self.update.deadline.0 > self.update.min_healthy_time.0,
-            "update.deadline",
-            "must be longer than min_healthy_time",
-        )?;
-        require(
-            !self.update.auto_promote || self.update.canaries > 0,
-            "update.auto_promote",
-            "has no effect without canaries",
-        )?;
-        let size = self.size() as usize;
-        for (field, is_set) in [
-            ("update.canaries", self.update.canaries > 0),
-            (
-                "update.min_healthy",
-                self.update.min_healthy.as_ref().is_some_and(|min| size > 0 && min.at_least(size) >= size),
-            ),
-            ("replace_after", self.replace_after.is_some() && (self.single || self.disk().is_none())),
-        ] {
-            require(
-                !is_set || !self.is_exclusive(),
-                field,
-                "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
-            )?;
-        }
-        Ok(())
-    }
-
-    fn validate_containers(&self) -> Validity {
-        validate_container("", self.command.as_ref(), self.image.is_some(), &self.resources)?;
-        require(
-            self.args.is_empty() || self.command.is_none(),
-            "args",
-            "is for the entrypoint of an image: add the arguments to the command",
-        )?;
-        require(
-            self.cwd.is_none() || self.command.is_some() || self.docker.is_none(),
-            "cwd",
-            "needs a command",
-        )?;
-        require(
-            self.scripts.is_empty() || self.command.is_some(),
-            "scripts",
-            "need a command that runs them",
-        )?;
-        let is_script = |(name, text): (&String, &String)| is_word(name) && text.len() <= MAX_SCRIPT_BYTES;
-        require(
-            self.scripts.iter().all(is_script),
-            "scripts",
-            &format!("need plain file names, and at most {MAX_SCRIPT_BYTES} bytes each"),
-        )?;
-        require(self.image.is_some() || self.docker.is_none(), "image", "is missing: 'docker' needs one")?;
-        let has_image = self.images().next().is_some();
-        require(!self.force_pull || has_image, "force_pull", "needs an image")?;
-        for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
-            require(!is_set || has_image, field, "needs an image")?;
-        }
-        self.validate_volumes("volumes", &self.volumes)?;
-        self.validate_bindings()?;
-        self.validate_check("health", self.health.as_deref(), CheckEffect::Health)?;
-        self.validate_check("readiness", self.readiness.as_deref(), CheckEffect::Traffic)
-    }
-
-    fn validate_pod(&self) -> Validity {
-        for (field, is_set) in [("ready", self.ready.is_some()), ("share_cgroups", self.share_cgroups)] {
-            require(
-                !is_set || !self.sidecars.is_empty(),
-                field,
-                "has no effect without sidecars: remove it",
-            )?;
-        }
-        require(
-            self.ready.is_none() || self.readiness.is_none(),
-            "ready",
-            "cannot be combined with 'readiness', because a task has only one such check",
-        )?;
-        self.validate_check("ready", self.ready.as_deref(), CheckEffect::Start)?;
-        require(
-            are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
-            "sidecars.name",
-            "must be unique",
-        )?;
-        self.sidecars.iter().try_for_each(|sidecar| self.validate_sidecar(sidecar))
-    }
-
-    fn validate_sidecar(&self, sidecar: &Sidecar) -> Validity {
-        require(
-            is_word(&sidecar.name) && sidecar.name.len() < 64,
-            "sidecars.name",
-            "must have 1 to 63 letters, digits, '-', '_' and '.'",
-        )?;
-        require(!sidecar.init || !sidecar.main, "sidecars.main", "cannot be combined with 'init'")?;
-        require(
-            !sidecar.init || sidecar.ready.is_none(),
-            "sidecars.ready",
-            "is not for a container with 'init', which ends before the others start",
-        )?;
-        if let Some(user) = &sidecar.user {
-            let is_valid = !user.is_empty() && protocol::validate::user_in_image(user).is_ok();
-            let can_apply = sidecar.image.is_some() || !protocol::container::has_group(user);
-            require(
-                is_valid && can_apply,
-                "sidecars.user",
-                "must be the name of a user, or USER:GROUP for an image",
-            )?;
-        }
-        validate_container(
-            "sidecars.",
-            sidecar.command.as_ref(),
-            sidecar.image.is_some(),
-            &sidecar.resources,
-        )?;
-        self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
-        require(
-            sidecar.volumes.iter().all(|volume| !volume.is_per_instance()),
-            "sidecars.volumes.size",
-            "is only for the job's own volumes",
-        )?;
-        require(
-            sidecar.volumes.iter().all(|volume| volume.from.is_none()),
-            "sidecars.volumes.from",
-            "is only for the job's own volumes",
-        )?;
-        self.validate_check("sidecars.health", sidecar.health.as_deref(), CheckEffect::Health)?;
-        self.validate_check("sidecars.ready", sidecar.ready.as_deref(), CheckEffect::Start)
-    }
-
-    /// Checks that all volumes of a task can be on one agent.
-    fn validate_bindings(&self) -> Validity {
-        if self.disk().is_some() {
-            let lasting =
-                self.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
-            require(
-                lasting.count() == 1,
-                "volumes.profile",
-                "must be the job's only volume with 'size' or 'from'",
-            )?;
-            require(
-                self.array.is_none() && self.nodes.is_none(),
-                "volumes.profile",
-                "does not work with 'array' or 'nodes'",
-            )?;
-        }
-        require(
-            !self.has_data() || (self.array.is_none() && self.nodes.is_none()),
-            "volumes.size",
-            "is not for arrays and gangs: let another job own the volume, and mount it with 'from'",
-        )?;
-        let mut lenders = self.volumes.iter().filter_map(|volume| volume.from.as_ref());
-        let Some(first) = lenders.next() else { return Ok(()) };
-        require(self.nodes.is_none(), "volumes.from", "does not work with 'nodes'")?;
-        require(
-            !first.job.is_empty() && !first.job.contains(['@', ':']) && first.job != self.name.base(),
-            "volumes.from.job",
-            "must name another job of the same team, without the team",
-        )?;
-        require(
-            lenders.all(|other| other.job == first.job && other.instance == first.instance),
-            "volumes.from",
-            "must name the same job and instance in all volumes, because a task runs on one agent",
-        )
-    }
-
-    fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
-        require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
-        volumes.iter().try_for_each(|volume| volume.validate(field))?;
-        require(
-            !self.is_bound() || !self.role().is_default(),
-            "role",
-            "cannot be '*' with persistent volumes: remove it",
         )
     }
 
@@ -502,6 +168,359 @@ impl JobSpec {
             )?;
         }
         Ok(())
+    }
+}
+
+impl JobSpec {
+    fn validate_patterns(&self) -> Validity {
+        let problem =
+            format!("can use at most {MAX_PATTERN_MEMORY_BYTES} bytes of memory: use fewer patterns");
+        for (field, list) in
+            [("constraints", &self.placement.constraints), ("prefer", &self.placement.prefer)]
+        {
+            let bytes: usize = list.iter().map(|constraint| constraint.pattern_bytes()).sum();
+            require(bytes <= MAX_PATTERN_MEMORY_BYTES, field, &problem)?;
+        }
+        Ok(())
+    }
+
+    fn validate_queueing(&self) -> Validity {
+        require(
+            self.kind() == JobKind::Service || self.class() != JobClass::Service,
+            "class",
+            "can be \"service\" only for a service: choose urgent, normal or scavenger",
+        )?;
+        require(
+            self.placement.prefer.len() <= MAX_PREFERENCES,
+            "prefer",
+            &format!("can have at most {MAX_PREFERENCES} entries"),
+        )?;
+        for preference in &self.placement.prefer {
+            require(
+                matches!(
+                    preference.rule,
+                    Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_)
+                ),
+                "prefer",
+                &format!("allows only ==, !=, HAS, LIKE and UNLIKE: make '{preference}' a constraint"),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn validate_sidecar(&self, sidecar: &Sidecar) -> Validity {
+        require(
+            is_word(&sidecar.name) && sidecar.name.len() < 64,
+            "sidecars.name",
+            "must have 1 to 63 letters, digits, '-', '_' and '.'",
+        )?;
+        require(!sidecar.init || !sidecar.main, "sidecars.main", "cannot be combined with 'init'")?;
+        require(
+            !sidecar.init || sidecar.ready.is_none(),
+            "sidecars.ready",
+            "is not for a container with 'init', which ends before the others start",
+        )?;
+        if let Some(user) = &sidecar.user {
+            let is_valid = !user.is_empty() && protocol::validate::user_in_image(user).is_ok();
+            let can_apply = sidecar.image.is_some() || !protocol::container::has_group(user);
+            require(
+                is_valid && can_apply,
+                "sidecars.user",
+                "must be the name of a user, or USER:GROUP for an image",
+            )?;
+        }
+        validate_container(
+            "sidecars.",
+            sidecar.command.as_ref(),
+            sidecar.image.is_some(),
+            &sidecar.resources,
+        )?;
+        self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
+        require(
+            sidecar.volumes.iter().all(|volume| !volume.is_per_instance()),
+            "sidecars.volumes.size",
+            "is only for the job's own volumes",
+        )?;
+        require(
+            sidecar.volumes.iter().all(|volume| volume.from.is_none()),
+            "sidecars.volumes.from",
+            "is only for the job's own volumes",
+        )?;
+        self.task.validate_check("sidecars.health", sidecar.health.as_deref(), CheckEffect::Health)?;
+        self.task.validate_check("sidecars.ready", sidecar.ready.as_deref(), CheckEffect::Start)
+    }
+
+    fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
+        require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
+        volumes.iter().try_for_each(|volume| volume.validate(field))?;
+        require(
+            !self.task.is_bound() || !self.role().is_default(),
+            "role",
+            "cannot be '*' with persistent volumes: remove it",
+        )
+    }
+}
+
+impl JobFile {
+    /// Checks everything that does not depend on the cluster or on other jobs. The scheduler also applies
+    /// the master's rules for tasks.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn validate(&self) -> Result<(), SpecError> {
+        self.check(&self.draft())
+    }
+
+    /// Checks the file together with its [draft](Self::draft). Every field that the draft lacks must be rejected here.
+    pub(super) fn check(&self, job: &JobSpec) -> Validity {
+        let rules = format!(
+            "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
+        );
+        // The scheduler names a job that has only a title.
+        let awaits_name = self.name.is_empty() && self.title.is_some();
+        require(
+            awaits_name || !self.name.is_empty(),
+            "name",
+            "is missing: add a line such as name = \"web\"",
+        )?;
+        let name = self.name.base();
+        let is_valid = name.len() <= MAX_NAME_BYTES && name.split('/').all(is_word) && !self.name.is_run();
+        require(awaits_name || is_valid, "name", &rules)?;
+        job.validate_team()?;
+        require(
+            self.kind.is_some(),
+            "type",
+            "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
+        )?;
+        job.task.validate_user()?;
+        job.task.validate_gpus()?;
+        self.validate_routes()?;
+        let lists = [
+            ("ports", self.ports.len()),
+            ("volumes", self.volumes.len()),
+            ("sidecars", self.sidecars.len()),
+            ("extra_networks", self.extra_networks.len()),
+            ("constraints", self.constraints.len()),
+        ];
+        for (field, length) in lists {
+            require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
+        }
+        job.validate_patterns()?;
+        let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
+        require(self.to_complete_json().to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
+        require(
+            protocol::validate::role(&job.role()).is_ok(),
+            "role",
+            "is not a valid role, such as \"eng/web\"",
+        )?;
+        require(
+            !self.labels.keys().any(|name| name.starts_with("meseta.")),
+            "labels",
+            "must not start with 'meseta.'",
+        )?;
+        self.validate_kind(job)?;
+        self.validate_autoscale(job)?;
+        job.validate_queueing()?;
+        self.validate_policies(job)?;
+        self.validate_lifecycle(job)?;
+        self.validate_queue_options(job)?;
+        self.validate_containers(job)?;
+        self.validate_docker(job)?;
+        self.validate_mounts(job)?;
+        job.task.validate_runtime()?;
+        self.validate_workplace(job)?;
+        self.validate_project(job)?;
+        self.validate_steps(job)?;
+        job.validate_session()?;
+        self.validate_pod(job)?;
+        job.task.validate_network()?;
+        self.validate_reach(job)?;
+        self.validate_files(job)?;
+        job.task.validate_ports()
+    }
+
+    fn validate_kind(&self, job: &JobSpec) -> Validity {
+        let is_service = self.kind() == JobKind::Service;
+        for (field, is_set) in [
+            ("instances", self.instances.is_some()),
+            ("readiness", self.readiness.is_some()),
+            ("update", *self.update != UpdatePolicy::default()),
+            ("shutdown_delay", self.shutdown_delay.is_some()),
+            ("ports.service_port", self.ports.iter().any(|port| port.service_port.is_some())),
+        ] {
+            require(is_service || !is_set, field, ONLY_FOR_SERVICES)?;
+        }
+        for (field, is_set) in [
+            ("array", self.array.is_some()),
+            ("nodes", self.nodes.is_some()),
+            ("retries", self.retries > 0),
+            ("time_limit", self.time_limit.is_some()),
+            ("signal", self.signal.is_some()),
+            ("volumes.from", job.task.borrowed_volumes().next().is_some()),
+            ("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
+        ] {
+            require(!is_service || !is_set, field, NOT_FOR_SERVICES)?;
+        }
+        require(
+            self.schedule.is_some() == (self.kind() == JobKind::Scheduled),
+            "schedule",
+            "and the type \"scheduled\" need each other",
+        )?;
+        let Some(schedule) = &self.schedule else { return Ok(()) };
+        let triggers =
+            count(&[schedule.cron.is_some(), schedule.interval.is_some(), !schedule.parents.is_empty()]);
+        require(triggers == 1, "schedule", "needs exactly one of cron, interval and parents")?;
+        require(
+            !job.is_exclusive() || schedule.overlap != super::Overlap::Allow,
+            "schedule.overlap",
+            "cannot allow two runs of a single job, or of a job with a persistent volume",
+        )?;
+        require(self.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
+    }
+
+    fn validate_policies(&self, job: &JobSpec) -> Validity {
+        require(
+            self.instances <= Some(MAX_INSTANCES),
+            "instances",
+            &format!("can be at most {MAX_INSTANCES}"),
+        )?;
+        require(!self.single || self.instances <= Some(1), "instances", "can be at most 1 for a single job")?;
+        require(
+            self.nodes.is_none_or(|nodes| (1..=MAX_NODES).contains(&nodes)),
+            "nodes",
+            &format!("must be 1 to {MAX_NODES}"),
+        )?;
+        require(
+            self.nodes.is_none() || self.network.is_none(),
+            "network",
+            "cannot be set for a gang, whose tasks use the addresses of their hosts",
+        )?;
+        require(
+            self.nodes.is_some() || !self.end_with_rank_0,
+            "end_with_rank_0",
+            "has no effect without nodes: remove it, or set 'nodes'",
+        )?;
+        require(self.retry_on.is_empty() || self.retries > 0, "retry_on", "has no effect without retries")?;
+        require(*self.restart.factor >= Scalar::from_units(1), "restart.factor", "must be at least 1")?;
+        require(
+            self.update.deadline.0 > self.update.min_healthy_time.0,
+            "update.deadline",
+            "must be longer than min_healthy_time",
+        )?;
+        require(
+            !self.update.auto_promote || self.update.canaries > 0,
+            "update.auto_promote",
+            "has no effect without canaries",
+        )?;
+        let size = job.size() as usize;
+        for (field, is_set) in [
+            ("update.canaries", self.update.canaries > 0),
+            (
+                "update.min_healthy",
+                self.update.min_healthy.as_ref().is_some_and(|min| size > 0 && min.at_least(size) >= size),
+            ),
+            ("replace_after", self.replace_after.is_some() && (self.single || job.task.disk().is_none())),
+        ] {
+            require(
+                !is_set || !job.is_exclusive(),
+                field,
+                "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
+            )?;
+        }
+        Ok(())
+    }
+
+    fn validate_containers(&self, job: &JobSpec) -> Validity {
+        validate_container("", self.command.as_ref(), self.image.is_some(), &self.resources)?;
+        require(
+            self.args.is_empty() || self.command.is_none(),
+            "args",
+            "is for the entrypoint of an image: add the arguments to the command",
+        )?;
+        require(
+            self.cwd.is_none() || self.command.is_some() || self.docker.is_none(),
+            "cwd",
+            "needs a command",
+        )?;
+        require(
+            self.scripts.is_empty() || self.command.is_some(),
+            "scripts",
+            "need a command that runs them",
+        )?;
+        let is_script = |(name, text): (&String, &String)| is_word(name) && text.len() <= MAX_SCRIPT_BYTES;
+        require(
+            self.scripts.iter().all(is_script),
+            "scripts",
+            &format!("need plain file names, and at most {MAX_SCRIPT_BYTES} bytes each"),
+        )?;
+        require(self.image.is_some() || self.docker.is_none(), "image", "is missing: 'docker' needs one")?;
+        let has_image = job.task.images().next().is_some();
+        require(!self.force_pull || has_image, "force_pull", "needs an image")?;
+        for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
+            require(!is_set || has_image, field, "needs an image")?;
+        }
+        job.validate_volumes("volumes", &self.volumes)?;
+        self.validate_bindings(job)?;
+        job.task.validate_check("health", self.health.as_deref(), CheckEffect::Health)?;
+        job.task.validate_check("readiness", self.readiness.as_deref(), CheckEffect::Traffic)
+    }
+
+    fn validate_pod(&self, job: &JobSpec) -> Validity {
+        for (field, is_set) in [("ready", self.ready.is_some()), ("share_cgroups", self.share_cgroups)] {
+            require(
+                !is_set || !self.sidecars.is_empty(),
+                field,
+                "has no effect without sidecars: remove it",
+            )?;
+        }
+        require(
+            self.ready.is_none() || self.readiness.is_none(),
+            "ready",
+            "cannot be combined with 'readiness', because a task has only one such check",
+        )?;
+        job.task.validate_check("ready", self.ready.as_deref(), CheckEffect::Start)?;
+        require(
+            are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
+            "sidecars.name",
+            "must be unique",
+        )?;
+        self.sidecars.iter().try_for_each(|sidecar| job.validate_sidecar(sidecar))
+    }
+
+    /// Checks that all volumes of a task can be on one agent.
+    fn validate_bindings(&self, job: &JobSpec) -> Validity {
+        if job.task.disk().is_some() {
+            let lasting =
+                self.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
+            require(
+                lasting.count() == 1,
+                "volumes.profile",
+                "must be the job's only volume with 'size' or 'from'",
+            )?;
+            require(
+                self.array.is_none() && self.nodes.is_none(),
+                "volumes.profile",
+                "does not work with 'array' or 'nodes'",
+            )?;
+        }
+        require(
+            !job.task.has_data() || (self.array.is_none() && self.nodes.is_none()),
+            "volumes.size",
+            "is not for arrays and gangs: let another job own the volume, and mount it with 'from'",
+        )?;
+        let mut lenders = self.volumes.iter().filter_map(|volume| volume.from.as_ref());
+        let Some(first) = lenders.next() else { return Ok(()) };
+        require(self.nodes.is_none(), "volumes.from", "does not work with 'nodes'")?;
+        require(
+            !first.job.is_empty() && !first.job.contains(['@', ':']) && first.job != self.name.base(),
+            "volumes.from.job",
+            "must name another job of the same team, without the team",
+        )?;
+        require(
+            lenders.all(|other| other.job == first.job && other.instance == first.instance),
+            "volumes.from",
+            "must name the same job and instance in all volumes, because a task runs on one agent",
+        )
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::validate::{Validity, require};
-use super::{FilePattern, JobKind, JobSpec, ValueError, Written};
+use super::{FilePattern, JobFile, JobKind, JobSpec, TaskTemplate, ValueError, Written};
 
 /// The place in which a job finds its code and leaves its results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -55,12 +55,14 @@ pub struct StreamFiles {
     pub append: bool,
 }
 
-impl JobSpec {
+impl TaskTemplate {
     /// Reports whether the job works in its submitter's directory.
     pub fn is_shared(&self) -> bool {
         self.workplace == Some(Workplace::Shared)
     }
+}
 
+impl JobFile {
     /// Reports whether the scheduler replaces the defaults of CPUs and memory by a part of an agent.
     pub fn takes_fair_size(&self) -> bool {
         let is_batch = matches!(self.kind, Some(JobKind::Batch | JobKind::Scheduled));
@@ -85,8 +87,8 @@ impl JobSpec {
         }
     }
 
-    pub(super) fn validate_workplace(&self) -> Validity {
-        for (field, is_set) in [("workplace", self.is_shared()), ("streams", self.streams.is_some())] {
+    pub(super) fn validate_workplace(&self, job: &JobSpec) -> Validity {
+        for (field, is_set) in [("workplace", job.task.is_shared()), ("streams", self.streams.is_some())] {
             require(
                 !is_set || self.kind() != JobKind::Service,
                 field,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::shape::FieldShape;
-use super::{JobId, JobKind, JobSpec};
+use super::{JobFile, JobId, JobKind};
 
 /// The name of the job in a template.
 pub const TEMPLATE_NAME: &str = "hello";
@@ -22,7 +22,7 @@ impl JobKind {
     }
 }
 
-impl JobSpec {
+impl JobFile {
     /// Returns the job without any default, also within its lists and tables.
     pub(crate) fn to_pruned_json(&self) -> Value {
         let mut job = self.to_json();
@@ -49,7 +49,7 @@ impl JobSpec {
     }
 }
 
-/// Removes the defaults within lists and optional tables, which [`JobSpec::to_json`] retains.
+/// Removes the defaults within lists and optional tables, which [`JobFile::to_json`] retains.
 fn prune(value: &mut Value, shape: FieldShape) {
     if let Value::Object(fields) = value {
         fields.retain(|name, field| {

@@ -26,7 +26,7 @@ pub use self::selector::JobSelector;
 pub use self::signals::{SignalScope, TaskSignal};
 pub use self::timeline::{AgentPeriod, AgentTimeline, PeriodKind, TimelinePage, TimelineQuery};
 pub use crate::job_file::JobId;
-use crate::job_file::{JobKind, JobSpec, Workplace};
+use crate::job_file::{JobFile, JobKind, Workplace};
 
 mod agents;
 mod environment;
@@ -224,9 +224,9 @@ pub struct JobDefaults {
 #[serde(deny_unknown_fields)]
 pub struct SubmitRequest {
     /// The job file. `docs/job.schema.json` describes its fields.
-    #[serde(serialize_with = "JobSpec::serialize_briefly")]
+    #[serde(serialize_with = "JobFile::serialize_briefly")]
     #[schema(value_type = Object)]
-    pub job: JobSpec,
+    pub job: JobFile,
     /// The Unix account to use if neither the job nor its image sets a user. This applies only to
     /// administrators and to clusters with `--permissions=mesos`. In all other cases, the cluster already
     /// knows the submitter's account.
@@ -275,7 +275,7 @@ pub struct TaskSpread {
 
 impl SubmitRequest {
     /// Creates a request for a job that is not attached.
-    pub fn new(job: JobSpec) -> Self {
+    pub fn new(job: JobFile) -> Self {
         Self {
             job,
             default_user: None,
@@ -657,9 +657,9 @@ pub struct JobDetails {
     #[serde(flatten)]
     pub summary: JobSummary,
     /// The job definition. Fields set to their default values are omitted from the JSON.
-    #[serde(serialize_with = "JobSpec::serialize_briefly")]
+    #[serde(serialize_with = "JobFile::serialize_briefly")]
     #[schema(value_type = Object)]
-    pub spec: JobSpec,
+    pub spec: JobFile,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
     /// The names and addresses of a service in the network `cluster`.

@@ -60,9 +60,10 @@ pub(super) struct LoadEstimate {
 }
 
 fn cpu_percent(sample: LoadSample, spec: &JobSpec) -> Option<u64> {
-    let of_sidecars = spec.sidecars.iter().filter(|sidecar| !sidecar.init).map(|sidecar| &sidecar.resources);
+    let of_sidecars =
+        spec.task.sidecars.iter().filter(|sidecar| !sidecar.init).map(|sidecar| &sidecar.resources);
     let requested =
-        of_sidecars.chain([&spec.resources]).map(|size| size.cpus.millis()).fold(0, u64::saturating_add);
+        of_sidecars.chain([&spec.task.resources]).map(|size| size.cpus.millis()).fold(0, u64::saturating_add);
     (u64::from(sample.cpu_millis) * 100 * 1000).checked_div(requested)
 }
 

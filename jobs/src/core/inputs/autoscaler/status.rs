@@ -64,7 +64,7 @@ impl ScalingView<'_> {
 
     /// Returns the state of the autoscaler.
     pub(crate) fn describe_scaling(&self, scaler: &Autoscaler, size: u32) -> Option<ScalingStatus> {
-        let rules = self.job.spec.autoscale.as_deref()?;
+        let rules = self.job.spec.autoscale()?;
         let estimate = self.estimate_load(scaler, rules, size);
         Some(ScalingStatus {
             min: rules.min,

@@ -81,8 +81,8 @@ impl ConfigurationMemory {
     ) -> Option<Arc<TemplateNeeds>> {
         let spec = &version.spec;
         let name = &spec.name;
-        let has_inputs = !spec.files.is_empty() || spec.startup_secrets().next().is_some();
-        if !has_inputs || spec.on_change == ChangeReaction::Ignore {
+        let has_inputs = !spec.task.files.is_empty() || spec.task.startup_secrets().next().is_some();
+        if !has_inputs || spec.service().is_some_and(|service| service.on_change == ChangeReaction::Ignore) {
             self.watches.remove(name);
             if tables.jobs[name].inputs.is_some() {
                 tables.jobs.edit(name).inputs = None;
@@ -92,11 +92,11 @@ impl ConfigurationMemory {
         let watch = self.watches.entry(name.clone()).or_default();
         let previous = std::mem::replace(&mut watch.version, version.number);
         if previous != version.number {
-            watch.needs = Arc::new(spec.file_needs());
+            watch.needs = Arc::new(spec.task.file_needs());
         }
         let needs = watch.needs.clone();
         if previous != version.number
-            && tables.find_version(name, previous).is_some_and(|old| old.spec.files != spec.files)
+            && tables.find_version(name, previous).is_some_and(|old| old.spec.task.files != spec.task.files)
         {
             // A corrected text need not make a new kind of task, which would start without the delays of the old one.
             tables.jobs.edit(name).clear_delays();
@@ -119,7 +119,7 @@ impl ConfigurationMemory {
         old: &SeenInputs,
     ) -> SeenInputs {
         let mut new = SeenInputs { secrets: BTreeMap::new(), addresses: BTreeMap::new(), ..old.clone() };
-        for secret in version.spec.startup_secrets().chain(&needs.secrets) {
+        for secret in version.spec.task.startup_secrets().chain(&needs.secrets) {
             let stamp = self.secrets.stamp(&version.owner(), secret).max(old.secrets.get(secret).copied());
             new.secrets.extend(stamp.map(|stamp| (secret.clone(), stamp)));
         }

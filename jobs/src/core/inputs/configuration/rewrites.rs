@@ -46,7 +46,7 @@ pub(in crate::core) enum RewriteAnswer {
 impl ConfigurationMemory {
     /// Reports whether running tasks of a service have yet to confirm its files.
     pub(crate) fn awaits_files(&self, tables: &Tables, name: &JobId) -> bool {
-        tables.current(name).spec.on_change.rewrites()
+        tables.current(name).spec.rewrites_files()
             && self.watches.get(name).is_some_and(|watch| watch.rewrite.is_unfinished)
     }
 
@@ -74,7 +74,8 @@ impl ConfigurationMemory {
         let mut calls = Vec::new();
         for (task_id, agent_id) in tasks.into_iter().filter(|(id, _)| !progress.answered.contains(id)) {
             if progress.ordered.len() < MAX_FILE_ORDERS && progress.ordered.insert(task_id.clone()) {
-                let signal = version.spec.on_change.signal().map(str::to_owned);
+                let signal =
+                    version.spec.service().and_then(|service| service.on_change.signal()).map(str::to_owned);
                 let order = FilesOrder { task_id, digest, files: files.clone(), signal };
                 let data = serde_json::to_vec(&order).expect("an order must have only textual keys").into();
                 calls.push(Call::Message { agent_id, executor_id: FILES_EXECUTOR.into(), data });

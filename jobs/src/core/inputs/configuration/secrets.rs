@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::job_file::{ChangeReaction, JobId, JobKind, JobSpec};
+use api::job_file::{ChangeReaction, JobId, JobSpec};
 use api::secrets::{SecretEffect, SecretList, SecretUse};
 use protocol::{Owner, TeamName};
 
@@ -59,17 +59,18 @@ impl From<SecretList> for SecretIndex {
 
 /// Returns the effect of a new value on a job, if the job names the secret.
 fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
-    let is_at_startup = spec.startup_secrets().any(|name| name == secret);
-    let mut texts = spec.files.iter().flat_map(|file| file.content.iter().chain(&file.secret));
-    let is_in_file = texts.any(|text| text.contains(secret)) && spec.file_needs().secrets.contains(secret);
+    let is_at_startup = spec.task.startup_secrets().any(|name| name == secret);
+    let mut texts = spec.task.files.iter().flat_map(|file| file.content.iter().chain(&file.secret));
+    let is_in_file =
+        texts.any(|text| text.contains(secret)) && spec.task.file_needs().secrets.contains(secret);
     if !is_at_startup && !is_in_file {
-        let is_needed = spec.pull_secret.as_deref() == Some(secret)
-            || spec.certificate_secrets().any(|name| name == secret);
+        let is_needed = spec.task.pull_secret.as_deref() == Some(secret)
+            || spec.task.certificate_secrets().any(|name| name == secret);
         return is_needed.then_some(SecretEffect::NextUse);
     }
-    Some(if spec.kind() != JobKind::Service || spec.on_change == ChangeReaction::Ignore {
+    Some(if spec.service().is_none_or(|service| service.on_change == ChangeReaction::Ignore) {
         SecretEffect::NextUse
-    } else if spec.on_change.rewrites() && !is_at_startup {
+    } else if spec.rewrites_files() && !is_at_startup {
         SecretEffect::Rewrite
     } else {
         SecretEffect::Update

@@ -65,10 +65,10 @@ pub(in crate::core) fn address_bytes(files: &TaskFiles) -> usize {
 
 /// Returns the services whose instances cause updates of a job.
 fn update_triggers(spec: &JobSpec) -> BTreeSet<JobId> {
-    if spec.on_change != ChangeReaction::Update || spec.kind() != JobKind::Service {
+    if spec.service().is_none_or(|service| service.on_change != ChangeReaction::Update) {
         return BTreeSet::new();
     }
-    spec.file_needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()
+    spec.task.file_needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()
 }
 
 /// Finds the addresses that templates name.
@@ -83,17 +83,20 @@ pub(in crate::core) struct TemplateView<'v> {
 impl TemplateView<'_> {
     /// Returns the files for a new task on an agent.
     pub(crate) fn files_on(&self, spec: &JobSpec, agent: &AgentId) -> Option<Box<TaskFiles>> {
-        if spec.files.is_empty() {
+        if spec.task.files.is_empty() {
             return None;
         }
         let can_mount =
             self.fleet.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
-        let are_mounted = can_mount || spec.image.is_some();
-        Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, &spec.file_needs()) }))
+        let are_mounted = can_mount || spec.task.image.is_some();
+        Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, &spec.task.file_needs()) }))
     }
 
     pub(crate) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
-        TaskFiles { files: spec.files.iter().map(configured).collect(), ..self.template_inputs(spec, needs) }
+        TaskFiles {
+            files: spec.task.files.iter().map(configured).collect(),
+            ..self.template_inputs(spec, needs)
+        }
     }
 
     /// Collects addresses until they exceed the maximum size of a task. No task gets such an incomplete list: the master
@@ -129,8 +132,11 @@ impl TemplateView<'_> {
     }
 
     fn template_service(&self, name: &JobId) -> TemplateService {
-        let ports =
-            self.tables.find_current(name).map(|version| version.spec.ports.as_slice()).unwrap_or_default();
+        let ports = self
+            .tables
+            .find_current(name)
+            .map(|version| version.spec.task.ports.as_slice())
+            .unwrap_or_default();
         let numbers = inner_numbers(ports);
         TemplateService {
             host: full_name(name),
@@ -146,13 +152,13 @@ impl TemplateView<'_> {
 
     fn template_instance(&self, reader: &JobSpec, name: &JobId, task: &Attempt) -> TemplateInstance {
         let spec = &self.tables.version(name, task.version).spec;
-        let is_direct = reader.joins_cluster_network() && spec.joins_cluster_network();
-        let numbers = if is_direct { inner_numbers(&spec.ports) } else { task.ports.clone() };
+        let is_direct = reader.task.joins_cluster_network() && spec.task.joins_cluster_network();
+        let numbers = if is_direct { inner_numbers(&spec.task.ports) } else { task.ports.clone() };
         TemplateInstance {
             index: task.position,
             host: if is_direct { instance_name(&full_name(name), task.position) } else { task.ip.clone() },
             port: numbers.iter().copied().find(|number| *number != 0),
-            ports: by_name(&spec.ports, &numbers),
+            ports: by_name(&spec.task.ports, &numbers),
         }
     }
 }
@@ -166,8 +172,8 @@ impl Tables {
         let find =
             |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
         let mut triggers: BTreeMap<JobId, BTreeSet<JobId>> = BTreeMap::new();
-        for spec in submitted.values().filter(|spec| !spec.files.is_empty()) {
-            let needs = spec.file_needs();
+        for spec in submitted.values().filter(|spec| !spec.task.files.is_empty()) {
+            let needs = spec.task.file_needs();
             let invalid = |written: &str, problem: &str| {
                 Err(Refusal::Invalid(format!(
                     "a template of '{}' names the service '{written:.200}', {problem}",
@@ -176,7 +182,7 @@ impl Tables {
             };
             // A service that has left the history must not prevent scaling or a restart.
             let has_same_files =
-                self.find_current(&spec.name).is_some_and(|old| old.spec.files == spec.files);
+                self.find_current(&spec.name).is_some_and(|old| old.spec.task.files == spec.task.files);
             for written in needs.services.union(&needs.instances).filter(|_| !has_same_files) {
                 let other = find(&resolve(&spec.name, written)).filter(|_| !written.contains('@'));
                 if let Some(problem) = problem_with(spec, other, needs.services.contains(written)) {
@@ -206,10 +212,10 @@ fn problem_with(reader: &JobSpec, other: Option<&JobSpec>, needs_address: bool) 
     let Some(other) = other.filter(|other| other.kind() == JobKind::Service) else {
         return Some("which its team does not have; submit that service first");
     };
-    let has_host_port = (0..other.ports.len()).any(|index| other.needs_host_port(index));
-    if needs_address && !other.joins_cluster_network() {
+    let has_host_port = (0..other.task.ports.len()).any(|index| other.task.needs_host_port(index));
+    if needs_address && !other.task.joins_cluster_network() {
         Some("which is not in the network 'cluster'; use instances() instead of service()")
-    } else if other.joins_cluster_network() && !reader.joins_cluster_network() && !has_host_port {
+    } else if other.task.joins_cluster_network() && !reader.task.joins_cluster_network() && !has_host_port {
         Some("which is reachable only in the network 'cluster'; add network = \"cluster\"")
     } else {
         None

@@ -44,7 +44,7 @@ impl IngressView<'_> {
         if !self.tables.is_active(job) || version.spec.kind() != JobKind::Service {
             return all;
         }
-        for port in version.spec.balanced_ports().filter(|port| !self.may_be_served_unseen(job, port)) {
+        for port in version.spec.task.balanced_ports().filter(|port| !self.may_be_served_unseen(job, port)) {
             for host in port.route.host_names().into_iter().take(MAX_ADDRESSES.saturating_sub(all.len())) {
                 let entrance = Entrance {
                     job,
@@ -69,7 +69,7 @@ impl IngressView<'_> {
 
     /// Reports whether a port is left to marathon-lb, or to a `meseta lb` that may not report.
     fn may_be_served_unseen(&self, job: &JobId, port: &PortBalancing) -> bool {
-        let has_labels = self.tables.current(job).spec.ports[port.index].route.is_none();
+        let has_labels = self.tables.current(job).spec.task.ports[port.index].route.is_none();
         let has_silent_copy = self.ingress.refused_at.is_some_and(|at| self.reading < at + REPORT_LIFETIME);
         let entrance = Entrance { job, port, certificate: None };
         (has_labels || has_silent_copy)

@@ -143,7 +143,7 @@ impl CertificateNeeds {
         let need =
             |source: &CertificateSource| CertificateNeed { source: source.clone(), owner: version.owner() };
 
-        for port in version.spec.balanced_ports() {
+        for port in version.spec.task.balanced_ports() {
             let hosts = port.route.host_names().into_iter().filter(|host| port.route.secures(host));
             let number = port.port.or(version.service_ports.get(port.index).copied());
             let own = number.filter(|_| port.secures_service_port()).map(port_certificate_name);
@@ -173,7 +173,7 @@ impl<'v> IngressView<'v> {
     /// Returns the settings of the ingress, unless its job is missing or stopped.
     pub(crate) fn ingress_settings(&self) -> Option<&'v IngressSpec> {
         let name = JobId::from(JOB_NAME);
-        self.tables.active_version(&name)?.spec.ingress.as_deref()
+        self.tables.active_version(&name)?.spec.ingress()
     }
 
     /// Returns the last report of each copy that still runs.

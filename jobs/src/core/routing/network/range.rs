@@ -67,7 +67,7 @@ impl ClusterRange {
         (1 << (32 - self.0.prefix_len())) / PARTS
     }
 
-    pub(in crate::core) fn at(self, offset: u32) -> Ipv4Addr {
+    pub(super) fn at(self, offset: u32) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.0.network().to_bits() + offset)
     }
 

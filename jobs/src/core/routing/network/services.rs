@@ -30,7 +30,8 @@ pub(crate) fn full_name(job: &JobId) -> String {
 /// Reports whether a job has an entry in the directory.
 pub(in crate::core) fn is_listed(spec: &JobSpec) -> bool {
     spec.kind() == JobKind::Service
-        && (spec.joins_cluster_network() || spec.ports.iter().any(|port| port.vips().next().is_some()))
+        && (spec.task.joins_cluster_network()
+            || spec.task.ports.iter().any(|port| port.vips().next().is_some()))
 }
 
 /// Returns the key for the address of a named VIP. No job has such a name.
@@ -44,7 +45,7 @@ fn transports(port: &PortSpec) -> BTreeSet<PortTransport> {
 
 fn published_ports(spec: &JobSpec) -> Vec<AgentServicePort> {
     let mut published = Vec::new();
-    for own in spec.ports.iter().filter(|_| spec.joins_cluster_network()) {
+    for own in spec.task.ports.iter().filter(|_| spec.task.joins_cluster_network()) {
         let Some(port) = own.service_port else { continue };
         let Some(container_port) = own.inner_number() else { continue };
         for transport in transports(own) {
@@ -55,8 +56,9 @@ fn published_ports(spec: &JobSpec) -> Vec<AgentServicePort> {
 }
 
 fn short_names(spec: &JobSpec) -> Vec<String> {
-    let own = spec.name.base().rsplit('/').take(1).filter(|_| spec.joins_cluster_network());
-    own.chain(spec.discovery.aliases.iter().map(String::as_str)).map(str::to_ascii_lowercase).collect()
+    let own = spec.name.base().rsplit('/').take(1).filter(|_| spec.task.joins_cluster_network());
+    let aliases = spec.service().into_iter().flat_map(|service| &service.discovery.aliases);
+    own.chain(aliases.map(String::as_str)).map(str::to_ascii_lowercase).collect()
 }
 
 impl ClusterNetwork {
@@ -97,7 +99,7 @@ impl ClusterNetwork {
         let mut versions =
             std::iter::once(tables.current(name)).chain(tables.fallback(name)).filter(|_| is_live);
         let found = versions
-            .find(|version| version.spec.joins_cluster_network() || is_listed(&version.spec))
+            .find(|version| version.spec.task.joins_cluster_network() || is_listed(&version.spec))
             .cloned();
         let had_users = !self.users.is_empty();
         if found.is_some() {
@@ -119,7 +121,7 @@ impl ClusterNetwork {
 
     fn listing(&mut self, tables: &mut Tables, masters: &str, spec: &JobSpec) -> Option<ListedService> {
         let name = &spec.name;
-        let open_to = &spec.discovery.open_to;
+        let open_to = &spec.service()?.discovery.open_to;
         Some(ListedService {
             team: name.team(),
             group: group_of(name).to_owned(),
@@ -145,7 +147,7 @@ impl ClusterNetwork {
         spec: &JobSpec,
     ) -> Option<Vec<LabeledPort>> {
         let mut labeled = Vec::new();
-        for (index, port) in spec.ports.iter().enumerate() {
+        for (index, port) in spec.task.ports.iter().enumerate() {
             for label in port.vips() {
                 let (address, name) = match label.host {
                     VipHost::Name(name) => {
@@ -170,12 +172,12 @@ impl ClusterNetwork {
     }
 
     fn labeled_target(&self, tables: &Tables, spec: &JobSpec, index: usize) -> LabeledTarget {
-        let port = &spec.ports[index];
-        if let Some(number) = port.inner_number().filter(|_| spec.joins_cluster_network()) {
+        let port = &spec.task.ports[index];
+        if let Some(number) = port.inner_number().filter(|_| spec.task.joins_cluster_network()) {
             return LabeledTarget::ContainerPort(number);
         }
         let address = |task: &Attempt| {
-            let own = &tables.version(&spec.name, task.version).spec.ports;
+            let own = &tables.version(&spec.name, task.version).spec.task.ports;
             let by_name = own.iter().position(|other| port.name.is_some() && other.name == port.name);
             let number = task.ports.get(by_name.unwrap_or(index)).filter(|number| **number != 0)?;
             Some(SocketAddr::new(task.ip.parse().ok()?, *number))

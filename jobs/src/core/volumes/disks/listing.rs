@@ -68,7 +68,7 @@ impl VolumeView<'_> {
             unlimited: false,
         };
         if let VolumeKey::Instance { job, position } = key {
-            let spec = self.tables.find_current(job).and_then(|version| version.spec.disk());
+            let spec = self.tables.find_current(job).and_then(|version| version.spec.task.disk());
             summary.job = self.tables.jobs.contains_key(job).then(|| job.clone());
             summary.instance = Some(*position);
             summary.path = spec.map(|spec| spec.path.to_owned()).unwrap_or_default();

@@ -77,12 +77,12 @@ impl DiskMemory {
 
 impl<'v> VolumeView<'v> {
     pub(super) fn profile_of(&self, spec: &JobSpec) -> Option<&'v DiskProfile> {
-        self.disks.profiles.get(spec.disk()?.profile)
+        self.disks.profiles.get(spec.task.disk()?.profile)
     }
 
     /// Reports whether an unreachable task may be replaced, because it loses its disk before the replacement starts.
     pub(in crate::core) fn is_fenced(&self, spec: &JobSpec) -> bool {
-        !spec.single && self.profile_of(spec).is_some_and(|profile| profile.force_detach)
+        !spec.lifecycle.single && self.profile_of(spec).is_some_and(|profile| profile.force_detach)
     }
 
     /// Checks that an agent can get the disk of an instance.
@@ -92,7 +92,7 @@ impl<'v> VolumeView<'v> {
         position: u32,
         agent_id: &AgentId,
     ) -> Result<(), Obstacle> {
-        let Some(disk) = spec.disk() else { return Ok(()) };
+        let Some(disk) = spec.task.disk() else { return Ok(()) };
         let Some((profile, agent)) = self.profile_of(spec).zip(self.fleet.agent(agent_id)) else {
             return Err(Obstacle::DiskProfile(disk.profile.to_owned()));
         };
@@ -126,7 +126,8 @@ impl<'v> VolumeView<'v> {
     pub(in crate::core) fn check_disks(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let name = &spec.name;
         let is_retained = |claim: &DiskClaim| {
-            spec.disk()
+            spec.task
+                .disk()
                 .is_some_and(|disk| disk.profile == claim.profile && disk.size_bytes == claim.size_bytes)
         };
         if !self.tables.disks.of(name).all(|(_, claim)| is_retained(claim)) {
@@ -134,7 +135,7 @@ impl<'v> VolumeView<'v> {
                 "the job '{name}' has network disks, whose profile and size cannot change; remove its volumes first"
             )));
         }
-        let Some(disk) = spec.disk() else { return Ok(()) };
+        let Some(disk) = spec.task.disk() else { return Ok(()) };
         let needed = VolumeKey::of_instance(name, 0)..VolumeKey::of_instance(name, spec.size());
         let missing = u64::from(spec.size()) - self.tables.disks.range(needed).count() as u64;
         if missing == 0 { Ok(()) } else { self.check_new_disks(&name.team(), disk, missing) }

@@ -107,7 +107,7 @@ impl VolumeEditor<'_> {
             return self.pause_disk(key, RETRY_INTERVAL);
         }
         let version = self.tables.version(&launch.task.job, self.tables.tasks[&launch.task].version).clone();
-        let disk = version.spec.disk().expect("only tasks with disks are deferred");
+        let disk = version.spec.task.disk().expect("only tasks with disks are deferred");
         if let Err(refusal) = self.view().check_new_disks(&claim.team, disk, 1) {
             let mut released = self.tables.disks.range(VolumeKey::Released(String::new())..);
             if released.any(|(_, old)| old.team == claim.team && old.profile == claim.profile) {
@@ -125,7 +125,7 @@ impl VolumeEditor<'_> {
     pub(crate) fn adopt_disk(&mut self, task_key: &TaskKey, work: &Work) {
         let task = &self.tables.tasks[task_key];
         let spec = &self.tables.version(&task_key.job, task.version).spec;
-        if spec.disk().is_none() {
+        if spec.task.disk().is_none() {
             return;
         }
         let key = VolumeKey::of_instance(&task_key.job, task.position);
@@ -153,7 +153,7 @@ impl VolumeEditor<'_> {
         let claim = self.view().new_claim(task_key, tag, &zone);
         let is_released = self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone()));
         // The reports of an agent must not take a team beyond its quota.
-        let is_allowed = self.view().check_new_disks(&claim.team, spec.disk()?, 1).is_ok();
+        let is_allowed = self.view().check_new_disks(&claim.team, spec.task.disk()?, 1).is_ok();
         (fingerprint(spec) == work.fingerprint && is_allowed && !is_released).then_some(claim)
     }
 
@@ -195,7 +195,7 @@ impl VolumeEditor<'_> {
         let spec = &self.tables.version(&task.job, self.tables.tasks[&task].version).spec;
         let disk = &self.tables.disks[key];
         let attached = crate::launch::AttachedDisk {
-            path: spec.disk().expect(READY).path,
+            path: spec.task.disk().expect(READY).path,
             profile: &self.disks.profiles[&disk.profile],
             volume: disk.volume.as_ref().expect(READY),
             publish_context: &publish_context.expect(READY),
@@ -363,7 +363,7 @@ impl VolumeView<'_> {
         let task = &self.tables.tasks[task_key];
         let key = VolumeKey::of_instance(&task_key.job, task.position);
         let version = self.tables.version(&task_key.job, task.version);
-        let disk = version.spec.disk().expect("the task must have a disk");
+        let disk = version.spec.task.disk().expect("the task must have a disk");
         let generation = self.disk_generation(&key, tag).unwrap_or(0);
         // The name is not random, so that the plugin returns the same disk if a restored backup lacks its record.
         let hash = digest(&SHA256, format!("{} {tag} {key} {generation}", task.framework_id).as_bytes());

@@ -9,7 +9,7 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::job_file::{ALL_AGENTS, CommandLine, JobId, JobKind, JobSpec, Workplace};
+use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind, Workplace};
 use api::jobs::{JobAction, NodeReport, SubmitRequest, TaskReport};
 use client::{Client, SandboxClient, TaskSandbox};
 use protocol::{TaskId, TaskState};
@@ -73,7 +73,7 @@ impl AgentGpuTest<'_> {
     }
 
     fn request(&self, tasks: u32, gpus: u32) -> Result<SubmitRequest> {
-        let mut job = JobSpec {
+        let mut job = JobFile {
             kind: Some(JobKind::Batch),
             command: Some(CommandLine::Words(
                 ["python3", "-c", PROBE, self.pattern.as_str()].map(str::to_owned).into(),
@@ -81,7 +81,7 @@ impl AgentGpuTest<'_> {
             array: Some(format!("1-{tasks}").parse()?),
             constraints: vec![format!("hostname == {}", self.node.host).parse()?],
             time_limit: Some("3m".parse()?),
-            ..JobSpec::default()
+            ..JobFile::default()
         };
         job.title = Some("doctor-gpus".to_owned());
         job.workplace = Some(Workplace::Sandbox);

@@ -37,7 +37,7 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
     let mut addresses: Vec<String> = job.addresses.iter().map(ToString::to_string).collect();
     let serving = || job.tasks.iter().filter(|task| task.healthy == Some(true) && !task.outdated);
     for (index, port) in job.spec.ports.iter().enumerate() {
-        if let Some(number) = port.service_port.filter(|_| job.spec.joins_cluster_network()) {
+        if let Some(number) = port.service_port.filter(|_| job.spec.draft().task.joins_cluster_network()) {
             let Some(task) = serving().next() else { continue };
             let host = if port.loopback { "127.0.0.1" } else { &task.host };
             let remark =
@@ -47,7 +47,7 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
                     "every agent serves this port"
                 };
             addresses.push(format!("{host}:{number} ({remark})"));
-        } else if !job.spec.is_routed(index) {
+        } else if !job.spec.draft().task.is_routed(index) {
             let of_tasks = serving().filter_map(|task| {
                 Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
             });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use api::application::{ApplicationPlan, MemberChange, MemberEffect, UpRequest};
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::jobs::JobState;
 use clap::Args;
 use client::Client;
@@ -96,7 +96,7 @@ fn keep_disabled_jobs(
     let Some(status) = client.find_application(&request.name)? else { return Ok(()) };
     for job in status.jobs.iter().filter(|job| !job.state.has_ended() && job.state != JobState::Stopping) {
         if loaded.disabled.iter().any(|short| loaded.application.whole_name(short) == job.name.base()) {
-            let mut spec = JobSpec::parse_incomplete(&client.job_file(&job.name.exact())?.text)?;
+            let mut spec = JobFile::parse_incomplete(&client.job_file(&job.name.exact())?.text)?;
             spec.name = job.name.base().into();
             request.jobs.push(spec);
         }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use api::job_file::limits::MAX_SCRIPT_BYTES;
-use api::job_file::{CommandLine, FetchSpec, JobSpec, SpecError};
+use api::job_file::{CommandLine, FetchSpec, JobFile, SpecError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use crate::exit::usage;
@@ -39,13 +39,13 @@ pub(in crate::tasks) fn read_description(path: &Path) -> io::Result<String> {
 }
 
 /// The content of a job file, which flags may still complete.
-pub(super) struct JobFile<'a> {
+pub(super) struct JobSource<'a> {
     path: &'a Path,
     text: String,
-    pub(super) spec: JobSpec,
+    pub(super) spec: JobFile,
 }
 
-impl<'a> JobFile<'a> {
+impl<'a> JobSource<'a> {
     pub(super) fn read(path: &'a Path) -> anyhow::Result<Self> {
         let shown = path.display();
         let text = read_description(path).map_err(|error| {
@@ -59,7 +59,7 @@ impl<'a> JobFile<'a> {
         if text.starts_with("#!") {
             return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
         }
-        match JobSpec::parse_incomplete(&text) {
+        match JobFile::parse_incomplete(&text) {
             Ok(mut spec) => {
                 crate::tasks::file_sources::read_file_sources(&mut spec, path.parent().unwrap_or(path))?;
                 Ok(Self { path, text, spec })
@@ -69,7 +69,7 @@ impl<'a> JobFile<'a> {
     }
 
     /// Returns the error of a job that flags have completed, with its line unless a flag has caused it.
-    pub(super) fn explain(self, completed: &JobSpec, error: SpecError) -> anyhow::Error {
+    pub(super) fn explain(self, completed: &JobFile, error: SpecError) -> anyhow::Error {
         let mut own = self.spec;
         own.kind = own.kind.or(completed.kind);
         if own.name.is_empty() {
@@ -123,7 +123,7 @@ pub(super) fn words_of(command: &CommandLine) -> Vec<&str> {
 }
 
 /// Returns a word of a job's command that names a file or a program which this process finds, but a sandbox lacks.
-pub(super) fn missing_local_file(spec: &JobSpec) -> Option<&str> {
+pub(super) fn missing_local_file(spec: &JobFile) -> Option<&str> {
     let words = words_of(spec.command.as_ref().filter(|_| spec.image.is_none())?);
     let program = *words.first()?;
     let is_in = |search: &OsStr| std::env::split_paths(search).any(|path| path.join(program).is_file());
@@ -140,7 +140,7 @@ pub(super) fn missing_local_file(spec: &JobSpec) -> Option<&str> {
 
 /// Returns the job for a place that has the files of the current directory. An executable program then runs from
 /// its own path instead of a copy, so that it finds the files beside it.
-pub(super) fn with_program_in_place(spec: &JobSpec, program: &[String]) -> JobSpec {
+pub(super) fn with_program_in_place(spec: &JobFile, program: &[String]) -> JobFile {
     let mut spec = spec.clone();
     let Some(path) = program.first().filter(|first| first.contains('/')).map(Path::new) else { return spec };
     let is_executable = path.metadata().is_ok_and(|file| file.permissions().mode() & 0o111 != 0);
@@ -153,7 +153,7 @@ pub(super) fn with_program_in_place(spec: &JobSpec, program: &[String]) -> JobSp
 
 /// Returns the path by which the task finds a program. A script with a relative path is copied into the job,
 /// as `sbatch` does. Another local program must be on a file system that the agents share.
-pub(super) fn locate_program(spec: &mut JobSpec, program: &str) -> anyhow::Result<String> {
+pub(super) fn locate_program(spec: &mut JobFile, program: &str) -> anyhow::Result<String> {
     let path = Path::new(program);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let top = program.trim_start_matches("./").split('/').next();

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use api::events::EventKind;
 use api::job_file::{
-    Array, CommandLine, Constraint, Cron, Dependency, GpuRequest, Interval, JobKind, JobSpec, PortSpec,
+    Array, CommandLine, Constraint, Cron, Dependency, GpuRequest, Interval, JobFile, JobKind, PortSpec,
     Schedule, VolumeSpec, Written, Zone,
 };
 use api::notifications::{NotifyRule, Recipient};
@@ -29,7 +29,7 @@ use protocol::notation::{ByteSize, Span};
 use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resources, Scalar};
 
-use self::files::JobFile;
+use self::files::JobSource;
 pub(super) use self::files::read_description;
 use self::upload::UploadFlags;
 pub(super) use self::upload::{UploadMode, Uploader};
@@ -218,7 +218,7 @@ fn set_optional<T: Clone>(field: &mut Option<T>, flag: &Option<T>) {
     }
 }
 
-fn add_port(spec: &mut JobSpec, port: PortSpec) {
+fn add_port(spec: &mut JobFile, port: PortSpec) {
     if port.container_port.is_some() {
         spec.network.get_or_insert_with(|| BRIDGE_NETWORK.to_owned());
     }
@@ -226,7 +226,7 @@ fn add_port(spec: &mut JobSpec, port: PortSpec) {
 }
 
 impl LifetimeFlags {
-    fn apply(&self, spec: &mut JobSpec) {
+    fn apply(&self, spec: &mut JobFile) {
         let mut schedule = spec.schedule.take().unwrap_or_default();
         set_optional(&mut schedule.cron, &self.cron);
         set_optional(&mut schedule.interval, &self.every);
@@ -278,7 +278,7 @@ impl TaskFlags {
     ///
     /// # Errors
     /// A file cannot be read, or the job is invalid or of another type.
-    pub(super) fn batch_job(&self, program: &[String]) -> anyhow::Result<JobSpec> {
+    pub(super) fn batch_job(&self, program: &[String]) -> anyhow::Result<JobFile> {
         let file = self.read_job_file()?;
         let mut spec = match &file {
             Some(file) => file.spec.clone(),
@@ -296,7 +296,7 @@ impl TaskFlags {
     ///
     /// # Errors
     /// A file cannot be read, or the job is invalid.
-    pub(super) fn job(&self, lifetime: &LifetimeFlags, program: &[String]) -> anyhow::Result<JobSpec> {
+    pub(super) fn job(&self, lifetime: &LifetimeFlags, program: &[String]) -> anyhow::Result<JobFile> {
         let file = self.read_job_file()?;
         let mut spec = match &file {
             Some(file) => file.spec.clone(),
@@ -313,7 +313,7 @@ impl TaskFlags {
 
     /// Gives a whole CPU to a batch or scheduled job that names no size, as Slurm does. On `meseta local`, the job keeps
     /// the small default of job files, so that it fits beside services.
-    fn set_default_cpus(&self, spec: &mut JobSpec, client: &client::Client) {
+    fn set_default_cpus(&self, spec: &mut JobFile, client: &client::Client) {
         let mut resources = self.resources.iter().flat_map(|resources| resources.iter());
         let names_cpus = self.cpus.is_some() || resources.any(|resource| &*resource.name == "cpus");
         let has_file = self.job_file.is_some() || self.script.is_some() || self.task_group.is_some();
@@ -329,22 +329,22 @@ impl TaskFlags {
         }
     }
 
-    fn read_job_file(&self) -> anyhow::Result<Option<JobFile<'_>>> {
+    fn read_job_file(&self) -> anyhow::Result<Option<JobSource<'_>>> {
         if self.job_file.is_some() && self.task_group.is_some() {
             return Err(usage("use either a job file or --task_group, not both"));
         }
-        self.job_file.as_deref().map(JobFile::read).transpose()
+        self.job_file.as_deref().map(JobSource::read).transpose()
     }
 
-    fn job_without_file(&self, kind: JobKind) -> anyhow::Result<JobSpec> {
+    fn job_without_file(&self, kind: JobKind) -> anyhow::Result<JobFile> {
         let mut spec = self.job_of_script(kind)?;
         if let Some(value) = &self.task_group {
             spec = read_task_group(value).map_err(|error| usage(format!("--task_group: {error:#}")))?;
         }
-        Ok(JobSpec { kind: Some(kind), ..spec })
+        Ok(JobFile { kind: Some(kind), ..spec })
     }
 
-    fn apply(&self, spec: &mut JobSpec, program: &[String]) -> anyhow::Result<()> {
+    fn apply(&self, spec: &mut JobFile, program: &[String]) -> anyhow::Result<()> {
         if let Some(value) = &self.timeout {
             return Err(usage(format!(
                 "'--timeout' is ambiguous: use --time_limit={value} to limit how long a task runs, \
@@ -375,7 +375,7 @@ impl TaskFlags {
         self.apply_command(spec, program)
     }
 
-    fn apply_resources(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+    fn apply_resources(&self, spec: &mut JobFile) -> anyhow::Result<()> {
         if let Some(resources) = &self.resources {
             let invalid = |problem: String| invalid_flag("resources", resources.to_string(), problem);
             // A misspelled name would otherwise be a custom resource that no agent has.
@@ -407,7 +407,7 @@ impl TaskFlags {
         Ok(())
     }
 
-    fn apply_container(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+    fn apply_container(&self, spec: &mut JobFile) -> anyhow::Result<()> {
         set_optional(&mut spec.image, &self.image);
         set_optional(&mut spec.pull_secret, &self.pull_secret);
         set_optional(&mut spec.cwd, &self.cwd);
@@ -435,7 +435,7 @@ impl TaskFlags {
     }
 
     /// Adds variables and files to the job's own container.
-    fn apply_inputs(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+    fn apply_inputs(&self, spec: &mut JobFile) -> anyhow::Result<()> {
         let env = Assignments::merge(&self.env);
         let secrets = Assignments::merge(&self.secret_env);
         let mut fetch = Vec::new();
@@ -456,7 +456,7 @@ impl TaskFlags {
         Ok(())
     }
 
-    fn apply_command(&self, spec: &mut JobSpec, program: &[String]) -> anyhow::Result<()> {
+    fn apply_command(&self, spec: &mut JobFile, program: &[String]) -> anyhow::Result<()> {
         if self.task_group.is_some() && (self.command.is_some() || !program.is_empty()) {
             return Err(usage("--task_group describes the commands; remove the other one"));
         }
@@ -483,7 +483,7 @@ impl TaskFlags {
     }
 }
 
-fn validated(spec: JobSpec, file: Option<JobFile<'_>>) -> anyhow::Result<JobSpec> {
+fn validated(spec: JobFile, file: Option<JobSource<'_>>) -> anyhow::Result<JobFile> {
     let Err(error) = spec.validate_new() else { return Ok(spec) };
     Err(match file {
         Some(file) => file.explain(&spec, error),
@@ -492,7 +492,7 @@ fn validated(spec: JobSpec, file: Option<JobFile<'_>>) -> anyhow::Result<JobSpec
 }
 
 /// Reads `--task_group`, which is a path, the JSON itself, or the content of a `file://` URL.
-fn read_task_group(value: &str) -> anyhow::Result<JobSpec> {
+fn read_task_group(value: &str) -> anyhow::Result<JobFile> {
     if value.starts_with('{') || value.contains('\n') {
         return task_group::import(value);
     }
@@ -502,7 +502,7 @@ fn read_task_group(value: &str) -> anyhow::Result<JobSpec> {
 }
 
 /// Names a job after its program or its image.
-fn name_if_unnamed(spec: &mut JobSpec) -> anyhow::Result<()> {
+fn name_if_unnamed(spec: &mut JobFile) -> anyhow::Result<()> {
     // The scheduler derives the name from a title.
     if !spec.name.is_empty() || spec.title.is_some() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! The flags for a job's title, and for its options in the queue.
 
-use api::job_file::{JobSpec, ValueError, Written, format_time};
+use api::job_file::{JobFile, ValueError, Written, format_time};
 use clap::Args;
 use protocol::UnixTime;
 use protocol::notation::Span;
@@ -45,7 +45,7 @@ fn parse_begin(text: &str) -> Result<Written<UnixTime>, ValueError> {
 
 impl QueueFlags {
     /// Applies these flags, and the value of `--nodes`.
-    pub(super) fn apply(&self, spec: &mut JobSpec, nodes: Option<u32>) -> anyhow::Result<()> {
+    pub(super) fn apply(&self, spec: &mut JobFile, nodes: Option<u32>) -> anyhow::Result<()> {
         set_optional(&mut spec.title, &self.title);
         let options = &mut spec.queue;
         set_optional(&mut options.comment, &self.comment);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use api::job_file::{JobKind, JobSpec, Workplace};
+use api::job_file::{JobFile, JobKind, Workplace};
 use api::jobs::SubmitRequest;
 use client::Client;
 use slurm::SlurmJob;
@@ -55,13 +55,13 @@ impl TaskFlags {
     }
 
     /// Returns the job that the flags override.
-    pub(super) fn job_of_script(&self, kind: JobKind) -> anyhow::Result<JobSpec> {
+    pub(super) fn job_of_script(&self, kind: JobKind) -> anyhow::Result<JobFile> {
         match &self.script {
             Some(_) if kind == JobKind::Service => {
                 Err(usage("a service cannot have #SBATCH lines; remove them"))
             }
             Some(script) => Ok(script.spec.clone()),
-            None => Ok(JobSpec::default()),
+            None => Ok(JobFile::default()),
         }
     }
 
@@ -74,7 +74,7 @@ impl TaskFlags {
             spread.mem_per_task &= self.mem.is_none();
             spread.gpus_per_task &= self.gpus.is_none();
         }
-        let nodes = request.job.members();
+        let nodes = request.job.draft().members();
         if let Some(cpus) = &self.cpus
             && let Some(steps) = request.job.steps.as_deref_mut()
         {

@@ -1,6 +1,6 @@
 //! The flags for a job with steps.
 
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use clap::Args;
 
 use super::{TaskFlags, set_optional};
@@ -30,7 +30,7 @@ pub(super) struct StepsFlags {
 
 impl TaskFlags {
     /// Fills the table `steps`, and sizes each node for its tasks unless the job has a size already.
-    pub(super) fn apply_steps(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+    pub(super) fn apply_steps(&self, spec: &mut JobFile) -> anyhow::Result<()> {
         let flags = &self.stepping;
         let has_counts =
             flags.tasks.or(flags.tasks_per_node).or(flags.cpus_per_task).or(flags.gpus_per_task).is_some();

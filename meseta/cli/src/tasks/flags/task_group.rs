@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use api::job_file::limits::MAX_LIST_ITEMS;
 use api::job_file::{
-    CheckSpec, CommandLine, FetchSpec, JobSpec, PortSpec, Sidecar, TaskLimits, TaskSize, VolumeSpec, Written,
+    CheckSpec, CommandLine, FetchSpec, JobFile, PortSpec, Sidecar, TaskLimits, TaskSize, VolumeSpec, Written,
 };
 use protocol::notation::Span;
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
@@ -30,7 +30,7 @@ struct Member {
 }
 
 /// Converts a group in JSON. Its first main task that must not fail becomes the job's own container.
-pub(super) fn import(text: &str) -> anyhow::Result<JobSpec> {
+pub(super) fn import(text: &str) -> anyhow::Result<JobFile> {
     ensure!(
         text.trim_start().starts_with('{'),
         "expected a TaskGroupInfo in JSON; pass a job file as --job_file"
@@ -59,7 +59,7 @@ pub(super) fn import(text: &str) -> anyhow::Result<JobSpec> {
     }
     let span =
         |duration: Option<Duration>| duration.map(|duration| Written::new(&Span(duration))).transpose();
-    Ok(JobSpec {
+    Ok(JobFile {
         command: own.command,
         image: own.image,
         user: own.user.unwrap_or_default(),
@@ -78,7 +78,7 @@ pub(super) fn import(text: &str) -> anyhow::Result<JobSpec> {
         labels: settings.labels,
         share_cgroups: !members.is_empty(),
         sidecars: members.into_iter().map(|member| member.container).collect(),
-        ..JobSpec::default()
+        ..JobFile::default()
     })
 }
 
@@ -351,7 +351,7 @@ mod tests {
                 { name = "other", main = true, command = "true", resources = { cpus = 0.5, mem = 64 } },
             ]"#;
         let imported = import(&json!({ "tasks": tasks }).to_string()).unwrap();
-        assert_eq!(imported, JobSpec::parse_incomplete(expected).unwrap());
+        assert_eq!(imported, JobFile::parse_incomplete(expected).unwrap());
     }
 
     #[test]

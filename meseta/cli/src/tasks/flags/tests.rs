@@ -20,15 +20,15 @@ fn parse(words: &[&str]) -> Line {
 }
 
 /// Returns the job of both commands, or the error of both.
-fn job(words: &[&str]) -> Result<JobSpec, String> {
+fn job(words: &[&str]) -> Result<JobFile, String> {
     let line = parse(&[&["--name=a", "--command=true"], words].concat());
     let of_run = line.task.batch_job(&[]).map_err(|error| error.to_string());
     assert_eq!(of_run, line.task.job(&line.lifetime, &[]).map_err(|error| error.to_string()));
     of_run
 }
 
-fn file(fields: &str) -> JobSpec {
-    JobSpec::parse(&format!("name = 'a'\ntype = 'batch'\ncommand = 'true'\n{fields}")).unwrap()
+fn file(fields: &str) -> JobFile {
+    JobFile::parse(&format!("name = 'a'\ntype = 'batch'\ncommand = 'true'\n{fields}")).unwrap()
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn only_flags_of_services_make_a_service() {
 fn documented_pod_is_valid() {
     let page = include_str!("../../../../../docs/pods.md");
     let (_, rest) = page.split_once("```toml\n").unwrap();
-    JobSpec::parse(rest.split_once("```").unwrap().0).unwrap();
+    JobFile::parse(rest.split_once("```").unwrap().0).unwrap();
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use api::job_file::{FetchSpec, JobSpec, VolumeSpec};
+use api::job_file::{FetchSpec, JobFile, VolumeSpec};
 use api::uploads::UploadQuery;
 use clap::Args;
 use client::Client;
@@ -45,7 +45,7 @@ pub(super) struct UploadFlags {
 }
 
 impl UploadFlags {
-    pub(super) fn apply(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+    pub(super) fn apply(&self, spec: &mut JobFile) -> anyhow::Result<()> {
         spec.results.extend_from_slice(&self.results);
         ResultPatterns::parse(&spec.results).map(drop)
     }
@@ -58,14 +58,14 @@ impl TaskFlags {
     /// The files are unreadable or too large, or the masters reject them.
     pub(in crate::tasks) fn upload(
         &self,
-        spec: &mut JobSpec,
+        spec: &mut JobFile,
         client: &Client,
         mode: UploadMode,
     ) -> anyhow::Result<()> {
         let mut uploader = Uploader::new(client, spec.named_team(), mode, self.transfer.upload_limit);
         uploader
             .send_mounts(spec, self.job_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")))?;
-        if spec.is_shared() && !spec.results.is_empty() {
+        if spec.draft().task.is_shared() && !spec.results.is_empty() {
             print_progress("", "the job works in your directory, so its results need not be copied");
             spec.results.clear();
         }
@@ -74,7 +74,7 @@ impl TaskFlags {
                 "",
                 "the job uses an earlier upload; remove 'project' from its file to upload your changes",
             );
-        } else if spec.works_in_upload() {
+        } else if spec.draft().task.works_in_upload() {
             spec.project = Some(Box::new(uploader.send_project(spec)?));
             add_output_files(spec);
         }
@@ -117,7 +117,7 @@ impl<'a> Uploader<'a> {
     /// Uploads the `local` files of a job's volumes, and adds their hashes. `directory` contains the job's file.
     pub(in crate::tasks) fn send_mounts(
         &mut self,
-        spec: &mut JobSpec,
+        spec: &mut JobFile,
         directory: &Path,
     ) -> anyhow::Result<()> {
         self.send_volumes(&mut spec.volumes, directory)?;
@@ -154,7 +154,7 @@ impl<'a> Uploader<'a> {
         Ok(sent.hash.to_uri())
     }
 
-    fn send_project(&mut self, spec: &JobSpec) -> anyhow::Result<ChunkHash> {
+    fn send_project(&mut self, spec: &JobFile) -> anyhow::Result<ChunkHash> {
         let tree = FileTree::scan(Path::new("."), TreeKind::Project, self.limit)?;
         warn_of_omissions(spec, &tree);
         self.send_tree("the project", &tree, Path::new(""))
@@ -224,7 +224,7 @@ fn glob_of(pattern: &str) -> String {
 }
 
 /// Makes results of the output files inside the project, which would otherwise stay on the agents.
-fn add_output_files(spec: &mut JobSpec) {
+fn add_output_files(spec: &mut JobFile) {
     let Some(streams) = spec.streams.as_deref() else { return };
     let directory = PathBuf::from(globset::escape(spec.cwd.as_deref().unwrap_or_default()));
     for pattern in streams.stdout.iter().chain(&streams.stderr) {
@@ -236,7 +236,7 @@ fn add_output_files(spec: &mut JobSpec) {
 }
 
 /// Warns of a command that works here only because of files that the job does not get.
-fn warn_of_omissions(spec: &JobSpec, tree: &FileTree) {
+fn warn_of_omissions(spec: &JobFile, tree: &FileTree) {
     let words = spec.command.as_ref().map(files::words_of).unwrap_or_default();
     let directory = Path::new(spec.cwd.as_deref().unwrap_or("."));
     let mut values = words.iter().filter_map(|word| word.rsplit('=').next());

@@ -1,6 +1,6 @@
 //! The flags that choose where a job works, and the defaults that depend on the cluster.
 
-use api::job_file::{FilePattern, JobKind, JobSpec, StreamFiles, Workplace, Written};
+use api::job_file::{FilePattern, JobFile, JobKind, StreamFiles, Workplace, Written};
 use api::jobs::{Export, SubmitRequest};
 use clap::Args;
 use client::Client;
@@ -55,7 +55,7 @@ pub(super) struct WorkplaceFlags {
 }
 
 impl WorkplaceFlags {
-    pub(super) fn apply(&self, spec: &mut JobSpec) {
+    pub(super) fn apply(&self, spec: &mut JobFile) {
         set_optional(&mut spec.workplace, &self.workplace);
         let mut streams = spec.streams.take().unwrap_or_default();
         set_optional(&mut streams.stdin, &self.input);
@@ -115,7 +115,7 @@ impl TaskFlags {
     }
 
     /// Reports whether a job brings its own files or account, so that the cluster's default does not apply to it.
-    fn needs_sandbox(&self, spec: &JobSpec) -> bool {
+    fn needs_sandbox(&self, spec: &JobFile) -> bool {
         // The command of an image expects the directory of that image.
         let has_containers = (spec.image.is_some() && spec.command.is_none())
             || !spec.sidecars.is_empty()
@@ -130,7 +130,7 @@ impl TaskFlags {
 }
 
 /// Returns the default of the cluster, if the job can work there.
-fn default_workplace(spec: &JobSpec, client: &Client, attendance: Attendance) -> anyhow::Result<Workplace> {
+fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) -> anyhow::Result<Workplace> {
     let defaults = if attendance == Attendance::Attached {
         with_patience(client, Client::job_defaults)?
     } else {
@@ -151,7 +151,7 @@ fn default_workplace(spec: &JobSpec, client: &Client, attendance: Attendance) ->
 }
 
 /// Points to the other places if a job starts in an empty sandbox by default, but seems to need a local file.
-fn warn_of_local_file(spec: &JobSpec) {
+fn warn_of_local_file(spec: &JobFile) {
     if spec.workplace.is_none()
         && spec.kind() == JobKind::Batch
         && let Some(file) = files::missing_local_file(spec)
@@ -165,7 +165,7 @@ fn warn_of_local_file(spec: &JobSpec) {
     }
 }
 
-fn add_default_output(spec: &mut JobSpec) {
+fn add_default_output(spec: &mut JobFile) {
     let has_file = spec.streams.as_ref().is_some_and(|streams| streams.stdout.is_some());
     if has_file || spec.tty || spec.kind() != JobKind::Batch {
         return;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use api::job_file::{JobId, JobKind, JobSpec, TEMPLATE_NAME};
+use api::job_file::{JobFile, JobId, JobKind, TEMPLATE_NAME};
 use clap::{Args, ValueEnum};
 
 use crate::exit::usage;
@@ -41,7 +41,7 @@ impl JobInitArgs {
         };
         let name = JobId::from(self.name.trim_end_matches(".toml"));
         let text = kind.template(&name);
-        JobSpec::parse_incomplete(&text)?.validate_new().map_err(usage)?;
+        JobFile::parse_incomplete(&text)?.validate_new().map_err(usage)?;
         if self.stdout {
             print(&text);
             return Ok(ExitCode::SUCCESS);

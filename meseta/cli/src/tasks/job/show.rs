@@ -210,7 +210,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
     let mut lines = Vec::new();
     for (port, number) in job.spec.ports.iter().zip(&job.service_ports) {
-        let is_member = job.spec.joins_cluster_network();
+        let is_member = job.spec.draft().task.joins_cluster_network();
         if !is_member && (port.route.is_none() || port.service_port.is_some()) {
             lines.push(format!("service port: {number}"));
         } else if port.service_port.is_some() {

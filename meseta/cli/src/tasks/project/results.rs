@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use anyhow::bail;
-use api::job_file::JobSpec;
+use api::job_file::JobFile;
 use api::jobs::{JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
@@ -53,7 +53,7 @@ impl ResultsArgs {
         if let Some(run) = job.runs.iter().rfind(|run| run.state.has_ended()) {
             job = client.job(&run.name.exact())?;
         }
-        if job.spec.is_shared() {
+        if job.spec.draft().task.is_shared() {
             let directory = job.spec.cwd.unwrap_or_default();
             return Err(usage(format!("the job '{name}' writes its results directly into {directory}")));
         }
@@ -66,12 +66,12 @@ impl ResultsArgs {
                 "the job '{name}' names no results; add their paths, or use 'meseta results {name} .' for all new files"
             )));
         }
-        let mut expected_tasks = job.spec.size() as usize;
+        let mut expected_tasks = job.spec.draft().size() as usize;
         let is_part = name.base() != job.summary.name.base() && name.base() != job.summary.number.to_string();
         if is_part && job.spec.array.is_some() {
             job.tasks = client.job_tasks(name)?.jobs.remove(&job.summary.name).unwrap_or_default();
             let elements: BTreeSet<u32> = job.tasks.iter().map(|task| task.index).collect();
-            expected_tasks = elements.len().max(1) * job.spec.members() as usize;
+            expected_tasks = elements.len().max(1) * job.spec.draft().members() as usize;
         }
         let mut transfer = ResultTransfer::new(&client, &job, &self.into)?;
         transfer.expected_tasks = expected_tasks;
@@ -106,10 +106,10 @@ struct TaskPlace {
 }
 
 impl TaskPlace {
-    fn directory_name(self, spec: &JobSpec) -> String {
+    fn directory_name(self, spec: &JobFile) -> String {
         let Self { element, rank } = self;
         match spec.array {
-            Some(_) if spec.members() > 1 => format!("{element}.{rank}"),
+            Some(_) if spec.nodes > Some(1) => format!("{element}.{rank}"),
             Some(_) => element.to_string(),
             None => rank.to_string(),
         }
@@ -160,7 +160,7 @@ impl<'a> ResultTransfer<'a> {
         Ok(Self {
             client,
             job,
-            expected_tasks: job.spec.size() as usize,
+            expected_tasks: job.spec.draft().size() as usize,
             sandboxes: SandboxClient::new(client.clone()),
             patterns: ResultPatterns::parse(&job.spec.results)?,
             destination: Destination::new(directory, job.summary.number, job.summary.submitted_at),

@@ -62,7 +62,7 @@ pub(super) async fn run_attached(
     let copy = CopyOptions {
         streams: &Stream::ALL,
         since: None,
-        whole_lines: is_pod || request.job.size() > 1,
+        whole_lines: is_pod || request.job.draft().size() > 1,
         has_prefix: is_pod,
         has_timestamps: false,
         reader: Reader::Attached,
@@ -74,7 +74,7 @@ pub(super) async fn run_attached(
         all_states,
         has_downloads: !request.job.fetch.is_empty() || request.job.project.is_some(),
         has_steps: request.job.steps.is_some(),
-        kill_grace: request.job.kill_grace(),
+        kill_grace: request.job.draft().kill_grace(),
         note_grace_at: None,
         connection: TaskConnection::new(client, &request.job),
         session: JobSession::start(client, request, lease)?,

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use api::job_file::{JobSpec, SessionSpec};
+use api::job_file::{JobFile, SessionSpec};
 use clap::Args;
 use client::{Client, TaskSandbox};
 use protocol::interactive::SessionTool;
@@ -43,7 +43,7 @@ pub(super) struct InteractiveFlags {
 }
 
 impl InteractiveFlags {
-    pub(super) fn apply(&self, spec: &mut JobSpec, is_detached: bool) -> anyhow::Result<()> {
+    pub(super) fn apply(&self, spec: &mut JobFile, is_detached: bool) -> anyhow::Result<()> {
         if !self.interactive && !self.tty {
             return Ok(());
         }
@@ -89,7 +89,7 @@ struct ConnectionSettings {
 
 impl TaskConnection {
     /// Creates the connection of a job. It does nothing unless the job is interactive.
-    pub(super) fn new(client: &Client, spec: &JobSpec) -> Self {
+    pub(super) fn new(client: &Client, spec: &JobFile) -> Self {
         let settings = ConnectionSettings {
             client: client.without_retries(),
             has_terminal: spec.tty && spec.session.is_some(),

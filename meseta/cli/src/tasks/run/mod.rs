@@ -170,7 +170,7 @@ impl RunArgs {
 }
 
 /// A shell never ends by itself, so it must not hold its resources for long without a user.
-fn default_lease(spec: &api::job_file::JobSpec) -> Duration {
+fn default_lease(spec: &api::job_file::JobFile) -> Duration {
     if spec.tty && spec.session.is_some() { SESSION_LEASE } else { DEFAULT_LEASE }
 }
 
