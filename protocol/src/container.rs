@@ -1,5 +1,8 @@
 //! Images and networks of containers, and how a command executor runs its task in them.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
@@ -181,6 +184,8 @@ pub enum TaskRuntime {
         proxy: Vec<String>,
         /// Description of the container. Only the proxy reads it.
         container: String,
+        /// The paths at which the executor can write the configuration files, by their paths in the container.
+        files: BTreeMap<PathBuf, PathBuf>,
     },
 }
 

@@ -20,6 +20,10 @@ pub const CUDA_DEVICES: &str = "CUDA_VISIBLE_DEVICES";
 pub const CUDA_ORDER: &str = "CUDA_DEVICE_ORDER";
 /// The variable with the UUIDs of a task's GPUs, for NVIDIA's container tools.
 pub const NVIDIA_DEVICES: &str = "NVIDIA_VISIBLE_DEVICES";
+/// Variable that is set if the agent has added the driver to the image of a container.
+pub const DRIVER_VARIABLE: &str = "MESETA_GPU_DRIVER";
+/// Variables that the agent derives from those of such a container's task. The task must not set them again.
+pub const DERIVED_VARIABLES: [&str; 3] = ["PATH", "LD_LIBRARY_PATH", NVIDIA_DEVICES];
 /// The variable with the numbers of a task's GPUs, for the runtime of ROCm.
 pub const ROCR_DEVICES: &str = "ROCR_VISIBLE_DEVICES";
 /// The variable that selects among the GPUs which [`ROCR_DEVICES`] leaves.

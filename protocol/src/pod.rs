@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::task::ContainerNeeds;
 use crate::wire::v1;
-use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources, TaskId};
+use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources, TaskId, TaskInfo};
 
 /// Socket in an agent's work directory on which default executors make calls on their containers.
 ///
@@ -22,6 +22,14 @@ pub struct MemberLaunch {
     pub needs: Box<ContainerNeeds>,
     /// The variables that the container inherits from the executor.
     pub environment: Vec<(String, String)>,
+}
+
+/// Returns the users that the command checks of a task name.
+pub fn users_of_checks(task: &TaskInfo) -> impl Iterator<Item = String> + use<> {
+    let fields = task.details();
+    let of_health_check = fields.health_check.and_then(|check| check.command?.user);
+    let of_check = fields.check.and_then(|check| check.command?.command.user);
+    of_health_check.into_iter().chain(of_check)
 }
 
 /// The part that a task has in its group.

@@ -31,6 +31,9 @@ pub struct BorrowedVolume {
     pub container_path: String,
     /// Whether the task can only read the volume.
     pub read_only: bool,
+    /// Whether another container of the pod gives the named volume its owner and its first content. A guest starts after
+    /// the containers that precede it.
+    pub is_guest: bool,
 }
 
 impl BorrowedVolume {

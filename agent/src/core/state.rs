@@ -144,6 +144,8 @@ pub struct Executor {
     pub task_resources: ResourceSum,
     /// Persistent volumes that its container got when it was launched.
     pub volumes: Resources,
+    /// The part of `volumes` that its tasks only borrow.
+    pub borrowed: Resources,
     /// Resource limits of its container, as last sent to the containerizer.
     pub container_resources: Resources,
 }

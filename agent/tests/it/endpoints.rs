@@ -169,6 +169,7 @@ fn previous_run(boot_id: &str) -> OpenCheckpoint {
         relaunched: false,
         agent_address: ([127, 0, 0, 1], 5051).into(),
         volumes: Default::default(),
+        borrowed: Default::default(),
     };
     let resources = "cpus:1".parse().unwrap();
     let task = TaskInfo::with_executor("t", "S0".into(), resources, executor.info.clone());

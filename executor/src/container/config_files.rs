@@ -1,7 +1,9 @@
 //! Writes the configuration files of a task, and rewrites them while it runs.
 //!
-//! The task chooses all paths. That is safe only because this process has exactly the rights of the task.
+//! The task chooses all paths. That is safe only because this process has exactly the rights of the task. Outside of an
+//! OCI runtime, it has other rights, and writes only to the paths that the agent has named.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd;
@@ -9,6 +11,7 @@ use std::os::unix::fs::{PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use protocol::TaskInfo;
+use protocol::container::TaskRuntime;
 use protocol::task_files::{ConfiguredFile, FileBody, FilesOrder, FilesReceipt, RenderError, TaskFiles};
 
 use super::launch::LaunchContext;
@@ -23,6 +26,10 @@ pub(crate) enum TaskFilesError {
         "this agent runs the task in Docker or another runtime, where it cannot have 'files'; use volumes"
     )]
     OtherRights,
+    #[error(
+        "a task in an OCI runtime such as gVisor cannot get a signal for new files; use on_change = \"update\""
+    )]
+    SignalInRuntime,
     #[error("files with secrets need the isolator 'filesystem/linux' on an agent that runs as root")]
     NoMounts,
     #[error(transparent)]
@@ -39,6 +46,8 @@ pub(super) struct WrittenFiles {
     contents: Vec<Vec<u8>>,
     sandbox: PathBuf,
     env: Vec<(String, String)>,
+    /// The places of the files by their paths in the container, if this process is outside of it.
+    outer_paths: Option<BTreeMap<PathBuf, PathBuf>>,
     /// The files in memory to which links in the sandbox lead.
     anonymous: Vec<File>,
 }
@@ -52,7 +61,11 @@ impl WrittenFiles {
     ) -> Result<(), LaunchFailure> {
         let Some(files) = task.files.take() else { return Ok(()) };
         let command = task.command.as_ref().ok_or(LaunchFailure::NoCommand)?;
-        if !has_rights_of(command, context)? {
+        if let TaskRuntime::Docker { files: paths, .. } = &context.runtime
+            && files.are_mounted
+        {
+            self.outer_paths = Some(paths.clone());
+        } else if !has_rights_of(command, context)? {
             return Err(TaskFilesError::OtherRights.into());
         }
         self.sandbox = sandbox_of(context);
@@ -70,7 +83,11 @@ impl WrittenFiles {
         }
         // Only the paths of the launch have passed its checks, and have mounts.
         files.files.retain(|file| self.description.files.iter().any(|old| old.path == file.path));
-        let result = self.write_all(files);
+        let result = if order.signal.is_some() && self.outer_paths.is_some() {
+            Err(TaskFilesError::SignalInRuntime)
+        } else {
+            self.write_all(files)
+        };
         if let Some(signal) = order.signal.filter(|_| matches!(result, Ok(true))) {
             process::signal_process(pid, &signal);
         }
@@ -85,7 +102,10 @@ impl WrittenFiles {
         for (index, file) in
             files.files.iter().enumerate().filter(|(index, _)| old.get(*index) != contents.get(*index))
         {
-            let path = self.sandbox.join(&file.path);
+            let mut path = self.sandbox.join(&file.path);
+            if let Some(paths) = &self.outer_paths {
+                path = paths.get(&path).ok_or(TaskFilesError::OtherRights)?.clone();
+            }
             let failed = |source| TaskFilesError::Write { path: file.path.clone(), source };
             let is_secret = !files.secrets.is_empty() && !matches!(file.body, FileBody::Literal(_));
             if !files.are_mounted {

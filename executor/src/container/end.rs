@@ -26,7 +26,8 @@ pub(crate) enum TerminationReason {
 pub(crate) struct CommandEnd {
     /// As `waitpid` reports it, or the reason why it is unknown.
     pub(super) wait_status: Result<i32, String>,
-    /// The explanation of the Docker runtime for a failure.
+    /// The explanation of the Docker runtime for a failure. A supervisor in a pod must not choose a reason.
+    #[serde(skip)]
     pub(super) fault: Option<ContainerFault>,
     /// A sentence for each output file that is incomplete.
     pub(super) output_losses: Vec<String>,
@@ -36,7 +37,7 @@ pub(crate) struct CommandEnd {
 }
 
 /// A cause of a failure outside the command.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub(crate) struct ContainerFault {
     pub(crate) reason: Reason,
     pub(crate) message: String,
@@ -51,6 +52,12 @@ pub(crate) struct ExceededLimit {
 impl CommandEnd {
     pub(crate) fn new(wait_status: Result<i32, String>) -> Self {
         Self { wait_status, fault: None, output_losses: Vec::new(), exceeded: None }
+    }
+
+    /// Returns the end of a command whose supervisor has reported nothing but its exit.
+    pub(crate) fn unconfirmed(wait_status: Result<i32, String>) -> Self {
+        let loss = "Its output may be incomplete, because its supervisor did not finish".to_owned();
+        Self { output_losses: vec![loss], ..Self::new(wait_status) }
     }
 
     /// Returns the status as a shell reports it.
@@ -109,6 +116,13 @@ mod tests {
     use protocol::Source;
 
     use super::*;
+
+    #[test]
+    fn supervisor_in_a_pod_cannot_blame_the_cluster() {
+        let fault = Some(ContainerFault { reason: Reason::AgentDraining, message: String::new() });
+        let sent = serde_json::to_vec(&CommandEnd { fault, ..CommandEnd::new(Ok(9)) }).unwrap();
+        assert!(serde_json::from_slice::<CommandEnd>(&sent).unwrap().fault.is_none());
+    }
 
     #[test]
     fn exit_status_and_termination_reason_determine_the_terminal_state() {

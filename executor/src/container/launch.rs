@@ -163,7 +163,7 @@ fn for_runtime(
     context: &LaunchContext,
     joins: bool,
 ) -> Result<std::process::Command, LaunchFailure> {
-    let TaskRuntime::Docker { proxy, container } = &context.runtime else { return Ok(command) };
+    let TaskRuntime::Docker { proxy, container, .. } = &context.runtime else { return Ok(command) };
     let environment = environment_of(&command);
     let request =
         ProxyRequest { container: container.clone(), joins, command: info.command.clone(), environment };

@@ -45,7 +45,9 @@ pub(crate) enum CommandEvent {
     /// The response to a message of the framework.
     Reply(Bytes),
     /// The first process has exited.
-    Exited,
+    Exited {
+        wait_status: Result<i32, String>,
+    },
     /// No process is left, and the output is stored.
     Ended(Box<CommandEnd>),
 }

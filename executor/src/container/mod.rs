@@ -30,6 +30,7 @@ use std::process::ExitStatus;
 use libactor::Clock;
 use protocol::TaskInfo;
 use protocol::container::TaskRuntime;
+use protocol::pod::users_of_checks;
 
 pub use launch::TaskOutput;
 
@@ -61,11 +62,10 @@ impl PodLink {
     /// Runs the command that the executor sends. Returns its wait status, if it has one.
     async fn serve(&mut self, site: CommandSite) -> Option<i32> {
         let mut task: TaskInfo = self.socket.next().await?;
-        if let Some(command) = &mut task.command
-            && site.context.runtime == TaskRuntime::Host
-        {
-            // The agent has chosen the account of this process for that user.
-            command.user = None;
+        let of_check = users_of_checks(&task).next();
+        if let Some(command) = &mut task.command {
+            // The agent has chosen the account of this process. In an image, it lets checks name only the task's user.
+            command.user = of_check.filter(|_| site.context.runtime != TaskRuntime::Host);
         }
         match CommandSupervisor::start(task, site).await {
             Ok(supervisor) => {

@@ -6,10 +6,10 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use libactor::Clock;
-use protocol::TaskInfo;
 use protocol::container::TaskRuntime;
 use protocol::idle::NOTICE_PREFIX;
 use protocol::steps::ServerOrder;
+use protocol::{TaskInfo, gpus};
 
 use super::config_files::WrittenFiles;
 use super::docker::DockerTask;
@@ -69,6 +69,11 @@ impl CommandSupervisor {
         let mut files = WrittenFiles::default();
         files.prepare(&mut task, &context)?;
         place.prepare(&mut task, &context)?;
+        if let Some(command) = &mut task.command
+            && context.environment.iter().any(|(name, _)| name == gpus::DRIVER_VARIABLE)
+        {
+            command.environment.0.retain(|(name, _)| !gpus::DERIVED_VARIABLES.contains(&name.as_str()));
+        }
         let checks = TaskChecks::from_task(&task)?.with_image_check(&context.runtime)?;
         let mut process = launch(&task, &context, place)?;
         if let Some(docker) = &mut process.docker {
@@ -102,10 +107,10 @@ impl CommandSupervisor {
                 }
             }
         };
-        link.report(CommandEvent::Exited).await;
+        let result = result.map(ExitStatusExt::into_raw).map_err(|error| error.to_string());
+        link.report(CommandEvent::Exited { wait_status: result.clone() }).await;
         self.checker = None;
         process::kill_remaining(self.process.pid, &self.site.scope).await;
-        let result = result.map(ExitStatusExt::into_raw).map_err(|error| error.to_string());
         if !is_abandoned {
             let end = self.finish(CommandEnd::new(result.clone())).await;
             link.report(CommandEvent::Ended(Box::new(end))).await;

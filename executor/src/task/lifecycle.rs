@@ -61,6 +61,8 @@ pub(super) enum Output {
     Update(TaskStatus),
     /// Send a message to the framework.
     Reply(Bytes),
+    /// End the traffic to a task that stops without TASK_KILLING.
+    Withdraw(TaskId),
     /// Remove a task whose command has exited from its service.
     EndServing(TaskId),
 }
@@ -171,11 +173,14 @@ impl Lifecycle {
         event: CommandEvent,
         out: &mut Vec<Output>,
     ) {
+        let is_first = self.members.first().is_some_and(|first| first.container_id == *container_id);
         let Some(member) = self.live().find(|member| member.container_id == *container_id) else { return };
         let status = match event {
             CommandEvent::Started { networks } => return member.launched(now, networks),
-            CommandEvent::Reply(message) => return out.push(Output::Reply(message)),
-            CommandEvent::Exited => {
+            CommandEvent::Reply(message) if is_first => return out.push(Output::Reply(message)),
+            // The other tasks get no messages, and must not speak for the group.
+            CommandEvent::Reply(_) => return,
+            CommandEvent::Exited { .. } => {
                 member.has_exited = true;
                 return out.push(Output::EndServing(member.task_id.clone()));
             }
@@ -222,9 +227,6 @@ impl Lifecycle {
     fn shut_down(&mut self, now: Time, within: Duration) {
         self.ending = Some(StopCause::Own(TerminationReason::Killed));
         self.shutdown_deadline.get_or_insert(now + within);
-        for member in self.live() {
-            member.shorten_grace(member.grace.min(within));
-        }
     }
 
     /// Drops a message while the command does not run. The framework repeats those that need a reply.
@@ -244,7 +246,12 @@ impl Lifecycle {
             let others = self.live().filter(|member| !member.is_sidecar());
             others.for_each(|member| member.stop(now, cause, grace, out));
         }
-        if self.live().all(|member| member.policy.purpose != Purpose::Main) {
+        // In a shutdown, there may be no agent to confirm the end of a container.
+        let shuts_down = self.shutdown_deadline.is_some();
+        if self
+            .live()
+            .all(|member| member.policy.purpose != Purpose::Main || (shuts_down && member.has_exited))
+        {
             let cause = ending.unwrap_or(StopCause::MainTasksEnded);
             return self.live().for_each(|member| match member.deferred_kill {
                 Some(grace) => member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out),
@@ -256,7 +263,15 @@ impl Lifecycle {
         }
         let ready = self.live().all(|member| member.ready);
         if ending.is_none() {
-            self.live().for_each(|member| member.advance(ready, out));
+            // A guest of one volume may own another one, so the guests start in their order.
+            let mut owners_have_started =
+                self.live().all(|member| member.waits_as_guest() || member.phase >= MemberPhase::Launched);
+            for member in self.live() {
+                if owners_have_started || !member.waits_as_guest() {
+                    member.advance(ready, out);
+                }
+                owners_have_started &= member.phase >= MemberPhase::Launched;
+            }
         }
     }
 }
@@ -317,6 +332,11 @@ impl Machine for Lifecycle {
 impl TaskMember {
     fn is_sidecar(&self) -> bool {
         self.policy.purpose == Purpose::Sidecar
+    }
+
+    /// Reports whether the task is yet to be launched, and mounts a volume that an earlier task prepares.
+    fn waits_as_guest(&self) -> bool {
+        self.waiting.iter().flat_map(|task| &task.needs.borrowed_volumes).any(|volume| volume.is_guest)
     }
 
     fn is_nested(&self) -> bool {
@@ -397,7 +417,8 @@ impl TaskMember {
             StopCause::AfterExit => {}
             StopCause::MainTasksEnded => out.push(self.order(CommandOrder::Terminate)),
             StopCause::Own(TerminationReason::MaxCompletionTime) => {
-                out.push(self.order(CommandOrder::Expire))
+                out.push(Output::Withdraw(self.task_id.clone()));
+                out.push(self.order(CommandOrder::Expire));
             }
             StopCause::Own(_) | StopCause::Sibling(_) => {
                 out.push(Output::Update(self.status(TaskState::Killing)));

@@ -1,6 +1,7 @@
 //! Launches a container of a pod through the agent, and relays the messages of its supervisor.
 //!
 //! The supervisor gets one end of a socket with the launch, so signals and checks continue while the agent restarts.
+//! The end of a task waits for the agent, which releases its container.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -19,7 +20,7 @@ use super::client::AgentClient;
 use crate::container::end::{CommandEnd, ContainerFault, ExceededLimit};
 use crate::container::link::{CommandEvent, CommandOrder, ExecutorLink, LinkSocket};
 use crate::error::LaunchFailure;
-use crate::limits::SUPERVISOR_KILL_TIMEOUT;
+use crate::limits::{OUTPUT_FILE_TIMEOUT, SUPERVISOR_KILL_TIMEOUT};
 
 /// Variables of the executor that its tasks do not inherit.
 const OWN_VARIABLES: [&str; 6] = [
@@ -92,8 +93,10 @@ impl NestedContainer {
                 Some(CommandEvent::NotStarted { message: "the task was stopped".to_owned(), cause: None })
             }
             Ok(mut socket) => {
+                let setup = task.execution.setup.as_ref();
+                let has_files = setup.is_some_and(|setup| setup.stdout.is_some() || setup.stderr.is_some());
                 socket.queue(&TaskInfo { executor: None, ..task });
-                self.relay(socket, link).await
+                self.relay(socket, link, has_files).await
             }
         };
         unless_abandoned(link, self.wait(reported)).await
@@ -109,7 +112,8 @@ impl NestedContainer {
         }
         let mut environment = self.pod.environment.clone();
         environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
-        let member = MemberLaunch { task_id: task.task_id.clone(), needs: task.needs.clone(), environment };
+        let member =
+            MemberLaunch { task_id: task.task_id.clone(), needs: task.needs.of_member(), environment };
         let call = LaunchContainer {
             container_id: (&self.id).into(),
             command: Some(convert::command_to_wire(&command)),
@@ -136,21 +140,35 @@ impl NestedContainer {
     }
 
     /// Passes orders and events on until the supervisor exits or ignores a kill. Holds back its last event, and returns it.
-    async fn relay(&self, mut socket: LinkSocket, link: &mut impl ExecutorLink) -> Option<CommandEvent> {
+    async fn relay(
+        &self,
+        mut socket: LinkSocket,
+        link: &mut impl ExecutorLink,
+        has_output_files: bool,
+    ) -> Option<CommandEvent> {
         let clock = &self.pod.clock;
         let mut last = None;
-        let mut deadline = None;
+        let mut deadline: Option<libactor::Time> = None;
         loop {
             tokio::select! {
                 event = socket.next() => match event {
-                    Some(event @ (CommandEvent::NotStarted { .. } | CommandEvent::Ended(_))) => last = Some(event),
+                    Some(event @ (CommandEvent::NotStarted { .. } | CommandEvent::Ended(_))) => return Some(event),
+                    Some(CommandEvent::Exited { wait_status }) if last.is_none() => {
+                        last = Some(CommandEvent::Ended(Box::new(CommandEnd::unconfirmed(wait_status.clone()))));
+                        if has_output_files || deadline.is_none() {
+                            // The supervisor reads no orders while it completes the files.
+                            deadline = Some(clock.now() + OUTPUT_FILE_TIMEOUT + SUPERVISOR_KILL_TIMEOUT);
+                        }
+                        link.report(CommandEvent::Exited { wait_status }).await;
+                    }
                     Some(event) => link.report(event).await,
                     None => return last,
                 },
                 order = link.next_order() => {
                     let order = order?;
-                    if matches!(order, CommandOrder::Kill) {
-                        deadline = Some(clock.now() + SUPERVISOR_KILL_TIMEOUT);
+                    let completes_files = has_output_files && last.is_some();
+                    if matches!(order, CommandOrder::Kill) && !completes_files {
+                        deadline = deadline.into_iter().chain([clock.now() + SUPERVISOR_KILL_TIMEOUT]).min();
                     }
                     socket.queue(&order);
                 }
@@ -194,5 +212,61 @@ async fn unless_abandoned<T>(link: &mut impl ExecutorLink, work: impl Future<Out
     tokio::select! {
         result = work => Some(result),
         () = async { while link.next_order().await.is_some() {} } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{Source, TaskState, TaskStatus};
+
+    use super::*;
+
+    /// An executor that orders a kill when the command has exited.
+    struct LateKill(Option<CommandOrder>);
+
+    impl ExecutorLink for LateKill {
+        async fn next_order(&mut self) -> Option<CommandOrder> {
+            if self.0.is_none() {
+                std::future::pending::<()>().await;
+            }
+            self.0.take()
+        }
+
+        async fn report(&mut self, _: CommandEvent) {
+            self.0 = Some(CommandOrder::Kill);
+        }
+    }
+
+    #[tokio::test]
+    async fn kill_after_the_exit_leaves_time_for_the_output_files() {
+        for (has_files, delay, exit_status) in [
+            (true, OUTPUT_FILE_TIMEOUT, 0),
+            (true, OUTPUT_FILE_TIMEOUT * 2, 74),
+            (false, SUPERVISOR_KILL_TIMEOUT, 74),
+        ] {
+            let clock = Clock::manual(Clock::real().now());
+            let pod = Arc::new(PodSite::new(tempfile::tempfile().unwrap().into(), Vec::new(), clock.clone()));
+            let container = pod.container("pod.a".into());
+            let (own, remote) = UnixStream::pair().unwrap();
+            let mut remote = LinkSocket::new(remote).unwrap();
+            let supervisor = async {
+                remote.queue(&CommandEvent::Exited { wait_status: Ok(0) });
+                assert!(matches!(remote.next().await, Some(CommandOrder::Kill)));
+                clock.advance(delay);
+                tokio::task::yield_now().await;
+                if exit_status == 0 {
+                    remote.queue(&CommandEvent::Ended(Box::new(CommandEnd::new(Ok(0)))));
+                    remote.flush().await;
+                }
+            };
+            let mut link = LateKill(None);
+            let (last, ()) = tokio::join!(
+                container.relay(LinkSocket::new(own).unwrap(), &mut link, has_files),
+                supervisor
+            );
+            let Some(CommandEvent::Ended(end)) = last else { panic!("{last:?}") };
+            let running = TaskStatus::new("a".into(), TaskState::Running, Source::Executor);
+            assert_eq!(end.terminal_status(running, None).exit_status, Some(exit_status));
+        }
     }
 }

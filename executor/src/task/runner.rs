@@ -224,6 +224,7 @@ impl Runner {
                     Output::Reply(message) => {
                         self.driver.send_framework_message(message);
                     }
+                    Output::Withdraw(task_id) => self.serving.withdraw_task(&task_id),
                     Output::EndServing(task_id) => self.serving.end(&task_id),
                 }
             }

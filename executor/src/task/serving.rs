@@ -57,6 +57,13 @@ impl ServingReporter {
         }
     }
 
+    /// Ends the traffic for good if this is the served task.
+    pub(crate) fn withdraw_task(&self, task_id: &TaskId) {
+        if self.0.as_ref().is_some_and(|task| task.id == *task_id) {
+            self.withdraw();
+        }
+    }
+
     /// Closes the connection if this is the served task, which also removes the name of the instance.
     pub(crate) fn end(&mut self, task_id: &TaskId) {
         self.0.take_if(|task| task.id == *task_id);

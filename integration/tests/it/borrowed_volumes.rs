@@ -37,6 +37,7 @@ fn task_borrows_only_existing_volumes_of_its_own_role() {
             id: "../db/rows".to_owned(),
             container_path: "data".to_owned(),
             read_only: false,
+            is_guest: false,
         });
         let (updates, received) = sync_channel(100);
         let framework = FrameworkInfo { roles: ["web".into()].into(), ..FrameworkInfo::new("test") };

@@ -144,7 +144,7 @@ impl<'a> Replay<'a> {
     fn submit(&mut self, job: &'a RecordedJob) {
         let name = job_name(self.runs.len());
         let scheduler = self.scheduler.at(self.now);
-        let result = job.spec(&name).map_err(Into::into);
+        let result = job.file(&name).map_err(Into::into).and_then(|file| Ok(file.to_spec()?));
         let refusal = match result
             .and_then(|spec| scheduler.submit(vec![Submission { spec, ..Submission::default() }]))
         {

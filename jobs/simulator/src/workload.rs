@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::job_file::limits::MAX_DURATION;
-use api::job_file::{JobFile, JobKind, JobSpec, TaskSize, ValueError};
+use api::job_file::{JobFile, JobKind, TaskSize, ValueError};
 use api::usage::EndedTask;
 use protocol::JobClass;
 
@@ -48,14 +48,14 @@ pub struct RecordedJob {
 }
 
 impl RecordedJob {
-    pub(crate) fn spec(&self, name: &str) -> Result<JobSpec, ValueError> {
+    pub(crate) fn file(&self, name: &str) -> Result<JobFile, ValueError> {
         let resources = TaskSize {
             cpus: self.cpus.to_string().parse()?,
             mem: self.mem.ceil().to_string().parse()?,
             gpus: self.gpus.to_string().parse()?,
             ..TaskSize::default()
         };
-        let file = JobFile {
+        Ok(JobFile {
             name: name.into(),
             kind: Some(if self.class == JobClass::Service { JobKind::Service } else { JobKind::Batch }),
             command: Some(api::job_file::CommandLine::Shell("true".to_owned())),
@@ -70,8 +70,7 @@ impl RecordedJob {
                 .map(|limit| format!("{}s", limit.as_secs().max(1)).parse())
                 .transpose()?,
             ..JobFile::default()
-        };
-        Ok(file.draft())
+        })
     }
 }
 

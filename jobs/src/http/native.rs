@@ -51,7 +51,7 @@ impl Caller<'_> {
             spec.task.user.clear();
         }
         let text = spec
-            .to_file()
+            .into_file()
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
         Ok(JobText { text })

@@ -4,6 +4,7 @@ use api::job_file::{DockerSpec, JobSpec, VolumeSpec};
 use protocol::container::{self, BRIDGE_NETWORK};
 use protocol::wire::v1::container_info::docker_info::{self, Network};
 use protocol::wire::v1::container_info::{DockerInfo, MesosInfo, Type};
+use protocol::wire::v1::linux_info::IpcMode;
 use protocol::wire::v1::network_info::PortMapping;
 use protocol::wire::v1::tty_info::WindowSize;
 use protocol::wire::v1::volume::source::{self, SandboxPath, sandbox_path};
@@ -114,6 +115,10 @@ impl TaskContext<'_> {
         info.volumes = volumes;
         info.volumes.extend(self.file_volumes().filter(|_| member.is_own));
         add_to_container(member.runtime, &mut info);
+        if spec.task.runtime.host_ipc && !member.is_own {
+            // The IPC namespace of the pod is that of the host.
+            info.linux_info.get_or_insert_default().set_ipc_mode(IpcMode::Private);
+        }
         info.mesos = image.map(|image| self.mesos_info(image, member));
         let window_size = spec.task.session.as_ref().map(|session| WindowSize {
             rows: session.rows.unwrap_or(24).into(),

@@ -1,6 +1,6 @@
 //! The instructions for a container that Mesos does not have. [`protocol::task`] names their readers.
 
-use api::job_file::{AutoscaleSpec, CheckSpec, JobKind, JobSpec, Sidecar};
+use api::job_file::{AutoscaleSpec, CheckSpec, JobKind, JobSpec, Sidecar, VolumeSpec};
 use protocol::directory::ServiceMembership;
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
 use protocol::task::{ContainerNeeds, Execution, OnDrain, Supervision};
@@ -38,11 +38,27 @@ fn borrowed_by(spec: &JobSpec, member: Member<'_>, volume: &BorrowedVolume) -> O
     if !spec.task.has_named_volumes() {
         return member.is_own.then(|| volume.clone());
     }
-    let mounts = member.fields.volumes.iter().filter(|mount| {
+    let is_mount = |mount: &VolumeSpec| {
         spec.volume_name(mount).is_some_and(|name| runtime::named_path(spec, &name) == volume.container_path)
-    });
+    };
+    let mounts = member.fields.volumes.iter().filter(|mount| is_mount(mount));
     let read_only = mounts.map(|mount| mount.read_only).reduce(|all, one| all && one)?;
-    Some(BorrowedVolume { read_only, ..volume.clone() })
+    let is_guest = if member.fields.init {
+        // An init container runs alone.
+        read_only
+    } else {
+        // The first writer owns the volume, or else the first reader.
+        let own = spec.task.volumes.iter().map(|mount| (None, mount));
+        let sidecars = spec.task.sidecars.iter().filter(|sidecar| !sidecar.init);
+        let others =
+            sidecars.flat_map(|sidecar| sidecar.volumes.iter().map(|mount| (Some(&sidecar.name), mount)));
+        let (owner, _) = own
+            .chain(others)
+            .filter(|(_, mount)| is_mount(mount))
+            .min_by_key(|(_, mount)| mount.read_only)?;
+        owner != (!member.is_own).then_some(&member.fields.name)
+    };
+    Some(BorrowedVolume { read_only, is_guest, ..volume.clone() })
 }
 
 impl TaskContext<'_> {

@@ -118,7 +118,7 @@ pub(crate) fn sizes(spec: &JobSpec) -> Vec<Resources> {
 /// through upgrades, so it is FNV-1a of the fields that differ from their defaults.
 pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {
     let mut fields =
-        JobFile { name: Default::default(), kind: None, schedule: None, ..spec.task_fields().to_file() };
+        JobFile { name: Default::default(), kind: None, schedule: None, ..spec.task_fields().into_file() };
     fields.env.remove(SCHEDULED_AT);
     stable_hash(&fields.to_json().to_string())
 }

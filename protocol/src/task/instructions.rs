@@ -54,13 +54,20 @@ pub struct ContainerNeeds {
     pub disk: Option<DiskAttachment>,
     /// Whether the container gets Meseta's program.
     pub has_program: bool,
-    /// Whether the container has the user of another container's image. If the host does not know that user, both get
-    /// the same unprivileged account. For the first container of a pod, this applies to its executor.
+    /// Whether the container has the user of another container's image. If the host does not know that user, the executor
+    /// of the pod gets the same account as the image, and a command without an image is rejected.
     pub shares_image_user: bool,
     /// Whether the whole task may listen on any port of its host, as the ingress does. Only for administrators.
     pub uses_any_port: bool,
     /// The part of the whole task in the network `cluster`.
     pub membership: ServiceMembership,
+}
+
+impl ContainerNeeds {
+    /// Returns the needs of a container in a pod, without those that the pod itself fulfills.
+    pub fn of_member(&self) -> Box<Self> {
+        Box::new(Self { membership: ServiceMembership::default(), ..self.clone() })
+    }
 }
 
 /// A disk that the scheduler has attached to the agent of a task. `docs/internals/disks.md` has the design.

@@ -237,7 +237,7 @@ pub struct Task {
     pub supervision: Supervision,
     /// Whether the task has a [`DiskAttachment`].
     pub has_disk: bool,
-    /// The needs of a container that its executor launches, unless they are the default.
+    /// The needs of a container that a default executor launches, unless they are the default.
     pub nested_needs: Option<Box<ContainerNeeds>>,
 }
 
@@ -246,6 +246,7 @@ impl Task {
     pub fn new(framework_id: FrameworkId, info: &TaskInfo, state: TaskState) -> Self {
         let wire::v1::TaskInfo { container, health_check, discovery, .. } =
             info.details.as_ref().map(Carried::read).unwrap_or_default();
+        let is_in_pod = info.executor.as_ref().is_some_and(|executor| executor.is_default());
         let limits = info.limits.to_wire();
         let details = wire::v1::Task { container, health_check, discovery, limits, ..Default::default() };
         Self {
@@ -266,8 +267,9 @@ impl Task {
             kill_policy: info.kill_policy,
             supervision: info.supervision.clone(),
             has_disk: info.needs.disk.is_some(),
-            nested_needs: (info.executor.is_some() && *info.needs != ContainerNeeds::default())
-                .then(|| info.needs.clone()),
+            nested_needs: is_in_pod
+                .then(|| info.needs.of_member())
+                .filter(|needs| **needs != ContainerNeeds::default()),
             details: Carried::new(&details),
         }
     }

@@ -306,7 +306,6 @@ mod tests {
             origin,
             is_default_executor: false,
             is_pod_member: false,
-            account: None,
             first_process: None,
             has_init: false,
             has_pid_namespace: false,

@@ -84,6 +84,7 @@ impl NewContainer<'_> {
             if let Some(user) = user
                 && !self.has_image()
                 && !volume.read_only
+                && !self.spec.is_guest_of(&volume.id)
                 && named.any(|one| one.volume() == Some(volume))
             {
                 directory.pass_on_to(user)?;

@@ -192,7 +192,12 @@ impl PreparedContainer {
         if spec.command.is_some() && io::stdin().is_terminal() {
             syscalls::control_terminal().map_err(LaunchError::Streams)?;
         }
+        let changes_user = user.is_some();
         credentials::apply(&spec.plan, user, confinement)?;
+        if changes_user && spec.agent_directory.is_some() {
+            // A default executor can request the privileges of all its tasks, so no other process of its user may trace it.
+            nix::sys::prctl::set_dumpable(false).during("cannot protect the executor from its tasks")?;
+        }
         let pipe = spec.command.is_none() && spec.pipe == Some(pipe::VERSION);
         if pipe {
             stream.write_all(&[COMMAND_EXECUTOR_READY]).map_err(LaunchError::Input)?;

@@ -49,6 +49,11 @@ impl ContainerSpec {
         self.container_id.parent().filter(|_| self.command_executor)
     }
 
+    /// Reports whether another container of the pod chooses the owner of the named volume with this ID.
+    pub(crate) fn is_guest_of(&self, volume_id: &str) -> bool {
+        self.needs.borrowed_volumes.iter().any(|volume| volume.id == volume_id && volume.is_guest)
+    }
+
     /// Returns the options of a task's container, which the agent has validated. Pods and custom executors have none.
     pub(crate) fn options(&self) -> ContainerOptions {
         if !self.command_executor {

@@ -146,7 +146,7 @@ impl Provisioner {
         if image_name(&provision.info).is_some() {
             self.admit_image(&mut provision, spec)?;
         } else if spec.needs.shares_image_user {
-            self.map_account(self.id_mapping()?, spec)?;
+            self.admit_beside_image(spec)?;
         }
         self.admit_network(&mut provision, spec)?;
         Ok(provision)
@@ -174,6 +174,17 @@ impl Provisioner {
         provision.first_id = first_id;
         provision.stored_first_id =
             if mapping == IdMapping::SharedLayers { self.settings().first_id } else { first_id };
+        Ok(())
+    }
+
+    /// Admits a container without an image that has the user of an image. Nobody has authorized the account that stands in
+    /// for that user, so only a default executor gets it, which runs no command of the framework.
+    fn admit_beside_image(&self, spec: &mut ContainerSpec) -> Result<(), ProvisionError> {
+        if spec.executor.is_default() {
+            self.map_account(self.id_mapping()?, spec)?;
+        } else {
+            host_user(spec.user.as_deref()).map_err(ProvisionError::ImageUserOnHost)?;
+        }
         Ok(())
     }
 
@@ -207,7 +218,7 @@ impl Provisioner {
         Ok(Some(lock(&self.id_ranges).first_id(&spec.team)?))
     }
 
-    /// Decides who owns the network. A pod creates the network that the options of its first container describe.
+    /// Decides who owns the network. A pod creates the network that the options of its first group need.
     fn admit_network(&self, provision: &mut Provision, spec: &ContainerSpec) -> Result<(), ProvisionError> {
         let options = if spec.executor.is_default() { &spec.needs.options } else { &provision.options };
         if options.administers_network() && (is_requested(&provision.info) || spec.pod().is_some()) {

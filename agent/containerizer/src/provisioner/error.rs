@@ -17,6 +17,12 @@ use crate::plan::SourceInMemory;
 pub(crate) enum ProvisionError {
     #[error("this agent runs only containers of type DOCKER; add 'mesos' to its --containerizers")]
     DockerOnly,
+    #[error("{0}. A sidecar without an image runs on the host: give it an 'image', or a 'user' of the host")]
+    ImageUserOnHost(AccountError),
+    #[error(
+        "the network of the running pod does not allow NET_ADMIN or NET_RAW: launch the task with another executor"
+    )]
+    ForeignNetwork,
     #[error(
         "this agent runs images with --oci_runtime, which does not support {unsupported}; use another agent"
     )]

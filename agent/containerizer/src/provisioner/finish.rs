@@ -118,7 +118,10 @@ impl Provisioner {
         let launcher = self.config.launcher.iter().map(|part| part.to_string_lossy().into_owned());
         let proxy: Vec<String> = launcher.chain(["docker".to_owned()]).collect();
         let variable = match launch.command.take() {
-            None => json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Docker { proxy, container })?,
+            None => json_variable(
+                TaskRuntime::VARIABLE,
+                &TaskRuntime::Docker { proxy, container, files: Default::default() },
+            )?,
             Some(command) => {
                 launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
                 let environment = std::mem::take(&mut launch.environment);

@@ -411,6 +411,11 @@ impl Provisioner {
         } else if let Some(pod) = &pod {
             plan.hostname = Some(own.copy_name_files(pod)?);
             plan.network = Some(pod.namespace()).filter(|path| path.exists());
+            // Such a container joins the user namespace that owns the network.
+            let joins_owner = provision.network_owner.is_some() && plan.network.is_some();
+            if joins_owner && pod.belongs_to_agent().during("cannot find the owner of the pod's network")? {
+                return Err(ProvisionError::ForeignNetwork);
+            }
         } else if let Some(hostname) = &plan.hostname {
             own.rename(hostname)?;
         }

@@ -69,6 +69,10 @@ impl Provisioner {
             let found = volumes::all(&self.config.work_dir, &named)
                 .find(|(volume, _)| path.starts_with(&volume.container_path));
             let Some((volume, directory)) = found else {
+                if spec.pod().is_some() {
+                    // The executor repeats a launch that a restart of the agent has interrupted.
+                    sandbox.remove_tree(path).during("cannot remove an incomplete scratch directory")?;
+                }
                 seeder.fill_scratch(path, &seed.source).during("cannot fill a scratch directory")?;
                 continue;
             };
@@ -78,8 +82,23 @@ impl Provisioner {
                 directory.move_to_range(self.settings().first_id, first_id).during(&step)?;
             }
             let below = path.strip_prefix(&volume.container_path).unwrap_or(path);
+            let is_guest = spec.is_guest_of(&volume.id);
             let owner = directory
-                .change_exclusively(|top| seeder.fill_volume(&directory, top, below, &seed.source))
+                .change_exclusively(|top| {
+                    // Nobody can claim a volume once a part of it open.
+                    if !is_guest || !below.as_os_str().is_empty() {
+                        seeder.claim_volume(top)?;
+                    }
+                    // A guest owns only the directories that it creates for writing.
+                    let open =
+                        || below.iter().try_fold(top.try_clone()?, |parent, name| parent.directory(name));
+                    let is_foreign = is_guest && (volume.read_only || open().is_ok());
+                    let source = match &seed.source {
+                        SeedSource::Image(_) if is_foreign => &SeedSource::Nothing,
+                        source => source,
+                    };
+                    seeder.fill_volume(&directory, top, below, source, is_foreign)
+                })
                 .during(&step)?;
             if first_id != 0 && (first_id..first_id + ID_COUNT).contains(&owner) {
                 unmapped_volumes.push(directory.path());
@@ -102,14 +121,8 @@ pub(super) fn tell_user(sandbox: &TaskDir, line: &str) -> io::Result<()> {
 }
 
 impl Seeder<'_> {
-    /// Fills a directory of a volume if it is empty, and applies the edits of an upload. Returns the owner of the volume.
-    fn fill_volume(
-        &mut self,
-        volume: &VolumeDirectory,
-        top: &TaskDir,
-        below: &Path,
-        source: &SeedSource,
-    ) -> io::Result<u32> {
+    /// Gives an empty volume to the container's user, unless it belongs to another one.
+    fn claim_volume(&self, top: &TaskDir) -> io::Result<()> {
         // A job of root may have come first without leaving a file.
         if settle(top)? && [0, self.overlay.first_id].contains(&top.status()?.uid) {
             if let Some(account) = &self.account {
@@ -119,9 +132,28 @@ impl Seeder<'_> {
             }
             self.give_to_user(top)?;
         }
+        Ok(())
+    }
+
+    /// Fills a directory of a volume if it is empty, and applies the edits of an upload. Returns the owner of the volume.
+    /// A new directory goes to that owner if it `is_foreign` to the container.
+    fn fill_volume(
+        &mut self,
+        volume: &VolumeDirectory,
+        top: &TaskDir,
+        below: &Path,
+        source: &SeedSource,
+        is_foreign: bool,
+    ) -> io::Result<u32> {
         let mut directory = top.try_clone()?;
         for name in below {
             directory = match directory.create_directory(name, 0o700) {
+                Ok(new) if is_foreign => {
+                    let owner = top.status()?;
+                    new.set_mode(0o755)?;
+                    new.set_owner(owner.uid, Some(owner.gid))?;
+                    new
+                }
                 Ok(new) => self.give_to_user(&new).map(|()| new)?,
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     // A part of a volume may also be a single file.

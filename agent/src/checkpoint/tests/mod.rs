@@ -60,6 +60,7 @@ fn executor(id: &str) -> Record {
         relaunched: true,
         agent_address: "10.0.0.1:5051".parse().unwrap(),
         volumes: Default::default(),
+        borrowed: Default::default(),
     })
 }
 

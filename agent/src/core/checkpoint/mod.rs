@@ -141,6 +141,8 @@ pub struct ExecutorRecord {
     pub agent_address: SocketAddr,
     /// Persistent volumes of its container.
     pub volumes: Resources,
+    /// The part of `volumes` that its tasks only borrow.
+    pub borrowed: Resources,
 }
 
 /// A task and what is needed to deliver it again.

@@ -56,6 +56,7 @@ impl Agent {
             relaunched: executor.relaunched,
             agent_address: executor.agent_address,
             volumes: executor.volumes.clone(),
+            borrowed: executor.borrowed.clone(),
         }));
     }
 

@@ -43,6 +43,10 @@ impl Agent {
         let tasks = || work.iter().flat_map(TaskSpec::containers);
         let mut resources: Resources = tasks().map(|task| &task.resources).chain([&info.resources]).sum();
         let mut needs = first.needs.clone();
+        // The only effect of a pod's options is on the owner of its network.
+        if let Some(task) = tasks().find(|task| task.needs.options.administers_network()) {
+            needs.options = task.needs.options.clone();
+        }
         needs.borrowed_volumes = tasks().flat_map(|task| &task.needs.borrowed_volumes).cloned().collect();
         for volume in &needs.borrowed_volumes {
             if resources.find_volume(&volume.role, &volume.id).is_none() {
@@ -316,6 +320,7 @@ mod tests {
             reregistration_timeout: Default::default(),
             task_resources: Default::default(),
             volumes: Default::default(),
+            borrowed: Default::default(),
             container_resources: Default::default(),
         }
     }

@@ -10,7 +10,7 @@ use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
 use protocol::task::StatusCause;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, Resources, TaskId, TaskState};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
 use crate::core::checkpoint::RecordKey;
 use crate::core::registration::RegistrationPhase;
@@ -343,14 +343,9 @@ impl Agent {
         let resources = self.with_grown_volumes(if executor.command_executor {
             executor.volumes.clone()
         } else {
-            let owned = executor.task_resources.total().clone() + executor.info.resources.clone();
-            // The volumes that the tasks of a pod borrow are shared ones that nobody has among its resources.
-            let borrowed = executor.volumes.filtered(|one| {
-                one.volume().is_some_and(|volume| volume.shared)
-                    && executor.info.is_default()
-                    && !owned.contains(&Resources::from(one.clone()))
-            });
-            owned + borrowed
+            executor.task_resources.total().clone()
+                + executor.info.resources.clone()
+                + executor.borrowed.clone()
         });
         if executor.command_executor && resources == executor.volumes {
             return;

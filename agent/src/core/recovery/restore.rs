@@ -94,6 +94,7 @@ impl Agent {
             reregistration_timeout: self.config.executor_reregistration_timeout,
             task_resources: Default::default(),
             volumes: record.volumes,
+            borrowed: record.borrowed,
             container_resources: Default::default(),
         };
         if let Some(framework) = self.frameworks.get_mut(&record.framework_id) {

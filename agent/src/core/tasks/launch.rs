@@ -8,7 +8,9 @@ use std::time::Duration;
 use access::launch::authorize_task;
 use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
+use protocol::container::image_name;
 use protocol::messages::AgentCall;
+use protocol::pod::users_of_checks;
 use protocol::validate;
 use protocol::volumes::BorrowedVolume;
 use protocol::{
@@ -16,7 +18,7 @@ use protocol::{
     StatusUpdate, Task, TaskId, TaskInfo, TaskSpec, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
-use crate::core::executors::command_executor_info;
+use crate::core::executors::{ResourceSum, command_executor_info};
 use crate::core::limits::MAX_TASKS;
 use crate::core::state::{Agent, Executor, ExecutorState, Framework};
 use crate::core::status_updates::TaskTermination;
@@ -136,6 +138,7 @@ impl Agent {
         launch_executor: bool,
     ) -> Result<(), TaskRejection> {
         validate_tasks(framework_id, work, new_tasks)?;
+        work.containers().iter().try_for_each(check_users_of_checks)?;
         self.authorize_tasks(framework, work)?;
         self.check_borrowed_volumes(work)?;
         if self.drain.is_some() {
@@ -316,7 +319,8 @@ impl Agent {
         let container_id = ContainerId::from(Uuid::from_random(self.random.next_u128()).to_string());
         let ExecutorLaunch { mut info, command_executor, queued, relaunched } = run;
         let executor_id = info.executor_id.clone();
-        let live = queued.iter().flat_map(TaskSpec::containers).map(|task| &task.resources).collect();
+        let live: ResourceSum =
+            queued.iter().flat_map(TaskSpec::containers).map(|task| &task.resources).collect();
         let mut spec = self.container_spec(framework_id, &info, &queued, &container_id);
         // Only the environment and the volumes of the container have them, unless downloads may need credentials.
         if spec.executor.command.uris.is_empty() {
@@ -325,6 +329,8 @@ impl Agent {
         info.remove_secret_values();
         tracing::info!(%executor_id, %framework_id, %container_id, "launching executor");
         let resources = self.with_grown_volumes(spec.resources.clone());
+        let volumes = spec.resources.filtered(|one| one.volume().is_some());
+        let borrowed = volumes.clone() - live.total().clone() - info.resources.clone();
         let executor = Executor {
             info,
             command_executor,
@@ -345,7 +351,8 @@ impl Agent {
             pending_kills: BTreeMap::new(),
             reregistration_timeout: Duration::ZERO,
             task_resources: live,
-            volumes: spec.resources.filtered(|one| one.volume().is_some()),
+            volumes,
+            borrowed,
             container_resources: resources.clone(),
         };
         let framework = self.frameworks.get_mut(framework_id).expect("ensure_framework was called before");
@@ -360,7 +367,24 @@ impl Agent {
 fn needs_other_volumes(executor: &Executor, work: &TaskSpec) -> bool {
     let resources = work.containers().iter().flat_map(|task| &task.resources);
     let mut volumes = resources.filter(|one| one.volume().is_some());
+    let mut borrowed = work.containers().iter().flat_map(|task| &task.needs.borrowed_volumes);
     volumes.any(|volume| !executor.volumes.contains(&Resources::from_iter([volume.clone()])))
+        || borrowed.any(|volume| executor.volumes.find_volume(&volume.role, &volume.id).is_none())
+}
+
+/// Rejects a task of a pod if a check in its image names another user than its command does.
+fn check_users_of_checks(task: &TaskInfo) -> Result<(), TaskRejection> {
+    let is_member = task.executor.as_ref().is_some_and(|executor| executor.is_default());
+    let own = task.command.as_ref().and_then(|command| command.user.as_deref());
+    let has_image = || task.details().container.is_some_and(|info| image_name(&info).is_some());
+    if is_member && users_of_checks(task).any(|named| Some(named.as_str()) != own) && has_image() {
+        let message = format!(
+            "Task '{}' is invalid: a check in an image runs as the user of its task; leave its 'user' out",
+            task.task_id
+        );
+        return Err(TaskRejection { state: TaskState::Error, reason: Reason::TaskGroupInvalid, message });
+    }
+    Ok(())
 }
 
 /// Checks that all users of a persistent volume in one container request the same mount, because there is only one.
@@ -484,5 +508,61 @@ mod tests {
         assert_eq!((update.status.state, update.status.uuid), (TaskState::Lost, None));
         assert_eq!(agent.frameworks[&FrameworkId::from("F")].tasks.len(), MAX_TASKS);
         assert!(agent.update_streams.is_empty() && agent.containers.is_empty());
+    }
+
+    /// Returns a group of one task that borrows a volume.
+    fn borrower(task_id: &str, resources: &str, volume_id: &str) -> TaskSpec {
+        let mut task =
+            TaskInfo::command(task_id, "S0".into(), resources.parse().unwrap(), CommandInfo::shell("true"));
+        task.executor = Some(ExecutorInfo::default_executor("E", "cpus:1".parse().unwrap()));
+        task.needs.borrowed_volumes.push(BorrowedVolume {
+            role: "db".into(),
+            id: volume_id.to_owned(),
+            container_path: "lent".to_owned(),
+            read_only: true,
+            is_guest: false,
+        });
+        TaskSpec::group(vec![task])
+    }
+
+    /// Returns an agent with a pod whose task has the shared volume `own`, and borrows the volume `lent`.
+    fn agent_with_pod() -> Agent {
+        let own = "disk(db)[own:own]<SHARED>:10";
+        let info = AgentInfo {
+            domain: None,
+            hostname: "host".into(),
+            port: 5051,
+            resources: format!("cpus:4;{own};disk(db)[lent:p]:10").parse().unwrap(),
+            attributes: Default::default(),
+            id: None,
+        };
+        let mut agent =
+            Agent::new_recovered(AgentConfig::new("slave(1)@10.0.0.9:5051".parse().unwrap(), info, ""), 1);
+        agent.id = Some("S0".into());
+        let work = borrower("t", own, "lent");
+        let record = Task::new("F".into(), &work.containers()[0], TaskState::Staging);
+        agent.ensure_framework(FrameworkInfo::new("f"), &"F".into()).insert_task(record);
+        agent.launch_executor_for(&"F".into(), work, &mut Vec::new());
+        agent
+    }
+
+    #[test]
+    fn later_group_can_borrow_only_the_volumes_of_its_pod() {
+        let agent = agent_with_pod();
+        let executor = agent.executor(&"F".into(), &"E".into()).unwrap();
+        assert!(!needs_other_volumes(executor, &borrower("u", "cpus:1", "lent")));
+        assert!(needs_other_volumes(executor, &borrower("u", "cpus:1", "other")));
+    }
+
+    #[test]
+    fn pod_retains_borrowed_volumes_but_not_the_shared_ones_of_ended_tasks() {
+        let mut agent = agent_with_pod();
+        let container_id = agent.containers.keys().next().unwrap().clone();
+        agent.executor_mut(&container_id).unwrap().os_pid = Some(7);
+        agent.frameworks.values_mut().next().unwrap().set_task_state(&"t".into(), TaskState::Finished);
+        agent.update_container_resources(&container_id, &mut Vec::new());
+        let resources = &agent.executor_mut(&container_id).unwrap().container_resources;
+        let volumes = resources.iter().filter_map(|one| Some(one.volume()?.id.as_str()));
+        assert_eq!(Vec::from_iter(volumes), ["lent"]);
     }
 }

@@ -18,8 +18,8 @@ use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, Containe
 use libactor::http::HttpRequest;
 use protocol::pod::MemberLaunch;
 use protocol::task::ContainerNeeds;
-use protocol::wire::v1;
-use protocol::{Carried, CarriedSecrets, ContainerId, Owner, Resources, Task};
+use protocol::wire::{HasSecrets, v1};
+use protocol::{Carried, ContainerId, Owner, Resources, Task};
 
 use super::calls::{ContainerCall, Verb};
 use crate::edge::api::Api;
@@ -211,14 +211,9 @@ async fn check_gains(
     if user.is_none() && restricted.is_none() {
         return Ok(());
     }
-    // Records of tasks have no values of secrets.
-    let (without_secrets, _) =
-        CarriedSecrets::split(v1::TaskInfo { container: restricted.cloned(), ..Default::default() });
-    let restricted = without_secrets.and_then(|fields| fields.read().container);
     let declares = |task: &Task| {
         user.is_none_or(|user| task.user.as_deref() == Some(user))
-            && (restricted.is_none()
-                || task.details.as_ref().map(Carried::read).and_then(|task| task.container) == restricted)
+            && (restricted.is_none() || has_container(task, restricted))
     };
     let snapshot = api.snapshot().await?;
     let is_declared = parent.executor.as_ref().is_some_and(|(framework_id, executor_id)| {
@@ -230,11 +225,33 @@ async fn check_gains(
     is_declared.then_some(()).ok_or(rejection)
 }
 
+/// Reports whether a task has this container. Secrets do not count: a record has their names, and a call their values.
+fn has_container(task: &Task, info: Option<&v1::ContainerInfo>) -> bool {
+    let without_secrets = |container| {
+        let mut fields = v1::TaskInfo { container, ..Default::default() };
+        for secret in fields.secrets_mut() {
+            *secret = v1::Secret::default();
+        }
+        fields
+    };
+    let recorded = task.details.as_ref().map(Carried::read).and_then(|task| task.container);
+    without_secrets(recorded) == without_secrets(info.cloned())
+}
+
+/// Reports whether the master has accepted these needs for a live task, together with the container and the user of a request.
+fn has_needs(task: &Task, needs: &ContainerNeeds, request: &ContainerRequest) -> bool {
+    !task.state.is_terminal()
+        && task.nested_needs.as_deref() == Some(needs)
+        && has_container(task, request.info.as_ref())
+        && (request.command.user.is_none() || request.command.user == task.user)
+}
+
 /// Checks that the master has accepted the needs that an executor claims for a task. Returns the task's borrowed volumes.
 pub(super) async fn check_needs(
     api: &Api,
     pod: &ContainerOrigin,
     launch: &MemberLaunch,
+    request: &ContainerRequest,
 ) -> Result<Resources, ErrorResponse> {
     let mut borrowed = Resources::new();
     // The default grants nothing, and most launches need not wait for a snapshot.
@@ -244,9 +261,8 @@ pub(super) async fn check_needs(
     let snapshot = api.snapshot().await?;
     let executor = pod.executor.as_ref().and_then(|(framework_id, executor_id)| {
         let framework = snapshot.frameworks.get(framework_id)?;
-        let task = framework.tasks.get(&launch.task_id).filter(|task| !task.state.is_terminal())?;
-        let is_declared =
-            task.executor_id == *executor_id && task.nested_needs.as_ref() == Some(&launch.needs);
+        let task = framework.tasks.get(&launch.task_id)?;
+        let is_declared = task.executor_id == *executor_id && has_needs(task, &launch.needs, request);
         framework.executors.get(executor_id).filter(|_| is_declared)
     });
     let executor =
@@ -265,4 +281,50 @@ fn check_owner(api: &Api, owner: &Owner, user: &str, info: &v1::ContainerInfo) -
     let subject = Subject { level: Some(Level::Framework), principal: owner.submitter.clone() };
     authorize_container(&api.policy.current(&subject)?, &subject, &owner.team, user, info)
         .map_err(ErrorResponse::forbidden)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::wire::{self, Format};
+    use protocol::{CommandInfo, ExecutorInfo, TaskInfo, TaskState};
+
+    use super::*;
+
+    fn container(image: &str, secret: &str) -> Option<v1::ContainerInfo> {
+        let image = format!(r#"{{"type": "DOCKER", "docker": {{"name": "{image}", "config": {secret}}}}}"#);
+        let json = format!(r#"{{"type": "MESOS", "mesos": {{"image": {image}}}}}"#);
+        Some(wire::decode(Format::Json, json.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn forged_needs_are_rejected() {
+        let mut info = TaskInfo::command("t", "a".into(), Resources::new(), CommandInfo::shell("true"));
+        info.executor = Some(ExecutorInfo::default_executor("e", Resources::new()));
+        let reference = r#"{"type": "REFERENCE", "reference": {"name": "login"}}"#;
+        info.set_details(v1::TaskInfo { container: container("app", reference), ..Default::default() });
+        info.needs.membership.group = "shop".to_owned();
+        let plain = Task::new("f".into(), &info, TaskState::Staging);
+        assert_eq!(plain.nested_needs, None);
+        info.needs.options.privileged = true;
+        let privileged = Task::new("f".into(), &info, TaskState::Staging);
+        let ended = Task::new("f".into(), &info, TaskState::Error);
+        let needs = info.needs.of_member();
+        let request = |image, user: Option<&str>| ContainerRequest {
+            id: "pod.t".into(),
+            kind: ContainerKind::Limited,
+            is_elevated: false,
+            command: CommandInfo { user: user.map(str::to_owned), ..CommandInfo::shell("true") },
+            info: container(image, r#"{"type": "VALUE", "value": {"data": "e30="}}"#),
+            resources: Resources::new(),
+            limits: Default::default(),
+            member: None,
+        };
+        let honest = request("app", None);
+        assert!(has_needs(&privileged, &needs, &honest));
+        assert!(!has_needs(&plain, &needs, &honest));
+        assert!(!has_needs(&ended, &needs, &honest));
+        assert!(!has_needs(&privileged, &needs, &request("other", None)));
+        assert!(!has_needs(&privileged, &needs, &request("app", Some("root"))));
+        assert!(!has_needs(&privileged, &ContainerNeeds { uses_any_port: true, ..*needs }, &honest));
+    }
 }

@@ -100,7 +100,7 @@ async fn execute(
         (Verb::Launch(request), Some(link)) if request.kind != ContainerKind::Session => {
             let launch: MemberLaunch =
                 serde_json::from_slice(&records[1]).map_err(ErrorResponse::bad_request)?;
-            let borrowed = rights::check_needs(api, &executor.origin, &launch).await?;
+            let borrowed = rights::check_needs(api, &executor.origin, &launch, request).await?;
             request.member = Some(Box::new(PodMember { launch, borrowed, link }));
         }
         (Verb::Wait | Verb::Kill(_), None) => {}

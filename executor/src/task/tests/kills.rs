@@ -146,6 +146,8 @@ async fn a_shutdown_shortens_the_grace_period_of_a_kill() {
     task.clock.advance(SECOND * 30);
     task.assert_not_killed().await;
     task.runner.call(Callback::Shutdown).await;
+    // The time counts from the shutdown, which the runner has handled once its channel has room again.
+    drop(task.runner.callbacks.reserve().await.unwrap());
     task.clock.advance(SECOND * 8);
     task.assert_killed().await;
 }

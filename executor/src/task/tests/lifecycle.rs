@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::time_limit::NewTimeLimit;
+use protocol::volumes::BorrowedVolume;
 use protocol::wire::convert::member_policy;
-use protocol::{CheckStatus, CommandInfo, Label, Resources, TaskInfo};
+use protocol::{CheckStatus, CommandInfo, ContainerId, Label, Resources, TaskInfo};
 
 use crate::checks::CheckReport;
 use crate::container::end::CommandEnd;
@@ -20,12 +21,23 @@ fn task(text: &str) -> TaskInfo {
     for (key, value) in words.map(|word| word.split_once('=').unwrap()) {
         match key {
             "limit" => task.max_completion_time = Some(seconds(value)),
+            "guest" => task.needs.borrowed_volumes.push(BorrowedVolume {
+                role: "r".into(),
+                id: value.to_owned(),
+                container_path: value.to_owned(),
+                read_only: true,
+                is_guest: true,
+            }),
             "warn" => task.execution.warning = Some(value.parse().unwrap()),
             _ => task.labels.push(Label { key: format!("meseta.pod.{key}"), value: Some(value.to_owned()) }),
         }
     }
     task.supervision.member = member_policy(task.supervision.member, &task.labels).unwrap();
     task
+}
+
+fn container(name: &str) -> ContainerId {
+    ContainerId::from("pod").child(name)
 }
 
 fn seconds(text: &str) -> Duration {
@@ -43,7 +55,8 @@ fn input(words: &[&str]) -> Input {
             return Input::Kill { task_id: name.into(), grace: words.get(2).copied().map(seconds) };
         }
         ["launched", _] => CommandEvent::Started { networks: None },
-        ["exiting", _] => CommandEvent::Exited,
+        ["exiting", _] => CommandEvent::Exited { wait_status: Ok(0) },
+        ["replied", _] => CommandEvent::Reply(Default::default()),
         ["message"] => return Input::Message(Default::default()),
         ["rejected", _] => CommandEvent::NotStarted { message: "no".to_owned(), cause: None },
         ["checked", _, code] => {
@@ -53,12 +66,12 @@ fn input(words: &[&str]) -> Input {
         ["exited", _, status] => CommandEvent::Ended(Box::new(CommandEnd::new(Ok(status.parse().unwrap())))),
         _ => panic!("unknown input {words:?}"),
     };
-    Input::Container { container_id: words[1].into(), event }
+    Input::Container { container_id: container(words[1]), event }
 }
 
 #[track_caller]
 fn run(tasks: &str, script: &str) {
-    let mut group = Lifecycle::new(tasks.split(", ").map(task).map(|task| (task.name.as_str().into(), task)));
+    let mut group = Lifecycle::new(tasks.split(", ").map(task).map(|task| (container(&task.name), task)));
     let mut now = Time::default();
     for line in script.lines() {
         let (cause, expected) = line.split_once(':').unwrap();
@@ -73,15 +86,17 @@ fn run(tasks: &str, script: &str) {
         }
         group.check();
         let describe = |output| match output {
-            Output::Launch { container_id, .. } => format!("launch {container_id}"),
+            Output::Launch { container_id, .. } => format!("launch {}", container_id.name()),
             Output::Order { container_id, order } => match order {
-                CommandOrder::Terminate | CommandOrder::Expire => format!("signal {container_id} 15"),
-                CommandOrder::Kill => format!("signal {container_id} 9"),
-                CommandOrder::Warn(warning) => format!("warn {container_id} {}", warning.name),
-                CommandOrder::Message(_) => format!("message {container_id}"),
+                CommandOrder::Expire => format!("expire {}", container_id.name()),
+                CommandOrder::Terminate => format!("signal {} 15", container_id.name()),
+                CommandOrder::Kill => format!("signal {} 9", container_id.name()),
+                CommandOrder::Warn(warning) => format!("warn {} {}", container_id.name(), warning.name),
+                CommandOrder::Message(_) => format!("message {}", container_id.name()),
             },
             Output::Reply(_) => "reply".to_owned(),
-            Output::EndServing(task_id) => format!("withdraw {task_id}"),
+            Output::EndServing(task_id) => format!("unlist {task_id}"),
+            Output::Withdraw(task_id) => format!("withdraw {task_id}"),
             Output::Update(status) => format!("{} {:?}", status.task_id, status.state),
         };
         assert_eq!(out.into_iter().map(describe).collect::<Vec<_>>().join(", "), expected.trim(), "{line}");
@@ -168,7 +183,7 @@ fn group_runs_when_all_its_tasks_are_ready() {
 fn completion_time_and_shutdown_limit_the_tasks_of_a_group() {
     let script = "start: a Starting, b Starting, launch a, launch b
         launched a: a Running
-        after 7: signal a 15
+        after 7: withdraw a, expire a
         shutdown 1: b Killing, signal b 15
         launched b:
         after 1: signal a 9, signal b 9
@@ -216,7 +231,7 @@ fn newest_time_limit_applies_to_the_main_tasks() {
         launched s: s Running
         limit 2 20:
         limit 1 9:
-        after 20: signal m 15
+        after 20: withdraw m, expire m
         limit 3 99:
         after 3: signal m 9
         exited m 9: m Failed, s Killing, signal s 15
@@ -232,7 +247,7 @@ fn only_tasks_with_a_time_limit_are_warned_before_it() {
         after 50: warn a USR1
         limit 1 100:
         after 40: warn a USR1
-        after 10: signal a 15
+        after 10: withdraw a, expire a
         exited a 15: a Failed, s Killing, signal s 15
         exited s 15: s Killed";
     run("a limit=60 warn=USR1@10, s kind=sidecar warn=USR1@10", script);
@@ -242,7 +257,7 @@ fn only_tasks_with_a_time_limit_are_warned_before_it() {
 fn kill_after_the_exit_of_a_command_does_not_change_its_result() {
     let script = "start: a Starting, launch a
         launched a: a Running
-        exiting a: withdraw a
+        exiting a: unlist a
         kill a:
         after 3: signal a 9
         exited a 0: a Finished";
@@ -260,4 +275,62 @@ fn messages_reach_only_the_first_task_while_it_runs() {
         message:
         exited b 0: b Finished";
     run("a, b", script);
+}
+
+#[test]
+fn only_the_first_task_replies_to_the_framework() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        replied b:
+        replied a: reply
+        exited a 0: a Finished
+        exited b 0: b Finished";
+    run("a, b", script);
+}
+
+#[test]
+fn guest_of_a_volume_starts_after_its_owner() {
+    let script = "start: a Starting, g Starting, b Starting, launch a, launch b
+        launched b: b Running
+        launched a: a Running, launch g
+        exited a 0: a Finished
+        exited g 0: g Finished
+        exited b 0: b Finished";
+    run("a, g guest=v, b", script);
+    let script = "start: g Starting, a Starting, launch a
+        launched a: launch g, a Running
+        exited g 0: g Finished
+        exited a 0: a Finished";
+    run("g guest=v, a", script);
+}
+
+#[test]
+fn task_at_its_time_limit_is_withdrawn_from_traffic() {
+    let script = "start: a Starting, launch a
+        launched a: a Running
+        after 7: withdraw a, expire a
+        exited a 15: a Failed";
+    run("a limit=7", script);
+}
+
+#[test]
+fn time_of_a_shutdown_counts_from_its_start_for_tasks_that_are_stopping() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        kill a 60: a Killing, signal a 15
+        kill b 10: b Killing, signal b 15
+        after 10: signal b 9
+        exited b 9: b Killed
+        shutdown 4:
+        after 4: signal a 9
+        exited a 9: a Killed";
+    run("a on_failure=continue, b on_failure=continue", script);
+}
+
+#[test]
+fn shutdown_stops_sidecars_without_waiting_for_the_agent() {
+    let script = "start: m Starting, s Starting, launch m, launch s
+        shutdown 4: m Killing, signal m 15
+        exiting m: unlist m, s Killing, signal s 15
+        exited m 15: m Killed
+        exited s 15: s Killed";
+    run("m, s kind=sidecar", script);
 }

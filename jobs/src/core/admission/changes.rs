@@ -110,7 +110,7 @@ impl Admission<'_> {
                 rules.min, rules.max
             )));
         }
-        match submission.spec.edit_batch("array").ok().and_then(|batch| batch.array.as_mut()) {
+        match submission.spec.batch_mut().and_then(|batch| batch.array.as_mut()) {
             Some(array) if self.tables.is_active(name) => *array = array.with_limit(Some(instances))?,
             Some(_) => {
                 return Err(Refusal::Conflict(format!(
@@ -124,7 +124,7 @@ impl Admission<'_> {
 
     pub(in crate::core) fn restarted(&self, name: &JobId) -> Result<JobVersion, Refusal> {
         let mut submission = Submission::from(&**self.tables.current(name));
-        if let Ok(batch) = submission.spec.edit_batch("streams")
+        if let Some(batch) = submission.spec.batch_mut()
             && let Some(streams) = batch.streams.as_mut().filter(|_| !self.tables.is_active(name))
         {
             streams.append = streams.stdout.is_some() || streams.stderr.is_some();

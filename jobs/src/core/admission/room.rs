@@ -30,7 +30,7 @@ impl Admission<'_> {
         }
         if let Some((before, after)) = old.spec.array().zip(spec.array()) {
             let mut limited = old.spec.clone();
-            if let Ok(batch) = limited.edit_batch("array") {
+            if let Some(batch) = limited.batch_mut() {
                 batch.array = Some(after.clone());
             }
             return limited == *spec && after.limit.unwrap_or(u32::MAX) <= before.limit.unwrap_or(u32::MAX);

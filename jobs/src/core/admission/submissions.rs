@@ -159,7 +159,9 @@ impl Admission<'_> {
     /// Rejects a job that a master of an older release could not read when it becomes the leader.
     fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
         let spec = &submission.spec;
-        if protocol::version::understands(self.masters_protocol, &spec.to_file()) {
+        if self.masters_protocol >= protocol::version::PROTOCOL
+            || self.masters_protocol >= spec.required_protocol()
+        {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(

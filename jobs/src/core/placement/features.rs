@@ -15,8 +15,7 @@ fn requires_daemon(spec: &JobSpec) -> bool {
 /// Returns the features that a job needs on an agent.
 fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
     let limits = || spec.task.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.task.limits]);
-    let mut volumes =
-        spec.task.sidecars.iter().flat_map(|sidecar| &sidecar.volumes).chain(&spec.task.volumes);
+    let mut volumes = spec.task.all_volumes();
     let network = spec.task.network.as_deref().unwrap_or(HOST_NETWORK);
     let mut fixed_ports = spec.task.ports.iter().filter_map(|port| port.host_port);
     let has_low_port = fixed_ports.any(|port| port < FIRST_UNPRIVILEGED_PORT);

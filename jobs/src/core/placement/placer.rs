@@ -1,7 +1,7 @@
 //! The test whether an instance fits on an agent. Starts, reservations, plans and explanations all use [`Placer`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
 use protocol::gpus::GpuPlan;
@@ -54,6 +54,8 @@ pub(in crate::core) struct Placer {
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
     volume_group: VolumeGroup,
+    /// Computed for the first agent of an older release.
+    required_protocol: OnceLock<u32>,
 }
 
 impl Placer {
@@ -71,6 +73,7 @@ impl Placer {
             by_agent: BTreeMap::new(),
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
+            required_protocol: OnceLock::new(),
         };
         let is_admitted = |id| {
             spec.placement.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()))
@@ -164,7 +167,8 @@ impl Placer {
 
     /// Checks all conditions for an agent other than its resources.
     pub(crate) fn admits(&self, sites: &Sites<'_>, host: &Host, position: u32) -> Result<(), Obstacle> {
-        if !protocol::version::understands(host.capacity.protocol, &self.version.spec) {
+        let required = || *self.required_protocol.get_or_init(|| self.version.spec.required_protocol());
+        if host.capacity.protocol < protocol::version::PROTOCOL && host.capacity.protocol < required() {
             return Err(Obstacle::OlderRelease);
         }
         if host.capacity.program == protocol::version::AgentProgram::Mesos

@@ -64,7 +64,7 @@ impl Shape {
             constraints: spec.placement.constraints.iter().map(ToString::to_string).collect(),
             partitions: partitions.to_vec(),
             is_whole_agent: spec.placement.queue.exclusive,
-            protocol: protocol::version::required_protocol(spec),
+            protocol: spec.required_protocol(),
             needs_meseta_agent: spec.needs_meseta_agent(),
             joins_cluster_network: spec.task.joins_cluster_network(),
             job: is_unique.then(|| spec.name.clone()),

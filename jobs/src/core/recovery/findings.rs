@@ -264,7 +264,7 @@ impl RecoveryView<'_> {
     }
 
     /// Returns the results of each position, oldest first. A rank that was being stopped for the failure of another
-    /// rank has that failure as its result.
+    /// rank has that failure as its result, once all ranks have ended without a fault of the cluster.
     fn results_by_position(
         &self,
         vanished: &[TaskKey],
@@ -272,10 +272,17 @@ impl RecoveryView<'_> {
     ) -> BTreeMap<u32, Vec<WorkResult>> {
         let mut results: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
         let mut stopped = BTreeSet::new();
-        for task in vanished.iter().map(|key| &self.tables.tasks[key]) {
-            if let Some(failure) = &task.element.pending_failure {
+        let interrupted = ends.iter().filter(|end| end.entry.result == WorkResult::Interrupted);
+        let interrupted: BTreeSet<String> = interrupted.map(ReportedEnd::suffix).collect();
+        let vanished = BTreeSet::from_iter(vanished);
+        let confirms =
+            |key| vanished.contains(&key) && !interrupted.contains(suffix_of(&self.tables.tasks[&key]));
+        for key in &vanished {
+            let task = &self.tables.tasks[key];
+            let Some(failure) = &task.element.pending_failure else { continue };
+            stopped.insert(suffix_of(task));
+            if self.tables.members_beside(key, task.position).into_iter().all(confirms) {
                 results.entry(task.position).or_default().push(WorkResult::Failed(failure.exit_status));
-                stopped.insert(suffix_of(task));
             }
         }
         for end in ends.iter().filter(|end| !stopped.contains(end.suffix().as_str())) {

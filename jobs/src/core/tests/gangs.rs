@@ -106,7 +106,15 @@ fn recovery_retains_the_failure_of_a_rank() {
 }
 
 #[test]
-fn recovery_counts_the_failures_of_two_ranks_as_one() {
+fn recovery_excuses_a_failure_that_preceded_a_fault_of_the_cluster() {
+    let mut cluster =
+        recovered_after("", |cluster| cluster.report(&cluster.first_task(), TaskState::Dropped, |_| {}));
+    cluster.run(10);
+    assert_eq!((cluster.result("train"), cluster.launched.len()), (None, 4));
+}
+
+#[test]
+fn recovery_leaves_a_retry_after_the_failures_of_two_ranks() {
     let mut cluster = recovered_after("retries=1", |cluster| {
         cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
     });

@@ -1,7 +1,9 @@
 //! Tasks with sidecars.
 
+use api::job_file::JobSpec;
 use protocol::TaskState;
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
+use protocol::wire::v1::linux_info::IpcMode;
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{ModelCluster, id};
@@ -86,5 +88,61 @@ fn rules_of_the_master_apply_at_the_submission() {
         let refusal =
             cluster.try_submit("job", "batch", &format!("command='x';limits.mem=1;{sidecars}")).unwrap_err();
         assert!(refusal.to_string().contains("greater than or equal to the memory request"), "{refusal}");
+    }
+}
+
+#[test]
+fn sidecars_do_not_get_the_ipc_namespace_of_the_host() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit(
+        "pod",
+        "batch",
+        "command='x';image='i';runtime.host_ipc=true;sidecars=[{name='s',command='y'}]",
+        1,
+    );
+    let modes =
+        cluster.launched.iter().map(|task| task.details().container.unwrap().linux_info.unwrap().ipc_mode());
+    assert_eq!(Vec::from_iter(modes), [IpcMode::ShareParent, IpcMode::Private]);
+}
+
+#[test]
+fn first_container_that_mounts_a_named_volume_owns_it() {
+    let cluster = &mut ModelCluster::new(1);
+    let mount = |name| format!("command='x',volumes=[{{path='v',name='{name}'}}]");
+    let [x, y] = ["x", "y"].map(mount);
+    let sidecars = format!("{{name='i',init=true,{y}}},{{name='a',{x}}},{{name='b',{y}}},{{name='c',{y}}}");
+    cluster.submit(
+        "pod",
+        "batch",
+        &format!("command='x';volumes=[{{path='v',name='x'}}];sidecars=[{sidecars}]"),
+        10,
+    );
+    let guests = cluster.launched.iter().map(|task| task.needs.borrowed_volumes[0].is_guest);
+    assert_eq!(Vec::from_iter(guests), [false, false, true, false, true]);
+}
+
+#[test]
+fn reader_leaves_a_named_volume_to_a_later_writer() {
+    let cluster = &mut ModelCluster::new(1);
+    let sidecar = "{name='s',command='x',volumes=[{path='v',name='v'}]}";
+    let job = format!("command='x';volumes=[{{path='v',name='v',read_only=true}}];sidecars=[{sidecar}]");
+    cluster.submit("pod", "batch", &job, 10);
+    let guests = cluster.launched.iter().map(|task| task.needs.borrowed_volumes[0].is_guest);
+    assert_eq!(Vec::from_iter(guests), [true, false]);
+}
+
+#[test]
+fn sidecar_of_a_service_cannot_write_to_a_named_volume() {
+    for (kind, init, read_only, is_valid) in [
+        ("service", false, false, false),
+        ("service", false, true, true),
+        ("service", true, false, true),
+        ("batch", false, false, true),
+    ] {
+        let volumes = format!("volumes=[{{path='v',name='v',read_only={read_only}}}]");
+        let file = format!(
+            "name='a'\ntype='{kind}'\ncommand='x'\nsidecars=[{{name='s',command='y',init={init},{volumes}}}]"
+        );
+        assert_eq!(JobSpec::parse(&file).is_ok(), is_valid, "{file}");
     }
 }

@@ -84,7 +84,13 @@ impl<'v> VolumeView<'v> {
                 let id = volume_id(&claim.id, number);
                 total.find_volume(&role, &id)?;
                 let container_path = sandbox_path(volume, borrowed.len());
-                borrowed.push(BorrowedVolume { role, id, container_path, read_only: volume.read_only });
+                borrowed.push(BorrowedVolume {
+                    role,
+                    id,
+                    container_path,
+                    read_only: volume.read_only,
+                    is_guest: false,
+                });
             }
             Some(borrowed)
         };

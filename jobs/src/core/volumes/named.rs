@@ -280,6 +280,7 @@ impl<'v> VolumeView<'v> {
                 id: volume_id(&self.named_claim(name)?.id, 0),
                 container_path: named_path(spec, name),
                 read_only: spec.mounts_of(name).all(|volume| volume.read_only),
+                is_guest: false,
             })
         };
         spec.named_volumes().iter().filter_map(borrow).collect()

@@ -27,9 +27,9 @@ fn interactive_job_with_sidecars_gets_its_input_and_its_terminal() {
     let cluster = PodCluster::start(&[]);
     let job = format!("command = 'read status; test -t 0 && exit 1$status; exit $status'\n{SIDECARS}");
     fs::write(cluster.path("job.toml"), job).unwrap();
-    for (flags, expected) in [("-i", "status 7"), ("-it", "status 17")] {
+    for (flags, expected) in [("-i", "result 7"), ("-it", "result 17")] {
         let run = format!("{PROGRAM} run --master={} {flags} --job_file=job.toml", cluster.address);
-        let output = cluster.shell(&format!("echo 7 | {run}; echo status $?"));
+        let output = cluster.shell(&format!("echo 7 | {run} 2>&1; echo result $?"));
         assert!(output.ends_with(expected), "{flags}: {output}");
     }
 }

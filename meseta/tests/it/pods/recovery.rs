@@ -98,16 +98,21 @@ fn tasks_without_checkpointing_get_sigterm_when_their_agent_dies_in_a_pid_namesp
 
 fn kill_agent_and_expect_sigterm(flags: &[&'static str]) {
     let mut cluster = PodCluster::start(flags);
-    let [up, stopped] = ["up", "stopped"].map(|name| cluster.path(name));
+    let log = cluster.path("signals");
+    let read_log = || fs::read_to_string(&log).unwrap_or_default();
     let mut framework = HttpFramework::subscribe(&cluster);
-    let script =
-        format!("trap 'touch {}; exit' TERM; touch {}; sleep 600 & wait", stopped.display(), up.display());
     let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
-    let tasks = [framework.task("a", &script)];
+    let tasks = [("main", 0.3), ("sidecar", 0.0)].map(|(kind, delay)| {
+        let trap = format!("trap 'sleep {delay}; echo {kind}; exit' TERM");
+        let mut task =
+            framework.task(kind, &format!("exec >>{}; {trap}; echo up; sleep 600 & wait", log.display()));
+        task["labels"] = json!({ "labels": [{ "key": "meseta.pod.kind", "value": kind }] });
+        task
+    });
     framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": tasks } }));
-    eventually(true, || up.exists());
+    eventually("up\nup\n".to_owned(), read_log);
     cluster.agent.as_ref().unwrap().signal(Signal::SIGKILL);
-    eventually(true, || stopped.exists());
+    eventually("up\nup\nmain\nsidecar\n".to_owned(), read_log);
     drop(framework);
     cluster.agent = None;
     // The next agent process removes the cgroups.

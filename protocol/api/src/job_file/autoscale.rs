@@ -5,8 +5,8 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_INSTANCES, MAX_START_TIMEOUT};
-use super::validate::{CHOSEN_BY_AUTOSCALE, ONLY_FOR_SERVICES, Validity, require};
-use super::{JobFile, JobKind, JobSpec, Written};
+use super::validate::{Validity, require};
+use super::{JobSpec, Written};
 use crate::scaling::LoadMetric;
 
 /// The bounds and targets by which a service scales. With several targets, the one that needs the most instances
@@ -98,32 +98,25 @@ impl AutoscaleSpec {
     }
 }
 
-impl JobFile {
-    pub(super) fn validate_autoscale(&self, job: &JobSpec) -> Validity {
-        let Some(rules) = self.autoscale.as_deref() else { return Ok(()) };
-        require(self.kind() == JobKind::Service, "autoscale", ONLY_FOR_SERVICES)?;
-        require(self.instances.is_none(), "instances", CHOSEN_BY_AUTOSCALE)?;
+impl JobSpec {
+    pub(super) fn validate_autoscale(&self) -> Validity {
+        let Some(rules) = self.autoscale() else { return Ok(()) };
         require(
             (1..=MAX_INSTANCES).contains(&rules.max),
             "autoscale.max",
             &format!("must be set to a number from 1 to {MAX_INSTANCES}"),
         )?;
         require(rules.min <= rules.max, "autoscale.min", "can be at most autoscale.max")?;
-        require(!self.single || rules.max == 1, "autoscale.max", "must be 1 for a single job")?;
+        require(!self.lifecycle.single || rules.max == 1, "autoscale.max", "must be 1 for a single job")?;
         rules.validate_targets()?;
         require(
-            !self.every_agent,
-            "autoscale",
-            "and 'every_agent' both choose the number of instances: remove one",
-        )?;
-        require(
-            !rules.needs_traffic() || job.task.balanced_ports().next().is_some(),
+            !rules.needs_traffic() || self.task.balanced_ports().next().is_some(),
             "autoscale",
             "needs the ingress to count requests and to wake the service: give a port a route, or scale by \
              cpu_percent with a min of at least 1",
         )?;
         require(
-            rules.gpu_percent.is_none() || self.resources.gpus.amount() > Scalar::ZERO,
+            rules.gpu_percent.is_none() || self.task.resources.gpus.amount() > Scalar::ZERO,
             "autoscale.gpu_percent",
             "needs GPUs: remove it, or set resources.gpus",
         )?;

@@ -1,6 +1,7 @@
 //! The conversions between a [`JobFile`] and a [`JobSpec`]. They name every field, so the compiler points out a new one.
 
-use super::fields::{BatchFields, FieldGroups, HeaderFields, ServiceFields};
+use super::fields::{BatchFields, FieldGroup, FieldGroups, HeaderFields, ServiceFields};
+use super::validate::{self, Validity, require};
 use super::{
     BatchSpec, Gang, JobFile, JobFileError, JobKind, JobSpec, RetryPolicy, Scale, ServiceSpec, SpecError,
     Workload,
@@ -14,7 +15,76 @@ impl JobFile {
     }
 
     pub(super) fn into_draft(self) -> JobSpec {
-        let FieldGroups { header, task, placement, lifecycle, service, batch } = self.into();
+        FieldGroups::from(self).into_spec()
+    }
+
+    /// Checks everything that does not depend on the cluster or on other jobs.
+    ///
+    /// # Errors
+    /// The first field that is invalid, or contradicts the kind of the job.
+    pub fn validate(&self) -> Result<(), SpecError> {
+        self.convert().map(drop)
+    }
+
+    pub(super) fn convert(&self) -> Result<JobSpec, SpecError> {
+        let groups = FieldGroups::from(self.clone());
+        let fit = groups.check_kind();
+        let job = groups.into_spec();
+        job.validate_name()?;
+        fit?;
+        job.validate_values()?;
+        Ok(job)
+    }
+}
+
+impl FieldGroups {
+    /// Rejects each field for which [`Self::into_spec`] has no place.
+    fn check_kind(&self) -> Validity {
+        let Self { header, service, batch, .. } = self;
+        require(
+            header.kind.is_some(),
+            "type",
+            "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
+        )?;
+        let is_service = header.kind == Some(JobKind::Service);
+        let foreign_field = if is_service { batch.first_set() } else { service.first_set() };
+        if let Some(field) = foreign_field {
+            let problem = match field {
+                "discovery" => validate::ONLY_IN_CLUSTER_NETWORK,
+                "ingress" => validate::ONLY_FOR_INGRESS,
+                "streams" => validate::NO_WORKPLACE_FOR_SERVICES,
+                "results" => "is not for services: use 'meseta cp'",
+                _ if is_service => validate::NOT_FOR_SERVICES,
+                _ => validate::ONLY_FOR_SERVICES,
+            };
+            return require(false, field, problem);
+        }
+        let is_scheduled = header.kind == Some(JobKind::Scheduled);
+        require(
+            header.schedule.is_some() == is_scheduled,
+            "schedule",
+            "and the type \"scheduled\" need each other",
+        )?;
+        if service.autoscale.is_some() {
+            require(service.instances.is_none(), "instances", validate::CHOSEN_BY_AUTOSCALE)?;
+            let problem = "and 'every_agent' both choose the number of instances: remove one";
+            require(!service.every_agent, "autoscale", problem)?;
+        }
+        require(
+            !service.every_agent || service.instances.is_none(),
+            "instances",
+            validate::NOT_ON_EVERY_AGENT,
+        )?;
+        if batch.nodes.is_none() {
+            let problem = "has no effect without nodes: remove it, or set 'nodes'";
+            require(!batch.end_with_rank_0, "end_with_rank_0", problem)?;
+            require(batch.steps.is_none(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
+        }
+        Ok(())
+    }
+
+    fn into_spec(self) -> JobSpec {
+        let Self { header, task, placement, lifecycle, service, batch } = self;
         let HeaderFields { name, title, team, application, kind, notify, schedule } = header;
         let workload = match kind.unwrap_or_default() {
             JobKind::Service => Workload::Service(service.into()),
@@ -36,24 +106,25 @@ impl JobSpec {
         JobFile::parse(text).map(JobFile::into_draft)
     }
 
-    /// Checks the values of a job that a program has built or changed.
-    ///
-    /// # Errors
-    /// As for [`JobFile::validate`].
-    pub fn validate(&self) -> Result<(), SpecError> {
-        self.to_file().check(self)
+    /// Returns the oldest protocol version that knows all fields that the job sets.
+    pub fn required_protocol(&self) -> u32 {
+        protocol::version::required_protocol(&self.to_file())
     }
 
     /// Returns the file that describes the job.
     pub fn to_file(&self) -> JobFile {
-        let Self { name, title, team, application, notify, task, placement, lifecycle, workload } =
-            self.clone();
+        self.clone().into_file()
+    }
+
+    /// Does the same as [`Self::to_file`] without a copy.
+    pub fn into_file(self) -> JobFile {
+        let kind = Some(self.kind());
+        let Self { name, title, team, application, notify, task, placement, lifecycle, workload } = self;
         let (service, batch, schedule) = match workload {
             Workload::Service(service) => (service.into(), BatchFields::default(), None),
             Workload::Batch(batch) => (ServiceFields::default(), batch.into(), None),
             Workload::Scheduled { schedule, run } => (ServiceFields::default(), run.into(), Some(schedule)),
         };
-        let kind = Some(self.kind());
         let header = HeaderFields { name, title, team, application, kind, notify, schedule };
         FieldGroups { header, task, placement, lifecycle, service, batch }.into()
     }

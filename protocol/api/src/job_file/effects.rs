@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::validate::{Validity, require};
+use super::validate::{NEEDS_SECOND_COPY, Validity, require};
 use super::{
     CheckSpec, FetchSpec, JobFile, JobKind, JobSpec, Missed, RestartPolicy, SpecError, UpdatePolicy,
 };
@@ -25,8 +25,7 @@ impl JobFile {
     /// # Errors
     /// As for [`Self::validate_new`].
     pub fn to_spec(&self) -> Result<JobSpec, SpecError> {
-        let job = self.draft();
-        self.check(&job)?;
+        let job = self.convert()?;
         check_notifications(self)?;
         job.validate_vips()?;
         job.validate_balancer_labels()?;
@@ -49,7 +48,7 @@ impl JobFile {
                 || self.update.max_surge.at_most(job.size() as usize) == 0
                 || !job.is_exclusive(),
             "update.max_surge",
-            "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
+            NEEDS_SECOND_COPY,
         )?;
         if let Some(schedule) = self.schedule.as_ref().filter(|schedule| !schedule.parents.is_empty()) {
             let problem = "has no effect with parents, which have times of their own: remove it";

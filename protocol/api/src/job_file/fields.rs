@@ -16,6 +16,12 @@ use super::{
 };
 use crate::notifications::NotifyRule;
 
+/// Some fields of a job file.
+pub(super) trait FieldGroup {
+    /// Returns the name of the first field that differs from its default.
+    fn first_set(&self) -> Option<&'static str>;
+}
+
 /// Declares a struct for each group of fields, and the flat [`JobFile`] with the fields of all groups. With
 /// `#[serde(flatten)]` instead, errors would lose their places in the file.
 macro_rules! job_fields {
@@ -38,6 +44,12 @@ macro_rules! job_fields {
             #[derive(Clone, Debug, Default, PartialEq)]
             $visibility struct $name {
                 $($(#[doc = $doc])+ $visibility $field: $type,)+
+            }
+
+            impl FieldGroup for $name {
+                fn first_set(&self) -> Option<&'static str> {
+                    [$((!is_default(&self.$field)).then_some(stringify!($field))),+].into_iter().flatten().next()
+                }
             }
         )+
 

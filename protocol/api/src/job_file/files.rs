@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_PATH_BYTES};
 use super::validate::{Validity, require};
-use super::{JobFile, JobKind, JobSpec, SpecError, TaskTemplate};
+use super::{JobSpec, SpecError, TaskTemplate};
 
 /// The permission bits of a file without a mode. Many images switch to another user after their start.
 const DEFAULT_MODE: u32 = 0o444;
@@ -173,45 +173,38 @@ impl JobSpec {
     pub fn rewrites_files(&self) -> bool {
         self.service().is_some_and(|service| service.on_change.rewrites())
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_files(&self, job: &JobSpec) -> Validity {
-        require(
-            self.on_change == ChangeReaction::Update || self.kind() == JobKind::Service,
-            "on_change",
-            "is only for services: remove it",
-        )?;
-        if self.files.is_empty() {
+    pub(super) fn validate_files(&self) -> Validity {
+        if self.task.files.is_empty() {
             return require(
-                !self.on_change.rewrites(),
+                self.service().is_none_or(|service| !service.on_change.rewrites()),
                 "on_change",
                 "has no files to rewrite: add 'files', or remove it",
             );
         }
         require(
-            self.files.len() <= MAX_LIST_ITEMS,
+            self.task.files.len() <= MAX_LIST_ITEMS,
             "files",
             &format!("can have at most {MAX_LIST_ITEMS} entries"),
         )?;
         let mut paths: BTreeSet<&String> =
-            self.volumes.iter().map(|volume| &volume.path).chain(self.scripts.keys()).collect();
-        for file in self.files.iter() {
-            file.validate(self.image.is_some())?;
+            self.task.volumes.iter().map(|volume| &volume.path).chain(self.task.scripts.keys()).collect();
+        for file in self.task.files.iter() {
+            file.validate(self.task.image.is_some())?;
             require(
                 paths.insert(&file.path),
                 "files.path",
                 "must differ from the other files, the scripts and the volumes",
             )?;
         }
-        let needs = job.task.file_needs();
+        let needs = self.task.file_needs();
         require(
             needs.secrets.len() + needs.services.len() + needs.instances.len() <= MAX_LIST_ITEMS,
             "files",
             &format!("can use at most {MAX_LIST_ITEMS} secrets and services"),
         )?;
         require(
-            needs.services.is_empty() || job.task.joins_cluster_network(),
+            needs.services.is_empty() || self.task.joins_cluster_network(),
             "files",
             "can use service() only with network = \"cluster\": use instances() instead",
         )

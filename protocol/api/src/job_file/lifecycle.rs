@@ -7,9 +7,9 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIMITED_INSTANCES, MAX_RESTART_ATTEMPTS};
-use super::validate::{NOT_ON_EVERY_AGENT, ONLY_FOR_SERVICES, Validity, require};
+use super::validate::{NOT_ON_EVERY_AGENT, Validity, require};
 use super::{
-    BatchSpec, CommandLine, JobFile, JobKind, JobSpec, RetryPolicy, Rule, TaskLimits, TaskSize, TaskTemplate,
+    BatchSpec, CommandLine, JobKind, JobSpec, RetryPolicy, Rule, TaskLimits, TaskSize, TaskTemplate,
     UpdatePolicy, Workload, Written,
 };
 
@@ -94,66 +94,59 @@ impl JobSpec {
         let application = self.application.as_deref();
         application.and_then(|prefix| name.strip_prefix(prefix)?.strip_prefix('/')).unwrap_or(name)
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_lifecycle(&self, job: &JobSpec) -> Validity {
+    pub(super) fn validate_lifecycle(&self) -> Validity {
         require(
-            self.application.is_none() || job.short_name() != self.name.base(),
+            self.application.is_none() || self.short_name() != self.name.base(),
             "application",
             "must be the first part of the job's name, as \"shop\" is in \"shop/db\": remove it",
         )?;
         let is_service = self.kind() == JobKind::Service;
-        for (field, is_set) in
-            [("every_agent", self.every_agent), ("before_update", self.before_update.is_some())]
-        {
-            require(is_service || !is_set, field, ONLY_FOR_SERVICES)?;
-        }
         for (field, is_set) in [
-            ("restart.attempts", self.restart.attempts.is_some()),
-            ("restart.on", self.restart.on != RestartCondition::default()),
+            ("restart.attempts", self.lifecycle.restart.attempts.is_some()),
+            ("restart.on", self.lifecycle.restart.on != RestartCondition::default()),
         ] {
             require(is_service || !is_set, field, "is only for services: use 'retries' for other jobs")?;
             require(
-                !is_set || job.size() <= MAX_LIMITED_INSTANCES,
+                !is_set || self.size() <= MAX_LIMITED_INSTANCES,
                 field,
                 &format!("works for at most {MAX_LIMITED_INSTANCES} instances: remove it"),
             )?;
         }
         require(
-            self.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),
+            self.lifecycle.restart.attempts <= Some(MAX_RESTART_ATTEMPTS),
             "restart.attempts",
             &format!("can be at most {MAX_RESTART_ATTEMPTS}: remove it to restart without a limit"),
         )?;
         require(
-            self.restart.window.is_none() || self.restart.attempts > Some(0),
+            self.lifecycle.restart.window.is_none() || self.lifecycle.restart.attempts > Some(0),
             "restart.window",
             "has no effect without attempts: remove it, or set 'restart.attempts'",
         )?;
-        self.validate_every_agent(job)?;
-        self.validate_before_update()
+        let Some(service) = self.service() else { return Ok(()) };
+        self.validate_every_agent(&service.update)?;
+        service.before_update.as_deref().map_or(Ok(()), |task| self.validate_before_update(task))
     }
 
-    fn validate_every_agent(&self, job: &JobSpec) -> Validity {
-        if !self.every_agent {
+    fn validate_every_agent(&self, update: &UpdatePolicy) -> Validity {
+        if !self.is_on_every_agent() {
             return Ok(());
         }
         for (field, is_set) in [
-            ("instances", self.instances.is_some()),
-            ("single", self.single),
-            ("prefer", !self.prefer.is_empty()),
-            ("replace_after", self.replace_after.is_some()),
-            ("update.canaries", self.update.canaries > 0),
-            ("update.max_surge", self.update.max_surge != UpdatePolicy::default().max_surge),
+            ("single", self.lifecycle.single),
+            ("prefer", !self.placement.prefer.is_empty()),
+            ("replace_after", self.lifecycle.replace_after.is_some()),
+            ("update.canaries", update.canaries > 0),
+            ("update.max_surge", update.max_surge != UpdatePolicy::default().max_surge),
         ] {
             require(!is_set, field, NOT_ON_EVERY_AGENT)?;
         }
         require(
-            !job.task.is_stateful() && !job.task.is_bound(),
+            !self.task.is_stateful() && !self.task.is_bound(),
             "volumes",
             "cannot be persistent with 'every_agent': use 'host_path' for data that belongs to each agent",
         )?;
-        for constraint in &self.constraints {
+        for constraint in &self.placement.constraints {
             require(
                 matches!(
                     constraint.rule,
@@ -166,9 +159,8 @@ impl JobFile {
         Ok(())
     }
 
-    fn validate_before_update(&self) -> Validity {
-        let Some(task) = self.before_update.as_deref() else { return Ok(()) };
-        let size = task.resources.as_ref().unwrap_or(&self.resources);
+    fn validate_before_update(&self, task: &BeforeUpdate) -> Validity {
+        let size = task.resources.as_ref().unwrap_or(&self.task.resources);
         require(task.command.is_some(), "before_update.command", "is missing: set the command to run")?;
         super::validate::validate_container("before_update.", task.command.as_ref(), false, size)
     }

@@ -39,7 +39,10 @@ impl Workload {
 impl JobSpec {
     /// Reports whether the job uses a feature that is supported only on agents of Meseta.
     pub fn needs_meseta_agent(&self) -> bool {
+        // The default executor of Mesos does not stop sidecars after a success, so such a job would never end.
+        let awaits_sidecar = self.batch().is_some() && self.task.sidecars.iter().any(|sidecar| !sidecar.main);
         self.workload.needs_meseta_agent()
+            || awaits_sidecar
             || self.extends_execution()
             || self.task.extends_image()
             || self.task.resources.needs_meseta_agent()
@@ -62,8 +65,8 @@ impl JobSpec {
 
 impl Sidecar {
     fn needs_meseta_agent(&self) -> bool {
-        // The default executor of Mesos starts all containers at once, runs each to its end, and lets none fail.
-        !self.main
+        // The default executor of Mesos starts all containers at once, and lets none fail.
+        self.init
             || self.may_fail
             || self.ready.is_some()
             || self.resources.needs_meseta_agent()
@@ -131,8 +134,9 @@ mod tests {
             (r#"{"resources": {"gpus": 0.5}}"#, true),
             (r#"{"ports": [{"loopback": true}]}"#, true),
             (r#"{"type": "service", "readiness": {"from_image": true}}"#, true),
-            (r#"{"sidecars": [{"name": "s"}]}"#, true),
-            (r#"{"sidecars": [{"name": "s", "init": true}]}"#, true),
+            (r#"{"type": "batch", "sidecars": [{"name": "s"}]}"#, true),
+            (r#"{"type": "service", "sidecars": [{"name": "s"}]}"#, false),
+            (r#"{"type": "service", "sidecars": [{"name": "s", "init": true}]}"#, true),
             (r#"{"sidecars": [{"name": "s", "main": true}]}"#, false),
             (r#"{"sidecars": [{"name": "s", "main": true, "may_fail": true}]}"#, true),
             (

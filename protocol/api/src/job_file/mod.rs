@@ -509,7 +509,12 @@ impl JobSpec {
         let mut spec = self.clone();
         spec.notify = Sparse::default();
         spec.placement = PlacementSpec { priority: 0, class: None, prefer: Vec::new(), ..spec.placement };
-        spec.lifecycle = LifecycleSpec { single: spec.lifecycle.single, ..LifecycleSpec::default() };
+        spec.lifecycle = LifecycleSpec {
+            after: Vec::new(),
+            restart: Sparse::default(),
+            replace_after: None,
+            ..spec.lifecycle
+        };
         match &mut spec.workload {
             Workload::Service(service) => service.clear_live_fields(),
             Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => batch.clear_live_fields(),

@@ -7,7 +7,7 @@ use protocol::upload::{ChunkHash, MOUNT_PREFIX};
 
 use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
 use super::validate::{Validity, is_word, require};
-use super::{JobFile, JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
+use super::{JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
 
 impl VolumeSpec {
     /// Reports whether each instance gets a persistent volume or a network disk of its own.
@@ -127,36 +127,35 @@ impl JobSpec {
         self.kind() == JobKind::Service
             && self.task.all_volumes().any(|volume| volume.name.is_some() && !volume.read_only)
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_mounts(&self, job: &JobSpec) -> Validity {
-        if !job.task.has_named_volumes() {
+    pub(super) fn validate_mounts(&self) -> Validity {
+        if !self.task.has_named_volumes() {
             return Ok(());
         }
         require(
-            self.nodes.is_none() && !self.every_agent,
+            self.gang().is_none() && !self.is_on_every_agent(),
             "volumes.name",
             "is on one agent, so it excludes 'nodes' and 'every_agent': use 'host_path' or 'scratch'",
         )?;
         require(
-            self.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
+            self.task.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
         )?;
         let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
         let of_sidecars = self
+            .task
             .sidecars
             .iter()
             .filter(|sidecar| sidecar.image.is_none())
             .flat_map(|sidecar| &sidecar.volumes);
         require(
-            !self.volumes.iter().filter(|_| self.image.is_none()).chain(of_sidecars).any(is_filled),
+            !self.task.volumes.iter().filter(|_| self.task.image.is_none()).chain(of_sidecars).any(is_filled),
             "volumes.local",
             "can fill a named volume only in a job with an image",
         )?;
         require(
-            job.named_volumes().iter().all(|name| name.base().len() <= MAX_NAME_BYTES),
+            self.named_volumes().iter().all(|name| name.base().len() <= MAX_NAME_BYTES),
             "volumes.name",
             &format!("can have at most {MAX_NAME_BYTES} bytes together with the group of the job"),
         )

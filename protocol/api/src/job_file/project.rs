@@ -4,7 +4,7 @@ use protocol::upload::ChunkHash;
 
 use super::limits::MAX_LIST_ITEMS;
 use super::validate::{Validity, require};
-use super::{JobFile, JobKind, JobSpec, TaskTemplate, Workplace};
+use super::{JobSpec, TaskTemplate, Workplace};
 
 /// Maximum length of an entry of `results`, in bytes.
 const MAX_PATTERN_BYTES: usize = 1024;
@@ -29,41 +29,41 @@ impl TaskTemplate {
     }
 }
 
-impl JobFile {
-    pub(super) fn validate_project(&self, job: &JobSpec) -> Validity {
+impl JobSpec {
+    pub(super) fn validate_project(&self) -> Validity {
         require(
-            self.project.is_none() || job.task.works_in_upload(),
+            self.task.project.is_none() || self.task.works_in_upload(),
             "project",
             "needs workplace = \"upload\"",
         )?;
-        if job.task.works_in_upload() {
+        if self.task.works_in_upload() {
             require(
-                self.cwd.as_deref().is_none_or(stays_inside),
+                self.task.cwd.as_deref().is_none_or(stays_inside),
                 "cwd",
                 "must be a relative path inside the uploaded project",
             )?;
             require(
-                self.docker.is_none() || self.command.is_some(),
+                self.task.docker.is_none() || self.task.command.is_some(),
                 "workplace",
                 "needs a command if the job has 'docker'",
             )?;
         }
-        if self.results.is_empty() {
+        let results = self.batch().map_or(&[][..], |batch| &batch.results);
+        if results.is_empty() {
             return Ok(());
         }
-        require(self.kind() != JobKind::Service, "results", "is not for services: use 'meseta cp'")?;
         require(
-            !job.task.is_shared(),
+            !self.task.is_shared(),
             "results",
             "has no effect, because a shared job writes into your directory: remove it",
         )?;
         require(
-            self.results.len() <= MAX_LIST_ITEMS,
+            results.len() <= MAX_LIST_ITEMS,
             "results",
             &format!("can have at most {MAX_LIST_ITEMS} entries"),
         )?;
         require(
-            self.results.iter().all(|pattern| stays_inside(pattern) && pattern.len() <= MAX_PATTERN_BYTES),
+            results.iter().all(|pattern| stays_inside(pattern) && pattern.len() <= MAX_PATTERN_BYTES),
             "results",
             "must be relative paths inside the project, such as \"out\" or \"*.csv\"",
         )

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_ARRAY_TASKS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NOTE_BYTES, MAX_TITLE_BYTES};
 use super::validate::{Validity, require};
-use super::{JobFile, JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
+use super::{JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
 
 /// The attribute of an agent that lists its partitions, separated by commas.
 pub const PARTITION_ATTRIBUTE: &str = "partition";
@@ -93,11 +93,9 @@ impl JobSpec {
     pub fn ends_with_rank_0(&self) -> bool {
         self.gang().is_some_and(|gang| gang.end_with_rank_0 || gang.steps.is_some())
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_queue_options(&self, job: &JobSpec) -> Validity {
-        let options = &self.queue;
+    pub(super) fn validate_queue_options(&self) -> Validity {
+        let options = &self.placement.queue;
         check_line("title", self.title.as_deref(), MAX_TITLE_BYTES)?;
         check_line("queue.comment", options.comment.as_deref(), MAX_NOTE_BYTES)?;
         check_line("queue.submit_host", options.submit_host.as_deref(), MAX_TITLE_BYTES)?;
@@ -120,13 +118,16 @@ impl JobFile {
         }
         require(!options.singleton || self.title.is_some(), "queue.singleton", "needs a title")?;
         require(
-            !options.exclusive || self.limits.is_empty(),
+            !options.exclusive || self.task.limits.is_empty(),
             "limits",
             "have no effect on a whole agent: remove them",
         )?;
-        let parents = self.schedule.iter().flat_map(|schedule| &schedule.parents);
-        let of_ends =
-            self.after.iter().filter(|dependency| dependency.scope != super::DependencyScope::Start);
+        let parents = self.schedule().into_iter().flat_map(|schedule| &schedule.parents);
+        let of_ends = self
+            .lifecycle
+            .after
+            .iter()
+            .filter(|dependency| dependency.scope != super::DependencyScope::Start);
         let follows_tasks = of_ends.chain(parents).any(|dependency| dependency.follows_tasks());
         require(
             is_batch || !follows_tasks,
@@ -134,7 +135,7 @@ impl JobFile {
             "can name array tasks only in a batch job, and a schedule cannot follow a start",
         )?;
         require(
-            self.nodes.is_none() || job.size() <= MAX_ARRAY_TASKS,
+            self.gang().is_none() || self.size() <= MAX_ARRAY_TASKS,
             "array",
             &format!("can have at most {MAX_ARRAY_TASKS} tasks on all its nodes together"),
         )

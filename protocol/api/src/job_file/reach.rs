@@ -8,8 +8,8 @@ use protocol::directory::VIP_DOMAIN;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
-use super::validate::{Validity, require};
-use super::{JobFile, JobKind, JobSpec, PortSpec, TaskTemplate};
+use super::validate::{ONLY_IN_CLUSTER_NETWORK, Validity, require};
+use super::{JobKind, JobSpec, PortSpec, TaskTemplate};
 
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
@@ -109,6 +109,28 @@ impl TaskTemplate {
     }
 }
 
+impl DiscoverySpec {
+    fn validate(&self, is_member: bool) -> Validity {
+        let DiscoverySpec { aliases, open_to } = self;
+        require(
+            (aliases.is_empty() && open_to.is_empty()) || is_member,
+            "discovery",
+            ONLY_IN_CLUSTER_NETWORK,
+        )?;
+        require(
+            aliases.len() <= MAX_LIST_ITEMS && aliases.iter().all(|name| is_host_name(name)),
+            "discovery.aliases",
+            &format!("must be at most {MAX_LIST_ITEMS} host names"),
+        )?;
+        let is_team = |name: &String| name == ALL_TEAMS || name.parse::<TeamName>().is_ok();
+        require(
+            open_to.len() <= MAX_LIST_ITEMS && open_to.iter().all(is_team),
+            "discovery.open_to",
+            &format!("must be \"*\", or at most {MAX_LIST_ITEMS} names of teams"),
+        )
+    }
+}
+
 impl JobSpec {
     /// Checks the `VIP_n` labels of a new job.
     ///
@@ -128,34 +150,16 @@ impl JobSpec {
         }
         Ok(())
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_reach(&self, job: &JobSpec) -> Validity {
-        let is_member = job.task.joins_cluster_network();
-        let DiscoverySpec { aliases, open_to } = &*self.discovery;
+    pub(super) fn validate_reach(&self) -> Validity {
+        let is_member = self.task.joins_cluster_network();
+        self.service().map_or(Ok(()), |service| service.discovery.validate(is_member))?;
         require(
-            (aliases.is_empty() && open_to.is_empty()) || (is_member && self.kind() == JobKind::Service),
-            "discovery",
-            "is only for services with network = \"cluster\"",
-        )?;
-        require(
-            aliases.len() <= MAX_LIST_ITEMS && aliases.iter().all(|name| is_host_name(name)),
-            "discovery.aliases",
-            &format!("must be at most {MAX_LIST_ITEMS} host names"),
-        )?;
-        let is_team = |name: &String| name == ALL_TEAMS || name.parse::<TeamName>().is_ok();
-        require(
-            open_to.len() <= MAX_LIST_ITEMS && open_to.iter().all(is_team),
-            "discovery.open_to",
-            &format!("must be \"*\", or at most {MAX_LIST_ITEMS} names of teams"),
-        )?;
-        require(
-            !self.extra_networks.iter().any(|name| name == CLUSTER_NETWORK),
+            !self.task.extra_networks.iter().any(|name| name == CLUSTER_NETWORK),
             "extra_networks",
             "cannot contain \"cluster\": make that the job's 'network'",
         )?;
-        for port in &self.ports {
+        for port in &self.task.ports {
             require(
                 !is_member || port.inner_number().is_some(),
                 "ports.container_port",

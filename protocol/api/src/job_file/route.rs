@@ -8,8 +8,8 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_DRAIN_TIMEOUT, MAX_HOST_BYTES, MAX_LIST_ITEMS, MAX_ROUTE_PATHS};
-use super::validate::{Validity, require};
-use super::{JobFile, JobKind, Notation, PortBalancing, TaskTemplate, ValueError, Written};
+use super::validate::{ONLY_FOR_INGRESS, Validity, require};
+use super::{JobKind, JobSpec, Notation, PortBalancing, TaskTemplate, ValueError, Written};
 
 /// Default time for which an instance that is being replaced may finish its streams.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -211,21 +211,17 @@ impl TaskTemplate {
     }
 }
 
-impl JobFile {
+impl JobSpec {
     pub(super) fn validate_routes(&self) -> Validity {
         let is_service = self.kind() == JobKind::Service;
-        for port in &self.ports {
+        for port in &self.task.ports {
             let Some(route) = port.route.as_deref() else { continue };
             require(is_service, "ports.route", "is only for services: remove it")?;
             require(port.has_tcp(), "ports.route", "needs a TCP port: remove it, or change 'protocol'")?;
             route.validate()?;
         }
-        let Some(ingress) = self.ingress.as_deref() else { return Ok(()) };
-        require(
-            is_service && self.name.base() == crate::ingress::JOB_NAME,
-            "ingress",
-            "is only for the job of 'meseta ingress start': to publish a service, give one of its ports a 'route'",
-        )?;
+        let Some(ingress) = self.ingress() else { return Ok(()) };
+        require(self.name.base() == crate::ingress::JOB_NAME, "ingress", ONLY_FOR_INGRESS)?;
         let http_port = ingress.http_port.unwrap_or(crate::ingress::HTTP_PORT);
         require(
             http_port == 0 || http_port != ingress.https_port.unwrap_or(crate::ingress::HTTPS_PORT),

@@ -144,12 +144,12 @@ pub struct Gang {
 pub struct RetryPolicy {
     /// The number of further attempts.
     pub retries: u32,
-    /// The exit statuses that allow a retry. If this is empty, every failure does.
+    /// The exit statuses that allow a retry. If this is empty, every failure does, except for the time limit.
     pub retry_on: Vec<i32>,
 }
 
 impl RetryPolicy {
-    /// Reports whether a task runs again after a number of failures, of which the last had this exit status.
+    /// Reports whether a number of failures, and the exit status of the last one, allow a retry.
     pub fn allows(&self, failures: u32, exit_status: Option<i32>) -> bool {
         let is_listed = exit_status.is_some_and(|status| self.retry_on.contains(&status));
         failures <= self.retries && (self.retry_on.is_empty() || is_listed)
@@ -256,11 +256,15 @@ impl JobSpec {
     /// # Errors
     /// The job is a service. The error names that field.
     pub fn edit_batch(&mut self, field: &str) -> Result<&mut BatchSpec, SpecError> {
+        self.batch_mut()
+            .ok_or_else(|| SpecError { field: field.to_owned(), problem: NOT_FOR_SERVICES.to_owned() })
+    }
+
+    /// Returns [`Self::batch`] for a change.
+    pub fn batch_mut(&mut self) -> Option<&mut BatchSpec> {
         match &mut self.workload {
-            Workload::Service(_) => {
-                Err(SpecError { field: field.to_owned(), problem: NOT_FOR_SERVICES.to_owned() })
-            }
-            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => Ok(batch),
+            Workload::Service(_) => None,
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => Some(batch),
         }
     }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_STEP_NODES, MAX_TASKS_PER_NODE};
 use super::validate::{Validity, require};
-use super::{JobFile, JobSpec, is_default};
+use super::{JobSpec, is_default};
 
 /// The default size of a job's steps. The job's `resources` still describe each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,13 +48,10 @@ impl JobSpec {
     pub fn gang_ports(&self) -> usize {
         usize::from(self.gang().is_some()) + usize::from(self.steps().is_some())
     }
-}
 
-impl JobFile {
-    pub(super) fn validate_steps(&self, job: &JobSpec) -> Validity {
-        let Some(steps) = self.steps.as_deref() else { return Ok(()) };
-        require(self.nodes.is_some(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
-        let nodes = job.members();
+    pub(super) fn validate_steps(&self) -> Validity {
+        let Some(steps) = self.steps() else { return Ok(()) };
+        let nodes = self.members();
         require(nodes <= MAX_STEP_NODES, "nodes", &format!("can be at most {MAX_STEP_NODES} with 'steps'"))?;
         for (field, count, most) in [
             ("steps.tasks", steps.tasks, MAX_TASKS_PER_NODE * MAX_STEP_NODES),
@@ -75,10 +72,11 @@ impl JobFile {
             "is more than 'nodes' times 'tasks_per_node': add nodes, or remove one of the two counts",
         )?;
         require(
-            steps.gpus_per_task.unwrap_or(0) <= self.resources.gpus.devices(),
+            steps.gpus_per_task.unwrap_or(0) <= self.task.resources.gpus.devices(),
             "steps.gpus_per_task",
             "is more than a node has: set resources.gpus to the GPUs of all tasks of one node",
         )?;
-        require(!steps.signal_script || self.signal.is_some(), "steps.signal_script", "needs a 'signal'")
+        let has_signal = self.batch().is_some_and(|batch| batch.signal.is_some());
+        require(!steps.signal_script || has_signal, "steps.signal_script", "needs a 'signal'")
     }
 }

@@ -9,8 +9,8 @@ use super::limits::{
     MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
 };
 use super::{
-    CheckSpec, CommandLine, JobFile, JobKind, JobSpec, Rule, Sidecar, SpecError, TaskSize, TaskTemplate,
-    UpdatePolicy, VolumeSpec,
+    BatchSpec, CheckSpec, CommandLine, JobKind, JobSpec, Rule, Scale, ServiceSpec, Sidecar, SpecError,
+    TaskSize, TaskTemplate, VolumeSpec, Workload,
 };
 
 pub(super) const ONLY_FOR_SERVICES: &str = "is only for services: remove it, or change the type";
@@ -19,6 +19,13 @@ pub(super) const CHOSEN_BY_AUTOSCALE: &str =
     "is chosen by 'autoscale': remove it, and set autoscale.min and autoscale.max";
 pub(super) const NOT_ON_EVERY_AGENT: &str =
     "does not work with 'every_agent', which runs one task per agent: remove it";
+pub(super) const ONLY_IN_CLUSTER_NETWORK: &str = "is only for services with network = \"cluster\"";
+pub(super) const ONLY_FOR_INGRESS: &str =
+    "is only for the job of 'meseta ingress start': to publish a service, give one of its ports a 'route'";
+pub(super) const NO_WORKPLACE_FOR_SERVICES: &str =
+    "is not for services: remove it, and use 'cwd', 'env' and 'meseta logs'";
+pub(super) const NEEDS_SECOND_COPY: &str =
+    "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it";
 
 /// The effect that the result of a check has.
 #[derive(Clone, Copy)]
@@ -246,6 +253,13 @@ impl JobSpec {
             "sidecars.volumes.from",
             "is only for the job's own volumes",
         )?;
+        // A service replaces an instance as soon as its own container has ended, while the sidecars still run.
+        let writes = sidecar.volumes.iter().any(|volume| volume.name.is_some() && !volume.read_only);
+        require(
+            !writes || sidecar.init || self.kind() != JobKind::Service,
+            "sidecars.volumes.name",
+            "needs read_only = true: in a service, only the job's own container and init containers can write to a named volume",
+        )?;
         self.task.validate_check("sidecars.health", sidecar.health.as_deref(), CheckEffect::Health)?;
         self.task.validate_check("sidecars.ready", sidecar.ready.as_deref(), CheckEffect::Start)
     }
@@ -259,20 +273,18 @@ impl JobSpec {
             "cannot be '*' with persistent volumes: remove it",
         )
     }
-}
 
-impl JobFile {
     /// Checks everything that does not depend on the cluster or on other jobs. The scheduler also applies
     /// the master's rules for tasks.
     ///
     /// # Errors
     /// The first invalid field.
     pub fn validate(&self) -> Result<(), SpecError> {
-        self.check(&self.draft())
+        self.validate_name()?;
+        self.validate_values()
     }
 
-    /// Checks the file together with its [draft](Self::draft). Every field that the draft lacks must be rejected here.
-    pub(super) fn check(&self, job: &JobSpec) -> Validity {
+    pub(super) fn validate_name(&self) -> Validity {
         let rules = format!(
             "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
         );
@@ -286,231 +298,227 @@ impl JobFile {
         let name = self.name.base();
         let is_valid = name.len() <= MAX_NAME_BYTES && name.split('/').all(is_word) && !self.name.is_run();
         require(awaits_name || is_valid, "name", &rules)?;
-        job.validate_team()?;
-        require(
-            self.kind.is_some(),
-            "type",
-            "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
-        )?;
-        job.task.validate_user()?;
-        job.task.validate_gpus()?;
+        self.validate_team()
+    }
+
+    pub(super) fn validate_values(&self) -> Validity {
+        self.task.validate_user()?;
+        self.task.validate_gpus()?;
         self.validate_routes()?;
         let lists = [
-            ("ports", self.ports.len()),
-            ("volumes", self.volumes.len()),
-            ("sidecars", self.sidecars.len()),
-            ("extra_networks", self.extra_networks.len()),
-            ("constraints", self.constraints.len()),
+            ("ports", self.task.ports.len()),
+            ("volumes", self.task.volumes.len()),
+            ("sidecars", self.task.sidecars.len()),
+            ("extra_networks", self.task.extra_networks.len()),
+            ("constraints", self.placement.constraints.len()),
         ];
         for (field, length) in lists {
             require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
         }
-        job.validate_patterns()?;
+        self.validate_patterns()?;
         let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
-        require(self.to_complete_json().to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
         require(
-            protocol::validate::role(&job.role()).is_ok(),
+            self.to_file().to_complete_json().to_string().len() <= MAX_SPEC_BYTES,
+            &self.name,
+            &too_large,
+        )?;
+        require(
+            protocol::validate::role(&self.role()).is_ok(),
             "role",
             "is not a valid role, such as \"eng/web\"",
         )?;
         require(
-            !self.labels.keys().any(|name| name.starts_with("meseta.")),
+            !self.task.labels.keys().any(|name| name.starts_with("meseta.")),
             "labels",
             "must not start with 'meseta.'",
         )?;
-        self.validate_kind(job)?;
-        self.validate_autoscale(job)?;
-        job.validate_queueing()?;
-        self.validate_policies(job)?;
-        self.validate_lifecycle(job)?;
-        self.validate_queue_options(job)?;
-        self.validate_containers(job)?;
-        self.validate_docker(job)?;
-        self.validate_mounts(job)?;
-        job.task.validate_runtime()?;
-        self.validate_workplace(job)?;
-        self.validate_project(job)?;
-        self.validate_steps(job)?;
-        job.validate_session()?;
-        self.validate_pod(job)?;
-        job.task.validate_network()?;
-        self.validate_reach(job)?;
-        self.validate_files(job)?;
-        job.task.validate_ports()
+        self.validate_kind()?;
+        self.validate_autoscale()?;
+        self.validate_queueing()?;
+        self.validate_policies()?;
+        self.validate_lifecycle()?;
+        self.validate_queue_options()?;
+        self.validate_containers()?;
+        self.validate_docker()?;
+        self.validate_mounts()?;
+        self.task.validate_runtime()?;
+        self.validate_workplace()?;
+        self.validate_project()?;
+        self.validate_steps()?;
+        self.validate_session()?;
+        self.validate_pod()?;
+        self.task.validate_network()?;
+        self.validate_reach()?;
+        self.validate_files()?;
+        self.task.validate_ports()
     }
 
-    fn validate_kind(&self, job: &JobSpec) -> Validity {
+    fn validate_kind(&self) -> Validity {
         let is_service = self.kind() == JobKind::Service;
+        let has_service_port = self.task.ports.iter().any(|port| port.service_port.is_some());
+        require(is_service || !has_service_port, "ports.service_port", ONLY_FOR_SERVICES)?;
         for (field, is_set) in [
-            ("instances", self.instances.is_some()),
-            ("readiness", self.readiness.is_some()),
-            ("update", *self.update != UpdatePolicy::default()),
-            ("shutdown_delay", self.shutdown_delay.is_some()),
-            ("ports.service_port", self.ports.iter().any(|port| port.service_port.is_some())),
-        ] {
-            require(is_service || !is_set, field, ONLY_FOR_SERVICES)?;
-        }
-        for (field, is_set) in [
-            ("array", self.array.is_some()),
-            ("nodes", self.nodes.is_some()),
-            ("retries", self.retries > 0),
-            ("time_limit", self.time_limit.is_some()),
-            ("signal", self.signal.is_some()),
-            ("volumes.from", job.task.borrowed_volumes().next().is_some()),
-            ("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
+            ("volumes.from", self.task.borrowed_volumes().next().is_some()),
+            ("sidecars.main", self.task.sidecars.iter().any(|sidecar| sidecar.main)),
         ] {
             require(!is_service || !is_set, field, NOT_FOR_SERVICES)?;
         }
-        require(
-            self.schedule.is_some() == (self.kind() == JobKind::Scheduled),
-            "schedule",
-            "and the type \"scheduled\" need each other",
-        )?;
-        let Some(schedule) = &self.schedule else { return Ok(()) };
+        let Some(schedule) = self.schedule() else { return Ok(()) };
         let triggers =
             count(&[schedule.cron.is_some(), schedule.interval.is_some(), !schedule.parents.is_empty()]);
         require(triggers == 1, "schedule", "needs exactly one of cron, interval and parents")?;
         require(
-            !job.is_exclusive() || schedule.overlap != super::Overlap::Allow,
+            !self.is_exclusive() || schedule.overlap != super::Overlap::Allow,
             "schedule.overlap",
             "cannot allow two runs of a single job, or of a job with a persistent volume",
         )?;
-        require(self.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
+        require(self.lifecycle.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
     }
 
-    fn validate_policies(&self, job: &JobSpec) -> Validity {
+    fn validate_policies(&self) -> Validity {
+        match &self.workload {
+            Workload::Service(service) => self.validate_service(service)?,
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => self.validate_batch(batch)?,
+        }
         require(
-            self.instances <= Some(MAX_INSTANCES),
-            "instances",
-            &format!("can be at most {MAX_INSTANCES}"),
+            *self.lifecycle.restart.factor >= Scalar::from_units(1),
+            "restart.factor",
+            "must be at least 1",
         )?;
-        require(!self.single || self.instances <= Some(1), "instances", "can be at most 1 for a single job")?;
+        let is_replaced =
+            self.lifecycle.replace_after.is_some() && (self.lifecycle.single || self.task.disk().is_none());
+        require(!is_replaced || !self.is_exclusive(), "replace_after", NEEDS_SECOND_COPY)
+    }
+
+    fn validate_service(&self, service: &ServiceSpec) -> Validity {
+        if let Scale::Fixed(Some(instances)) = service.scale {
+            require(instances <= MAX_INSTANCES, "instances", &format!("can be at most {MAX_INSTANCES}"))?;
+            require(
+                !self.lifecycle.single || instances <= 1,
+                "instances",
+                "can be at most 1 for a single job",
+            )?;
+        }
+        let update = &service.update;
         require(
-            self.nodes.is_none_or(|nodes| (1..=MAX_NODES).contains(&nodes)),
-            "nodes",
-            &format!("must be 1 to {MAX_NODES}"),
-        )?;
-        require(
-            self.nodes.is_none() || self.network.is_none(),
-            "network",
-            "cannot be set for a gang, whose tasks use the addresses of their hosts",
-        )?;
-        require(
-            self.nodes.is_some() || !self.end_with_rank_0,
-            "end_with_rank_0",
-            "has no effect without nodes: remove it, or set 'nodes'",
-        )?;
-        require(self.retry_on.is_empty() || self.retries > 0, "retry_on", "has no effect without retries")?;
-        require(*self.restart.factor >= Scalar::from_units(1), "restart.factor", "must be at least 1")?;
-        require(
-            self.update.deadline.0 > self.update.min_healthy_time.0,
+            update.deadline.0 > update.min_healthy_time.0,
             "update.deadline",
             "must be longer than min_healthy_time",
         )?;
         require(
-            !self.update.auto_promote || self.update.canaries > 0,
+            !update.auto_promote || update.canaries > 0,
             "update.auto_promote",
             "has no effect without canaries",
         )?;
-        let size = job.size() as usize;
-        for (field, is_set) in [
-            ("update.canaries", self.update.canaries > 0),
-            (
-                "update.min_healthy",
-                self.update.min_healthy.as_ref().is_some_and(|min| size > 0 && min.at_least(size) >= size),
-            ),
-            ("replace_after", self.replace_after.is_some() && (self.single || job.task.disk().is_none())),
-        ] {
-            require(
-                !is_set || !job.is_exclusive(),
-                field,
-                "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
-            )?;
-        }
-        Ok(())
+        let size = self.size() as usize;
+        let retains_all =
+            update.min_healthy.as_ref().is_some_and(|min| size > 0 && min.at_least(size) >= size);
+        require(update.canaries == 0 || !self.is_exclusive(), "update.canaries", NEEDS_SECOND_COPY)?;
+        require(!retains_all || !self.is_exclusive(), "update.min_healthy", NEEDS_SECOND_COPY)
     }
 
-    fn validate_containers(&self, job: &JobSpec) -> Validity {
-        validate_container("", self.command.as_ref(), self.image.is_some(), &self.resources)?;
+    fn validate_batch(&self, batch: &BatchSpec) -> Validity {
+        if let Some(gang) = &batch.gang {
+            require((1..=MAX_NODES).contains(&gang.nodes), "nodes", &format!("must be 1 to {MAX_NODES}"))?;
+            require(
+                self.task.network.is_none(),
+                "network",
+                "cannot be set for a gang, whose tasks use the addresses of their hosts",
+            )?;
+        }
+        let retry = &batch.retry;
+        require(retry.retry_on.is_empty() || retry.retries > 0, "retry_on", "has no effect without retries")
+    }
+
+    fn validate_containers(&self) -> Validity {
+        validate_container("", self.task.command.as_ref(), self.task.image.is_some(), &self.task.resources)?;
         require(
-            self.args.is_empty() || self.command.is_none(),
+            self.task.args.is_empty() || self.task.command.is_none(),
             "args",
             "is for the entrypoint of an image: add the arguments to the command",
         )?;
         require(
-            self.cwd.is_none() || self.command.is_some() || self.docker.is_none(),
+            self.task.cwd.is_none() || self.task.command.is_some() || self.task.docker.is_none(),
             "cwd",
             "needs a command",
         )?;
         require(
-            self.scripts.is_empty() || self.command.is_some(),
+            self.task.scripts.is_empty() || self.task.command.is_some(),
             "scripts",
             "need a command that runs them",
         )?;
         let is_script = |(name, text): (&String, &String)| is_word(name) && text.len() <= MAX_SCRIPT_BYTES;
         require(
-            self.scripts.iter().all(is_script),
+            self.task.scripts.iter().all(is_script),
             "scripts",
             &format!("need plain file names, and at most {MAX_SCRIPT_BYTES} bytes each"),
         )?;
-        require(self.image.is_some() || self.docker.is_none(), "image", "is missing: 'docker' needs one")?;
-        let has_image = job.task.images().next().is_some();
-        require(!self.force_pull || has_image, "force_pull", "needs an image")?;
-        for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
+        require(
+            self.task.image.is_some() || self.task.docker.is_none(),
+            "image",
+            "is missing: 'docker' needs one",
+        )?;
+        let has_image = self.task.images().next().is_some();
+        require(!self.task.force_pull || has_image, "force_pull", "needs an image")?;
+        for (field, is_set) in
+            [("pull_secret", self.task.pull_secret.is_some()), ("read_only", self.task.read_only)]
+        {
             require(!is_set || has_image, field, "needs an image")?;
         }
-        job.validate_volumes("volumes", &self.volumes)?;
-        self.validate_bindings(job)?;
-        job.task.validate_check("health", self.health.as_deref(), CheckEffect::Health)?;
-        job.task.validate_check("readiness", self.readiness.as_deref(), CheckEffect::Traffic)
+        self.validate_volumes("volumes", &self.task.volumes)?;
+        self.validate_bindings()?;
+        self.task.validate_check("health", self.task.health.as_deref(), CheckEffect::Health)?;
+        self.task.validate_check("readiness", self.readiness(), CheckEffect::Traffic)
     }
 
-    fn validate_pod(&self, job: &JobSpec) -> Validity {
-        for (field, is_set) in [("ready", self.ready.is_some()), ("share_cgroups", self.share_cgroups)] {
+    fn validate_pod(&self) -> Validity {
+        for (field, is_set) in
+            [("ready", self.task.ready.is_some()), ("share_cgroups", self.task.share_cgroups)]
+        {
             require(
-                !is_set || !self.sidecars.is_empty(),
+                !is_set || !self.task.sidecars.is_empty(),
                 field,
                 "has no effect without sidecars: remove it",
             )?;
         }
         require(
-            self.ready.is_none() || self.readiness.is_none(),
+            self.task.ready.is_none() || self.readiness().is_none(),
             "ready",
             "cannot be combined with 'readiness', because a task has only one such check",
         )?;
-        job.task.validate_check("ready", self.ready.as_deref(), CheckEffect::Start)?;
+        self.task.validate_check("ready", self.task.ready.as_deref(), CheckEffect::Start)?;
         require(
-            are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
+            are_distinct(self.task.sidecars.iter().map(|sidecar| &sidecar.name)),
             "sidecars.name",
             "must be unique",
         )?;
-        self.sidecars.iter().try_for_each(|sidecar| job.validate_sidecar(sidecar))
+        self.task.sidecars.iter().try_for_each(|sidecar| self.validate_sidecar(sidecar))
     }
 
     /// Checks that all volumes of a task can be on one agent.
-    fn validate_bindings(&self, job: &JobSpec) -> Validity {
-        if job.task.disk().is_some() {
+    fn validate_bindings(&self) -> Validity {
+        if self.task.disk().is_some() {
             let lasting =
-                self.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
+                self.task.volumes.iter().filter(|volume| volume.is_per_instance() || volume.from.is_some());
             require(
                 lasting.count() == 1,
                 "volumes.profile",
                 "must be the job's only volume with 'size' or 'from'",
             )?;
             require(
-                self.array.is_none() && self.nodes.is_none(),
+                self.array().is_none() && self.gang().is_none(),
                 "volumes.profile",
                 "does not work with 'array' or 'nodes'",
             )?;
         }
         require(
-            !job.task.has_data() || (self.array.is_none() && self.nodes.is_none()),
+            !self.task.has_data() || (self.array().is_none() && self.gang().is_none()),
             "volumes.size",
             "is not for arrays and gangs: let another job own the volume, and mount it with 'from'",
         )?;
-        let mut lenders = self.volumes.iter().filter_map(|volume| volume.from.as_ref());
+        let mut lenders = self.task.volumes.iter().filter_map(|volume| volume.from.as_ref());
         let Some(first) = lenders.next() else { return Ok(()) };
-        require(self.nodes.is_none(), "volumes.from", "does not work with 'nodes'")?;
+        require(self.gang().is_none(), "volumes.from", "does not work with 'nodes'")?;
         require(
             !first.job.is_empty() && !first.job.contains(['@', ':']) && first.job != self.name.base(),
             "volumes.from.job",

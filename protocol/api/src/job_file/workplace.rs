@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::validate::{Validity, require};
+use super::validate::{NO_WORKPLACE_FOR_SERVICES, Validity, require};
 use super::{FilePattern, JobFile, JobKind, JobSpec, TaskTemplate, ValueError, Written};
 
 /// The place in which a job finds its code and leaves its results.
@@ -86,17 +86,17 @@ impl JobFile {
             json["resources"]["mem"] = serde_json::to_value(&size.mem).expect("an amount must be valid JSON");
         }
     }
+}
 
-    pub(super) fn validate_workplace(&self, job: &JobSpec) -> Validity {
-        for (field, is_set) in [("workplace", job.task.is_shared()), ("streams", self.streams.is_some())] {
-            require(
-                !is_set || self.kind() != JobKind::Service,
-                field,
-                "is not for services: remove it, and use 'cwd', 'env' and 'meseta logs'",
-            )?;
-        }
+impl JobSpec {
+    pub(super) fn validate_workplace(&self) -> Validity {
         require(
-            self.streams.is_none() || !self.tty,
+            !self.task.is_shared() || self.kind() != JobKind::Service,
+            "workplace",
+            NO_WORKPLACE_FOR_SERVICES,
+        )?;
+        require(
+            self.streams().is_none() || !self.task.tty,
             "streams",
             "cannot replace a terminal: remove it or 'tty'",
         )

@@ -15,6 +15,8 @@ pub(crate) enum InheritError {
     DockerEnded,
     #[error("without a user namespace, a session in an image runs as the task's user or as root")]
     SessionUser,
+    #[error("{0}. The container of a pod has no image: start the session in one of its tasks")]
+    PodUser(crate::host::account::AccountError),
     #[error(
         "ssh and port-forward cannot enter an OCI runtime such as gVisor: use 'meseta exec', or map a port"
     )]

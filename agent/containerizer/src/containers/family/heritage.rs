@@ -43,8 +43,6 @@ pub(crate) struct Heritage {
     pub(crate) is_default_executor: bool,
     /// Whether the first process supervises a task of a pod.
     pub(crate) is_pod_member: bool,
-    /// The account on the host that stands for the user of `origin`. Absent for the agent's own.
-    pub(crate) account: Option<String>,
     /// The child of the monitor, if the main process is one.
     pub(crate) first_process: Option<i32>,
     /// Whether the command is a child of the first process.

@@ -160,12 +160,14 @@ pub(crate) fn inherit(
     // A command executor has the ID of its task.
     let task_id = ("MESOS_TASK_ID".to_owned(), spec.executor.executor_id.to_string());
     let of_task = [&task_id].into_iter().chain(&command.environment.0).filter(|_| spec.command_executor);
+    let has_driver = launch.environment.iter().any(|(name, _)| name == gpus::DRIVER_VARIABLE);
+    let of_task =
+        of_task.filter(|(name, _)| !has_driver || !gpus::DERIVED_VARIABLES.contains(&name.as_str()));
     let is_public = |name: &String| !PRIVATE_VARIABLES.contains(&name.as_str()) && !secrets.contains(name);
     Ok(Heritage {
         origin,
         is_default_executor: launch.agent_directory.is_some(),
         is_pod_member: spec.pod().is_some(),
-        account: launch.user.clone(),
         first_process: None,
         has_init: launch.has_init(),
         has_pid_namespace: launch.plan.namespaces.pid,

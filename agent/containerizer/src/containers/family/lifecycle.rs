@@ -146,7 +146,8 @@ pub(crate) fn instruct_monitor(
         flags: clone_flags(&launch.plan) & !CLONE_PARENT,
         parent,
         status_link: status_link(inner, record),
-        stops_with_agent: stops_with_agent(inner, id),
+        // The executor of a pod stops its tasks in order, also without the agent.
+        stops_with_agent: !record.heritage.is_pod_member && stops_with_agent(inner, id),
         has_init: record.heritage.has_init,
         has_pod_link: record.heritage.is_pod_member,
         terminal: size,

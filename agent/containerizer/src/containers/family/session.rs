@@ -10,6 +10,7 @@ use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
 
 use super::error::InheritError;
 use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind};
+use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::rootless;
 use crate::launch::oci;
@@ -43,8 +44,9 @@ pub(super) fn plan(
     launch.environment.extend(spec.environment.iter().cloned());
     add_program_to_path(&mut launch.environment);
     let RootKind::Image { working_dir, first_id } = &root else {
-        if spec.user == parent.origin.user {
-            launch.user.clone_from(&parent.account);
+        if let Some(user) = spec.user.as_deref().filter(|_| parent.is_default_executor) {
+            // The executor may have an account that only stands in for the user of an image.
+            Account::find(user).map_err(InheritError::PodUser)?;
         }
         launch.session_directory = Some(launch.sandbox.clone());
         return Ok(root);

@@ -111,6 +111,7 @@ pub(super) fn inject(
         ..Mount::default()
     };
     plan.mounts.extend(mounts.into_iter().map(read_only));
+    plan.environment.push((protocol::gpus::DRIVER_VARIABLE.to_owned(), LIBRARIES.to_owned()));
     for (name, default, added) in
         [("PATH", Some(DEFAULT_PATH), PROGRAMS), ("LD_LIBRARY_PATH", None, LIBRARIES)]
     {

@@ -133,7 +133,9 @@ impl Inner {
         assigned: &[Device],
         plan: &mut LaunchPlan,
     ) -> Result<(), IsolationError> {
-        let environment = &container.spec.environment;
+        let spec = container.spec;
+        let of_task = spec.executor.command.environment.0.iter().filter(|_| spec.command_executor);
+        let environment = &Vec::from_iter(spec.environment.iter().chain(of_task).cloned());
         let mut devices = assigned.to_vec();
         if container.has_image() {
             let selected = injection::select(assigned, environment);

@@ -4,6 +4,7 @@
     reason = "the image confines these paths, or they are in the new bundle"
 )]
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -23,7 +24,7 @@ use super::config::{
 };
 use crate::host::{files, syscalls};
 use crate::launch::{credentials, mounts};
-use crate::plan::{ENUM_OFFSET, LaunchPlan, LaunchSpec, UserIds};
+use crate::plan::{ENUM_OFFSET, LaunchPlan, LaunchSpec, Mount, UserIds};
 
 /// The command line of the proxy. The path works even if the program's directory is private, or an upgrade has replaced it.
 const PROXY: [&str; 3] = ["/proc/self/exe", "launch", "oci"];
@@ -60,7 +61,7 @@ impl OuterMounts {
         attach(&root, Path::new(ROOT))?;
         let mut mounts = Vec::new();
         for (index, DetachedVolume { destination, mount }) in volumes.into_iter().enumerate() {
-            let source = Path::new(BUNDLE).join(format!("volume-{index}"));
+            let source = volume_path(index);
             attach(&mount, &source)?;
             // The host's kernel still enforces the options of the original, such as read-only.
             mounts.push(OciMount {
@@ -87,13 +88,29 @@ impl OuterMounts {
     }
 }
 
+/// Returns the mounts that become the volumes of the bundle.
+fn volume_mounts(plan: &LaunchPlan) -> impl Iterator<Item = &Mount> {
+    plan.mounts.iter().filter(|request| KERNEL_MOUNTS.iter().all(|path| !request.target.starts_with(path)))
+}
+
+fn volume_path(index: usize) -> PathBuf {
+    Path::new(BUNDLE).join(format!("volume-{index}"))
+}
+
+/// Returns the volumes for configuration files, by their paths in the container. Unlike a path below [`ROOT`], that of a
+/// volume passes no symbolic link of the image.
+fn configuration_files(plan: &LaunchPlan) -> BTreeMap<PathBuf, PathBuf> {
+    volume_mounts(plan)
+        .enumerate()
+        .filter(|(_, request)| request.content.is_some() && !request.read_only)
+        .map(|(index, request)| (request.target.clone(), volume_path(index)))
+        .collect()
+}
+
 /// Copies the volumes, which the runtime must know: it caches all other files, as if nobody else could change them.
 fn detach_volumes(plan: &LaunchPlan) -> io::Result<Vec<DetachedVolume>> {
     let mut volumes = Vec::new();
-    for request in &plan.mounts {
-        if KERNEL_MOUNTS.iter().any(|path| request.target.starts_with(path)) {
-            continue;
-        }
+    for request in volume_mounts(plan) {
         let destination = fs::canonicalize(&request.target)?;
         let mount = syscalls::clone_mount(TaskFile::locate(&destination)?.as_fd())?;
         volumes.push(DetachedVolume { destination, mount });
@@ -125,6 +142,7 @@ pub(in crate::launch) fn delegate(spec: &mut LaunchSpec, runtime: PathBuf) -> io
         *value = serde_json::to_string(&TaskRuntime::Docker {
             proxy,
             container: serde_json::to_string(&target)?,
+            files: configuration_files(&spec.plan),
         })?;
         return Ok(());
     };

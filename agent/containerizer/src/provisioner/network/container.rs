@@ -3,7 +3,8 @@
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use linux::netlink::route;
@@ -72,6 +73,13 @@ impl ContainerNetwork<'_> {
     /// Lets the namespace belong to a new user namespace with these IDs. Must precede [`Self::create`].
     pub(crate) fn create_for_users(&self, first_id: u32) -> io::Result<()> {
         namespace::create_owned_network(first_id, |process| self.retain_namespace(process))
+    }
+
+    /// Reports whether the user namespace of the agent owns the network.
+    #[expect(clippy::disallowed_methods, reason = "only the agent and the kernel control these paths")]
+    pub(crate) fn belongs_to_agent(&self) -> io::Result<bool> {
+        let owner = crate::host::syscalls::owner_of_namespace(File::open(self.namespace())?.as_fd())?;
+        Ok(File::from(owner).metadata()?.ino() == fs::metadata("/proc/self/ns/user")?.ino())
     }
 
     /// Mounts the namespace of the process with this directory in `/proc`.

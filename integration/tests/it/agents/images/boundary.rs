@@ -267,3 +267,21 @@ fn programs_in_an_image_can_open_their_output_again() {
         assert!(test.output(name, "stderr").trim_end().ends_with("300000"));
     }
 }
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn variables_of_a_task_select_its_gpus_and_retain_the_driver() {
+    let gpus = FakeGpus::new();
+    let test = ImageCluster::start("", &[&gpus.flag()]);
+    shell("mount -t tmpfs local /usr/local");
+    write("/usr/local/nvidia/lib64/libnvidia-test.so.1", "found");
+    let job = r#"image = "busybox"
+        resources.gpus = 2
+        env = { LD_LIBRARY_PATH = "/own", NVIDIA_VISIBLE_DEVICES = "1" }
+        command = 'echo gpus /dev/nvidia? $NVIDIA_VISIBLE_DEVICES $LD_LIBRARY_PATH'"#;
+    for sidecars in ["", "sidecars = [{ name = 's', init = true, command = 'true' }]"] {
+        write("/run/job.toml", format!("{job}\n{sidecars}"));
+        let output = test.meseta("run", "--job_file=/run/job.toml");
+        assert!(output.contains("gpus /dev/nvidia1 GPU-1 /own:/usr/local/nvidia/lib64"), "{output}");
+    }
+}

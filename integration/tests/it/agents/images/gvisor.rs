@@ -90,3 +90,19 @@ fn tasks_of_a_pod_run_in_gvisor() {
     test.ended("client", TaskState::Killed);
     test.wait_until_clean();
 }
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn job_in_gvisor_has_its_files_with_and_without_sidecars() {
+    let test = start_cluster();
+    test.registry.push("app", &json!({"User": "1000"}), &[TarLayer::busybox()]);
+    let job = r#"image = "app"
+        resources.mem = 200
+        command = "echo $(cat /etc/a.conf $MESOS_SANDBOX/b.conf; stat -c ' %a' /etc/a.conf)"
+        files = [{ path = "/etc/a.conf", content = "one", mode = "640" }, { path = "b.conf", content = "two" }]"#;
+    for sidecars in ["", "sidecars = [{ name = 's', init = true, command = 'true' }]"] {
+        write("/run/job.toml", format!("{job}\n{sidecars}"));
+        let output = test.meseta("run", "--job_file=/run/job.toml");
+        assert!(output.contains("onetwo 640"), "{output}");
+    }
+}

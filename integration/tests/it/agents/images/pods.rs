@@ -13,6 +13,16 @@ impl ImageCluster {
 
     /// Launches tasks, which are given as Mesos's JSON, with a default executor in this container.
     pub(super) fn launch_pod(&self, container: &Value, tasks: [(&'static str, Value); 2]) {
+        self.launch_adjusted_pod(container, tasks, |_| {});
+    }
+
+    /// Launches a pod after `adjust` has set fields of each task that Mesos's JSON does not have.
+    pub(super) fn launch_adjusted_pod(
+        &self,
+        container: &Value,
+        tasks: [(&'static str, Value); 2],
+        adjust: fn(&mut TaskInfo),
+    ) {
         let each: Resources = "cpus:0.1;mem:64;disk:1".parse().unwrap();
         let mut executor = ExecutorInfo::default_executor("pod", each.clone());
         let container = Some(wire::decode(Format::Json, container.to_string().as_bytes()).unwrap());
@@ -22,8 +32,9 @@ impl ImageCluster {
             let tasks = tasks.map(|(id, task)| {
                 let task =
                     task.with("name", id).with("task_id.value", id).with("agent_id.value", agent_id.as_str());
-                let task =
+                let mut task =
                     convert::task_info(wire::decode(Format::Json, task.to_string().as_bytes()).unwrap());
+                adjust(&mut task);
                 TaskInfo { resources: each.clone(), ..task }
             });
             Operation::LaunchGroup { executor, tasks: tasks.into() }
