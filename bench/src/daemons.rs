@@ -1,12 +1,13 @@
 //! A master and an agent as processes, and their use of memory and CPU.
 
-use std::io::{self, BufRead as _, BufReader, ErrorKind};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context as _, bail, ensure};
+use linux::procfs::{self, Stat};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -57,7 +58,7 @@ impl Daemons {
 }
 
 /// A daemon that is killed on drop.
-pub(crate) struct DaemonProcess(Child);
+pub(crate) struct DaemonProcess(pub(crate) Child);
 
 impl DaemonProcess {
     fn start(program: &Path, kind: &str, directory: &Path, flags: &[&str]) -> io::Result<Self> {
@@ -90,11 +91,10 @@ impl DaemonProcess {
 
     /// Returns the CPU time of the daemon and its descendants, including those that have ended.
     pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let mut ticks = cpu_ticks(self.0.id())?;
-        for pid in self.descendants()? {
-            ticks += cpu_ticks(pid)?;
-        }
-        Ok(TICK * ticks)
+        let processes = self.descendants()?.into_iter().chain([self.0.id().cast_signed()]);
+        let ticks: u64 =
+            processes.filter_map(Stat::read).map(|stat| stat.user_ticks + stat.system_ticks).sum();
+        Ok(TICK * u32::try_from(ticks)?)
     }
 
     /// Returns the resident memory of the daemon itself, in MiB.
@@ -109,12 +109,13 @@ impl DaemonProcess {
         self.descendants()?.into_iter().map(private).collect()
     }
 
-    fn descendants(&self) -> io::Result<Vec<u32>> {
+    fn descendants(&self) -> anyhow::Result<Vec<i32>> {
+        ensure!(procfs::lists_children(), "the kernel does not list the children of processes");
         let mut descendants = Vec::new();
-        let mut unvisited = children(self.0.id())?;
+        let mut unvisited = procfs::children(self.0.id().cast_signed());
         while let Some(pid) = unvisited.pop() {
             descendants.push(pid);
-            unvisited.extend(unless_ended(children(pid))?.unwrap_or_default());
+            unvisited.extend(procfs::children(pid));
         }
         Ok(descendants)
     }
@@ -126,37 +127,6 @@ impl Drop for DaemonProcess {
             tracing::error!(%error, "cannot kill a daemon of the benchmark");
         }
     }
-}
-
-/// Returns `None` if a file of `/proc` could not be read because its process or thread has ended.
-fn unless_ended<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error)
-            if error.kind() == ErrorKind::NotFound || error.raw_os_error() == Some(nix::libc::ESRCH) =>
-        {
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
-}
-
-fn children(pid: u32) -> io::Result<Vec<u32>> {
-    let mut children = Vec::new();
-    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-        if let Some(list) = unless_ended(fs::read_to_string(thread?.path().join("children")))? {
-            children.extend(list.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
-        }
-    }
-    Ok(children)
-}
-
-/// Returns the CPU time of a process and of the children that it has waited for, in user and kernel mode.
-fn cpu_ticks(pid: u32) -> anyhow::Result<u32> {
-    let Some(text) = unless_ended(fs::read_to_string(format!("/proc/{pid}/stat")))? else { return Ok(0) };
-    let (_, fields) = text.rsplit_once(") ").context("invalid format of /proc/<pid>/stat")?;
-    let times = fields.split_ascii_whitespace().skip(11).take(4);
-    Ok(times.map(str::parse::<u32>).sum::<Result<u32, _>>()?)
 }
 
 /// Adds up fields of a file in `/proc` that are given in kB.

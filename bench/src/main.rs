@@ -20,6 +20,7 @@ mod masters;
 mod measurement;
 mod regressions;
 mod setup;
+mod simulated;
 mod startup;
 mod state_reads;
 mod tables;

@@ -8,15 +8,16 @@ use std::time::Duration;
 use actix::Actor;
 use anyhow::{Context as _, bail};
 use libactor::{Clock, Context, Me, Node, NodeConfig, Pid, Receive, Time};
-use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
+use protocol::messages::{AgentCall, AgentEvent, Call, Event};
 use protocol::{
-    AgentId, AgentInfo, Attributes, CommandInfo, Filters, FrameworkId, FrameworkInfo, Operation, Resources,
-    Source, StatusUpdate, TaskId, TaskInfo, TaskState, TaskStatus, Uuid,
+    AgentId, AgentInfo, Attributes, CommandInfo, Filters, Operation, Resources, Source, StatusUpdate, TaskId,
+    TaskInfo, TaskState, TaskStatus, Uuid,
 };
 use tokio::sync::mpsc;
 
 use crate::measurement::{Measurement, Results};
 use crate::setup::{STALL_TIMEOUT, Scale};
+use crate::simulated::{SchedulerLink, start_master};
 
 const TASKS_PER_AGENT: usize = 5;
 /// Capacity of an agent's mailbox, in messages.
@@ -61,10 +62,7 @@ enum ThroughputEvent {
 
 async fn measure(agents: usize) -> anyhow::Result<Durations> {
     let node = Node::bind(NodeConfig::default()).await?;
-    let start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
-    let master = master::start(&node, start)?;
-    master.leads().await;
-    let master = master.pid();
+    let master = start_master(&node).await?;
     // Each task causes at most two events, and each agent one more.
     let (sender, mut events) = mpsc::channel(agents * (2 * TASKS_PER_AGENT + 1));
     let clock = Clock::real();
@@ -89,9 +87,7 @@ async fn measure(agents: usize) -> anyhow::Result<Durations> {
     node.spawn_with(
         "scheduler",
         move |me| SimulatedScheduler {
-            me,
-            master,
-            framework_id: None,
+            link: SchedulerLink::new(me, master),
             accepted: BTreeMap::new(),
             clock: scheduler_clock,
             progress: sender,
@@ -122,6 +118,7 @@ async fn measure(agents: usize) -> anyhow::Result<Durations> {
     Ok(Durations { registered, running, acknowledged, task_starts })
 }
 
+/// Unlike the agents of other benchmarks, it needs no message to register, which would add to the measured time.
 struct SimulatedAgent {
     me: Me,
     master: Pid,
@@ -190,22 +187,13 @@ impl Receive<AgentEvent> for SimulatedAgent {
 }
 
 struct SimulatedScheduler {
-    me: Me,
-    master: Pid,
-    framework_id: Option<FrameworkId>,
+    link: SchedulerLink,
     accepted: BTreeMap<TaskId, Time>,
     clock: Clock,
     progress: mpsc::Sender<ThroughputEvent>,
 }
 
 impl SimulatedScheduler {
-    fn call(&self, call: Call) {
-        let call = SchedulerCall { framework_id: self.framework_id.clone(), call };
-        if let Err(error) = self.me.tell(&self.master, call) {
-            tracing::error!(%error, "the master's mailbox is too small for this benchmark");
-        }
-    }
-
     fn accept(&mut self, offer: protocol::Offer) {
         let resources: Resources = "cpus:1;mem:128".parse().expect("resources");
         let now = self.clock.now();
@@ -216,7 +204,7 @@ impl SimulatedScheduler {
         let tasks: Vec<TaskInfo> = (0..TASKS_PER_AGENT).map(task).collect();
         self.accepted.extend(tasks.iter().map(|task| (task.task_id.clone(), now)));
         let filters = Filters { refuse: Duration::from_secs(3600) };
-        self.call(Call::Accept {
+        self.link.call(Call::Accept {
             offer_ids: vec![offer.id],
             operations: vec![Operation::Launch { tasks }],
             filters,
@@ -228,19 +216,14 @@ impl Actor for SimulatedScheduler {
     type Context = Context<Self>;
 
     fn started(&mut self, _ctx: &mut Self::Context) {
-        let framework = FrameworkInfo::new("bench");
-        self.call(Call::Subscribe {
-            framework,
-            suppressed_roles: Default::default(),
-            offer_constraints: Default::default(),
-        });
+        self.link.subscribe();
     }
 }
 
 impl Receive<Event> for SimulatedScheduler {
     fn receive(&mut self, event: Event, _from: Option<Pid>, _ctx: &mut Context<Self>) {
         match event {
-            Event::Subscribed { framework_id, .. } => self.framework_id = Some(framework_id),
+            Event::Subscribed { framework_id, .. } => self.link.subscribed(framework_id),
             Event::Offers(offers) => {
                 for offer in offers {
                     self.accept(offer);
@@ -257,7 +240,7 @@ impl Receive<Event> for SimulatedScheduler {
                         tracing::error!("an event of the benchmark is lost");
                     }
                 }
-                self.call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+                self.link.call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
             }
             _ => {}
         }

@@ -14,6 +14,7 @@
 //! | [`shell`] | runs the machine with its driver |
 //! | [`uploads`] | the files that users upload for their jobs, on the disks of the masters |
 //! | [`delivery`] | sends notifications by webhook and by mail |
+//! | [`secrets`] | the interface to the secrets of the cluster |
 //! | [`discovery`] | the DNS server for running tasks |
 //! | [`ingress`] | the load balancer, and the certificates of its routes |
 //! | `model` | with the feature `model`: a small cluster for tests |
@@ -48,6 +49,7 @@ mod launch;
 pub mod limits;
 #[cfg(any(test, feature = "model"))]
 pub mod model;
+pub mod secrets;
 pub mod shell;
 pub mod storage;
 pub mod time;

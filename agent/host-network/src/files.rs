@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use linux::durable;
+use linux::{durable, if_present};
 use protocol::AgentId;
 use protocol::directory::NetworkDirectory;
 use serde::{Deserialize, Serialize};
@@ -38,13 +38,6 @@ pub(crate) struct NetworkFiles {
 /// Returns the folder of the network in the work directory of an agent.
 pub fn network_folder(work_dir: &Path) -> PathBuf {
     work_dir.join("network")
-}
-
-fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 impl NetworkFiles {

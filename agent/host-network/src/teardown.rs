@@ -4,7 +4,8 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use containerizer::host::os::{is_root_of_host, kill_and_wait};
+use containerizer::host::os::kill_and_wait;
+use containerizer::host::rootless::is_root_of_host;
 use containerizer::network::cluster::ClusterKernel;
 use containerizer::provisioner::disconnect_containers;
 use nix::sys::socket::{getsockopt, sockopt};

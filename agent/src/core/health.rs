@@ -2,8 +2,8 @@
 
 use protocol::messages::AgentCall;
 
+use super::Output;
 use super::state::Agent;
-use super::{Output, RegistrationPhase};
 
 impl Agent {
     pub(super) fn health_checked(&mut self, problem: Option<String>, out: &mut Vec<Output>) {
@@ -19,13 +19,8 @@ impl Agent {
     }
 
     pub(super) fn report_health(&self, out: &mut Vec<Output>) {
-        if self.phase() == RegistrationPhase::Running
-            && let Some(to) = self.master().cloned()
-        {
-            out.push(Output::ToMaster {
-                to,
-                call: AgentCall::Health { problem: self.health_problem.clone() },
-            });
+        if self.registration.is_registered() {
+            self.registration.send(AgentCall::Health { problem: self.health_problem.clone() }, out);
         }
     }
 }

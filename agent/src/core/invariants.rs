@@ -2,8 +2,8 @@
 
 use protocol::{TaskId, TaskSpec, TaskState};
 
-use super::registration::RegistrationPhase;
-use super::state::{Agent, ExecutorState, Timer};
+use super::parts::{ExecutorState, RegistrationPhase, Timer};
+use super::state::Agent;
 
 impl Agent {
     pub(super) fn check_invariants(&self) {
@@ -14,29 +14,20 @@ impl Agent {
         self.check_executors();
         self.check_tasks();
         self.check_streams();
-        self.check_history();
+        self.workloads.check_history();
         self.check_recovery();
         self.check_operations();
         let registration = &self.registration;
-        assert_eq!(registration.phase == RegistrationPhase::Recovering, self.recovery.is_some());
-        assert!(registration.phase != RegistrationPhase::Disconnected || registration.master.is_none());
-        assert!(registration.master.is_some() || registration.phase <= RegistrationPhase::Disconnected);
-        assert_eq!(
-            registration.phase == RegistrationPhase::Registering,
-            self.timers.is_set(&Timer::Register)
-        );
-        assert_eq!(registration.phase == RegistrationPhase::Running, self.timers.is_set(&Timer::PingTimeout));
-        assert!(
-            registration.phase != RegistrationPhase::Running || self.id.is_some(),
-            "a registered agent has an id"
-        );
+        assert_eq!(registration.phase() == RegistrationPhase::Recovering, self.recovery.is_some());
+        registration.check(&self.timers);
+        assert!(!registration.is_registered() || self.id.is_some(), "a registered agent has an id");
     }
 
     fn check_executors(&self) {
-        let executors: usize = self.frameworks.values().map(|framework| framework.executors.len()).sum();
-        assert_eq!(executors, self.containers.len(), "each container has one executor");
-        for (container_id, (framework_id, executor_id)) in &self.containers {
-            let executor = &self.frameworks[framework_id].executors[executor_id];
+        let executors = self.workloads.executors().count();
+        assert_eq!(executors, self.workloads.containers().len(), "each container has one executor");
+        for (container_id, (framework_id, executor_id)) in self.workloads.containers() {
+            let executor = &self.frameworks()[framework_id].executors[executor_id];
             assert_eq!(executor.container_id, *container_id);
             let recovered = self.recovery.is_none();
             let registering = executor.state == ExecutorState::Registering && recovered;
@@ -59,18 +50,22 @@ impl Agent {
             );
             assert!(!executor.command_executor || executor.pending_kills.len() <= 1);
             if let Some(pid) = executor.state.pid() {
-                assert_eq!(self.subscribers.get(pid), Some(container_id), "a subscribed executor is linked");
+                assert_eq!(
+                    self.workloads.subscribers().get(pid),
+                    Some(container_id),
+                    "a subscribed executor is linked"
+                );
             }
         }
-        for (pid, container_id) in &self.subscribers {
-            let (framework_id, executor_id) = &self.containers[container_id];
-            let executor = &self.frameworks[framework_id].executors[executor_id];
+        for (pid, container_id) in self.workloads.subscribers() {
+            let (framework_id, executor_id) = &self.workloads.containers()[container_id];
+            let executor = &self.frameworks()[framework_id].executors[executor_id];
             assert_eq!(executor.state.pid(), Some(pid));
         }
     }
 
     fn check_tasks(&self) {
-        for (framework_id, framework) in &self.frameworks {
+        for (framework_id, framework) in self.frameworks() {
             assert_eq!(framework.info.id.as_ref(), Some(framework_id));
             assert!(
                 !framework.executors.is_empty() || !framework.tasks.is_empty(),
@@ -80,7 +75,7 @@ impl Agent {
                 let key = (framework_id.clone(), task_id.clone());
                 if task.state.is_terminal() {
                     assert!(
-                        self.update_streams.contains_key(&key),
+                        self.update_streams.all().contains_key(&key),
                         "a terminal task is kept until its update is acknowledged"
                     );
                 } else {
@@ -124,9 +119,9 @@ impl Agent {
     }
 
     fn check_streams(&self) {
-        for ((framework_id, task_id), stream) in &self.update_streams {
+        for ((framework_id, task_id), stream) in self.update_streams.all() {
             stream.check_order();
-            let framework = self.frameworks.get(framework_id);
+            let framework = self.frameworks().get(framework_id);
             assert!(
                 framework.is_none_or(|framework| !framework.removed),
                 "a removed framework has no streams"
@@ -139,7 +134,7 @@ impl Agent {
                 );
             }
             let timer = Timer::UpdateRetry(framework_id.clone(), task_id.clone());
-            let retries = self.registration.phase == RegistrationPhase::Running && !stream.is_empty();
+            let retries = self.registration.is_registered() && !stream.is_empty();
             assert_eq!(retries, self.timers.is_set(&timer), "an outstanding update is retried");
         }
     }

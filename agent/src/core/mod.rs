@@ -32,8 +32,9 @@
 //! |---|---|
 //! | [`input`] | [`Input`] and [`Output`]: everything that goes into and comes out of the machine |
 //! | [`state`], [`config`], [`limits`], `invariants` | the state, its settings, its bounds, and what always holds |
-//! | [`registration`] | registration with the master, and the resources that the agent offers |
-//! | [`tasks`] | launching, killing and draining tasks |
+//! | [`parts`] | the types that own the state; the modules below are the flows between them |
+//! | [`registration`], [`total_resources`] | registration with the master, and the resources that the agent offers |
+//! | [`tasks`], [`termination`] | launching, killing and draining tasks |
 //! | [`executors`] | runs of executors: launch, subscription, calls, resources, exit |
 //! | [`status_updates`] | one stream of updates per task: one outstanding, the others queued behind it |
 //! | [`teams`] | limits on the updates and descriptions of one team |
@@ -42,7 +43,7 @@
 //! | [`health`] | the result of the operator's health program |
 //! | [`checkpoint`] | the records that survive a restart, and the barrier that holds outputs until they are durable |
 //! | [`recovery`] | restoring the state from the records after a restart |
-//! | [`history`], [`shutdown`] | completed frameworks, executors and tasks; the end of the agent |
+//! | [`history`], [`shutdown`] | reports of completed tasks to a new master; the end of the agent |
 //!
 //! A *turn* is the handling of one input, or of the timers that have expired. The changes to the records made in a turn
 //! leave as one [`Output::Checkpoint`]; all other outputs of that turn and of later ones wait until that batch is
@@ -56,7 +57,6 @@
 
 pub mod checkpoint;
 mod config;
-mod directory;
 mod executors;
 mod health;
 mod history;
@@ -64,6 +64,7 @@ mod input;
 mod invariants;
 pub mod limits;
 mod operations;
+mod parts;
 mod recovery;
 mod registration;
 mod revocable;
@@ -72,7 +73,8 @@ mod state;
 mod status_updates;
 mod tasks;
 mod teams;
-mod witness;
+mod termination;
+mod total_resources;
 
 #[cfg(test)]
 mod chaos;
@@ -83,50 +85,42 @@ use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{AgentEvent, ExecutorCallKind};
 
 use executors::Caller;
-use state::Timer;
+use parts::{Timer, Workloads};
 
 pub use config::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
 pub use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
-pub use executors::ResourceSum;
-pub use history::{CompletedExecutor, CompletedFramework};
 pub use input::{Input, Output, Rejection, RequestId};
-pub use registration::RegistrationPhase;
+pub use parts::{
+    CompletedExecutor, CompletedFramework, Executor, ExecutorState, Framework, RegistrationPhase, ResourceSum,
+};
 pub use registration::reconfiguration::IncompatibleConfig;
-pub use state::{Agent, Counters, Executor, ExecutorState, Framework};
+pub use state::{Agent, Counters};
 
 impl Agent {
     /// Creates an agent without records of a previous process. The same seed gives the same container ids and backoff
     /// times.
     pub fn new(config: AgentConfig, seed: u64, now: Time) -> Self {
         Self {
+            workloads: Workloads::new(config.max_completed_executors_per_framework),
             config,
             started: now,
             id: None,
             random: Random::new(seed),
             timers: Timers::default(),
-            registration: registration::Registration::default(),
-            frameworks: Default::default(),
-            containers: Default::default(),
-            subscribers: Default::default(),
+            registration: Default::default(),
             update_streams: Default::default(),
-            held_ends: Default::default(),
-            deferred_exits: Default::default(),
-            history: Default::default(),
             shutdown: None,
             terminated: false,
             counters: Counters::default(),
             checkpoint: Default::default(),
             recovery: Some(Default::default()),
-            next_task_order: 0,
-            operations: Default::default(),
-            drain: None,
-            enforced_drain: None,
-            pending_total: None,
-            total_changed: false,
-            revocable: None,
+            offered: Default::default(),
+            operation_results: Default::default(),
+            volume_changes: Default::default(),
+            drain: Default::default(),
             health_problem: None,
-            directory: directory::ReceivedDirectory::default(),
-            witness: witness::Witness::default(),
+            directory: Default::default(),
+            witness: Default::default(),
         }
     }
 
@@ -215,19 +209,18 @@ impl Agent {
             AgentEvent::Shutdown { message } => self.master_shutdown(now, message, out),
             AgentEvent::Rejected { message } => self.registration_rejected(message, out),
             AgentEvent::Directory { framework_id, update } => {
-                self.update_directory(framework_id, &update, out)
+                if let Some(receipt) = self.directory.receive(framework_id, &update) {
+                    self.registration.send(receipt, out);
+                }
             }
             AgentEvent::Files { framework_id, order, .. } => {
                 let data = serde_json::to_vec(&order).expect("an order must have only textual keys");
                 self.message_to_executor(&framework_id, &order.task_id.as_str().into(), data.into(), out);
             }
-            AgentEvent::Stamp(stamp) => self.stamp_received(stamp),
+            AgentEvent::Stamp(stamp) => self.witness.stamp_received(stamp, &mut self.checkpoint),
             AgentEvent::ReportLedger { epoch } => self.report_ledger(epoch, out),
             AgentEvent::Drain { max_grace_period } => self.drain(now, max_grace_period, out),
-            AgentEvent::Reactivate => {
-                self.reactivate();
-                self.enforced_drain = None;
-            }
+            AgentEvent::Reactivate => self.drain.end(&mut self.checkpoint),
             AgentEvent::ApplyOperation { operation } => self.apply_operation(now, operation, out),
             AgentEvent::AcknowledgeOperation { uuid } => self.acknowledge_operation(uuid),
         }

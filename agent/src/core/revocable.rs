@@ -6,7 +6,8 @@
 use protocol::{Capability, ContainerId, Reason, Resources, TaskState};
 
 use super::Output;
-use super::state::{Agent, ExecutorState};
+use super::parts::ExecutorState;
+use super::state::Agent;
 
 /// Returns the resources that are not revocable.
 pub(super) fn guaranteed(resources: &Resources) -> Resources {
@@ -16,13 +17,13 @@ pub(super) fn guaranteed(resources: &Resources) -> Resources {
 impl Agent {
     /// Returns the revocable resources of the latest estimate, including the used ones.
     pub fn revocable(&self) -> Resources {
-        self.revocable.clone().unwrap_or_default()
+        self.offered.revocable().cloned().unwrap_or_default()
     }
 
     pub(super) fn revocable_estimated(&mut self, total: Resources, out: &mut Vec<Output>) {
         if total != self.revocable() {
             tracing::info!(%total, "revocable resources changed");
-            self.revocable = Some(total);
+            self.offered.estimate_revocable(total);
             self.report_total_resources(out);
         }
     }
@@ -32,7 +33,7 @@ impl Agent {
         if self.recovery.is_some() {
             return;
         }
-        let Some(executor) = self.executor_mut(&container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(&container_id) else { return };
         let mut resources = executor.task_resources.total().iter().chain(&executor.info.resources);
         if matches!(executor.state, ExecutorState::Terminating(_)) || !resources.any(|one| one.revocable) {
             return;
@@ -44,7 +45,8 @@ impl Agent {
 
     /// Returns the state of the tasks whose container has ended for a reason. Source: Mesos.
     pub(super) fn state_after(&self, container_id: &ContainerId, reason: Reason) -> TaskState {
-        let framework = self.containers.get(container_id).and_then(|(id, _)| self.frameworks.get(id));
+        let framework =
+            self.workloads.containers().get(container_id).and_then(|(id, _)| self.frameworks().get(id));
         match framework.filter(|_| reason == Reason::ContainerPreempted) {
             Some(framework) if framework.info.can(Capability::PartitionAware) => TaskState::Gone,
             Some(_) => TaskState::Lost,

@@ -11,24 +11,14 @@ use protocol::messages::AgentCall;
 
 use super::Output;
 use super::limits::SHUTDOWN_SLACK;
-use super::registration::RegistrationPhase;
-use super::state::{Agent, Timer};
-
-/// A shutdown of the agent that is under way. It ends when the last container has exited.
-#[derive(Clone, Debug)]
-pub(super) struct Shutdown {
-    pub(super) message: String,
-    pub(super) failed: bool,
-    pub(super) unregister: bool,
-    /// Whether to wait, up to a timeout, until all terminal updates are acknowledged.
-    pub(super) await_acknowledgements: bool,
-}
+use super::parts::{Shutdown, Timer};
+use super::state::Agent;
 
 impl Agent {
     /// The operator requests a shutdown. A second request destroys all containers at once.
     pub(super) fn operator_shutdown(&mut self, now: Time, out: &mut Vec<Output>) {
         if self.shutdown.is_some() && self.recovery.is_none() {
-            let containers = self.containers.keys().cloned();
+            let containers = self.workloads.containers().keys().cloned();
             out.extend(containers.map(|container_id| Output::DestroyContainer { container_id }));
             return;
         }
@@ -62,7 +52,7 @@ impl Agent {
 
     /// Shuts down all executors and starts the timeout of the agent's shutdown.
     pub(super) fn shutdown_all_executors(&mut self, now: Time, out: &mut Vec<Output>) {
-        let containers: Vec<ContainerId> = self.containers.keys().cloned().collect();
+        let containers: Vec<ContainerId> = self.workloads.containers().keys().cloned().collect();
         for container_id in &containers {
             self.shutdown_container(now, container_id, out);
         }
@@ -71,8 +61,8 @@ impl Agent {
     }
 
     fn longest_grace_period(&self) -> Duration {
-        let executors = self.frameworks.values().flat_map(|framework| framework.executors.values());
-        let longest = executors.filter_map(|executor| executor.info.shutdown_grace_period).max();
+        let longest =
+            self.workloads.executors().filter_map(|executor| executor.info.shutdown_grace_period).max();
         longest.unwrap_or_default().max(self.config.executor_shutdown_grace_period)
     }
 
@@ -80,12 +70,12 @@ impl Agent {
     /// unregisters must be registered, because the master accepts the request only then, and would otherwise report its
     /// tasks as unreachable.
     pub(super) fn finish_shutdown_if_idle(&mut self, out: &mut Vec<Output>) {
-        if !self.containers.is_empty() || self.recovery.is_some() {
+        if !self.workloads.containers().is_empty() || self.recovery.is_some() {
             return;
         }
         let Some(shutdown) = self.shutdown.clone() else { return };
-        let unregistered = shutdown.unregister && self.phase() != RegistrationPhase::Running;
-        let unacknowledged = shutdown.await_acknowledgements && !self.update_streams.is_empty();
+        let unregistered = shutdown.unregister && !self.registration.is_registered();
+        let unacknowledged = shutdown.await_acknowledgements && !self.update_streams.all().is_empty();
         let waits = self.id.is_some() && (unregistered || unacknowledged);
         if waits && self.timers.is_set(&Timer::Shutdown) {
             return;
@@ -96,7 +86,7 @@ impl Agent {
     /// Ends a shutdown that takes too long, because a container cannot be killed or the master does not respond.
     pub(super) fn shutdown_timed_out(&mut self, out: &mut Vec<Output>) {
         let Some(mut shutdown) = self.shutdown.clone() else { return };
-        let containers = self.containers.len();
+        let containers = self.workloads.containers().len();
         let updates = self.pending_updates();
         if containers > 0 {
             shutdown.message = format!("{}; {containers} containers did not exit", shutdown.message);
@@ -111,8 +101,8 @@ impl Agent {
     /// Terminates the agent and removes all of its records: the next process starts as a new agent.
     fn terminate(&mut self, shutdown: Shutdown, out: &mut Vec<Output>) {
         self.timers.cancel(&Timer::Shutdown);
-        if let (true, Some(to), Some(_)) = (shutdown.unregister, self.master().cloned(), &self.id) {
-            out.push(Output::ToMaster { to, call: AgentCall::Unregister });
+        if shutdown.unregister && self.id.is_some() {
+            self.registration.send(AgentCall::Unregister, out);
         }
         self.remove_all_records();
         self.terminated = true;

@@ -1,26 +1,18 @@
 //! State of the agent machine.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use libactor::{Pid, Random, Time, Timers};
-use protocol::{
-    AgentId, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, KillPolicy, Reason,
-    Resources, Task, TaskId, TaskSpec, Uuid,
+use libactor::{Random, Time, Timers};
+use protocol::directory::NetworkDirectory;
+use protocol::{AgentId, FrameworkId, FrameworkInfo, Resources};
+
+use super::AgentConfig;
+use super::checkpoint::CheckpointBarrier;
+use super::parts::{
+    CompletedFramework, Framework, OfferedResources, OperationResults, OperatorDrain, ReceivedDirectory,
+    Recovery, Registration, Shutdown, Timer, UpdateStream, UpdateStreams, VolumeChanges, Witness, Workloads,
 };
-
-use super::checkpoint::{CheckpointBarrier, DrainRecord, RecordKey};
-use super::executors::ResourceSum;
-use super::history::{CompletedExecutor, History};
-use super::operations::Operations;
-use super::recovery::Recovery;
-use super::registration::Registration;
-use super::shutdown::Shutdown;
-use super::status_updates::UpdateStream;
-use super::{AgentConfig, Output};
 
 /// The agent machine. Fields are read through its methods; only inputs change it.
 #[derive(Clone, Debug)]
@@ -31,18 +23,8 @@ pub struct Agent {
     pub(super) random: Random,
     pub(super) timers: Timers<Timer>,
     pub(super) registration: Registration,
-    pub(super) frameworks: BTreeMap<FrameworkId, Framework>,
-    /// The executor of each container, from the launch until the container's exit.
-    pub(super) containers: BTreeMap<ContainerId, (FrameworkId, ExecutorId)>,
-    /// Actors and streams of subscribed executors; all are linked.
-    pub(super) subscribers: BTreeMap<Pid, ContainerId>,
-    pub(super) update_streams: BTreeMap<(FrameworkId, TaskId), UpdateStream>,
-    /// The terminal updates that wait until the network disk of their container is unmounted.
-    pub(super) held_ends: BTreeMap<ContainerId, protocol::TaskStatus>,
-    /// Exit statuses of executors that exited while the agent was registering; reported once it is registered. Bounded
-    /// by the number of executors at that time.
-    pub(super) deferred_exits: BTreeMap<(FrameworkId, ExecutorId), i32>,
-    pub(super) history: History,
+    pub(super) workloads: Workloads,
+    pub(super) update_streams: UpdateStreams,
     pub(super) shutdown: Option<Shutdown>,
     /// All outputs are emitted; further inputs are ignored.
     pub(super) terminated: bool,
@@ -51,128 +33,14 @@ pub struct Agent {
     pub(super) checkpoint: CheckpointBarrier,
     /// Present until the containers of the previous agent process are recovered.
     pub(super) recovery: Option<Recovery>,
-    /// Order of the next tasks to be checkpointed.
-    pub(super) next_task_order: u64,
-    /// Changes of the agent's resources.
-    pub(super) operations: Operations,
-    /// Set while the agent is draining.
-    pub(super) drain: Option<DrainRecord>,
-    /// The value of `drain` for which all tasks have been killed already.
-    pub(super) enforced_drain: Option<DrainRecord>,
-    /// New total resources that take effect as soon as the used resources fit into them.
-    pub(super) pending_total: Option<Resources>,
-    /// Whether the total has changed since the agent started: the master may have launched tasks without knowing it.
-    pub(super) total_changed: bool,
-    /// The latest estimate of revocable resources. Absent if there have never been any.
-    pub(super) revocable: Option<Resources>,
+    pub(super) offered: OfferedResources,
+    pub(super) operation_results: OperationResults,
+    pub(super) volume_changes: VolumeChanges,
+    pub(super) drain: OperatorDrain,
     /// The complaint of the health program, while that fails.
     pub(super) health_problem: Option<String>,
-    pub(super) directory: super::directory::ReceivedDirectory,
-    pub(super) witness: super::witness::Witness,
-}
-
-/// Timers of the machine.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Timer {
-    Register,
-    PingTimeout,
-    ExecutorRegistration(ContainerId),
-    ExecutorReregistration(ContainerId),
-    Heartbeat(ContainerId),
-    DestroyContainer(ContainerId),
-    EnforceKill(ContainerId),
-    UpdateRetry(FrameworkId, TaskId),
-    OperationRetry(Uuid),
-    Shutdown,
-}
-
-/// A framework with executors or tasks on this agent.
-#[derive(Clone, Debug)]
-pub struct Framework {
-    /// As last received from the master; `id` is set.
-    pub info: FrameworkInfo,
-    /// Executors whose container has not exited.
-    pub executors: BTreeMap<ExecutorId, Executor>,
-    /// Tasks that are not terminal, or whose terminal update is not acknowledged.
-    pub tasks: BTreeMap<TaskId, Task>,
-    /// Completed runs of its executors, oldest first.
-    pub completed_executors: VecDeque<Arc<CompletedExecutor>>,
-    /// Whether the master has removed it. Nobody receives updates of its tasks any more.
-    pub removed: bool,
-}
-
-/// A run of an executor.
-#[derive(Clone, Debug)]
-pub struct Executor {
-    /// As sent by the framework, or as generated by the agent for a command task.
-    pub info: ExecutorInfo,
-    /// Whether the agent generated it to run a single command task.
-    pub command_executor: bool,
-    /// Id of this run.
-    pub container_id: ContainerId,
-    /// Relative to the agent's work directory.
-    pub sandbox: PathBuf,
-    pub state: ExecutorState,
-    /// Process id, once the container is launched.
-    pub os_pid: Option<u32>,
-    /// Networks of its container; empty for that of the host. Reported again after a restart, so they are not recorded.
-    pub networks: Vec<protocol::wire::v1::NetworkInfo>,
-    /// Builds of the images of its containers, for the labels of status updates. Not recorded: frameworks need them only once.
-    pub images: Vec<protocol::container::ResolvedImage>,
-    /// Tasks that wait for the executor to subscribe, in order. They are also in [`Framework::tasks`].
-    pub queued: VecDeque<TaskSpec>,
-    /// Tasks whose terminal update is acknowledged, oldest first.
-    pub completed_tasks: VecDeque<Arc<Task>>,
-    /// Reason for the terminal updates of its tasks, if the agent killed the executor for a reason of its own.
-    pub termination_reason: Option<(Reason, String)>,
-    /// Time by which a command executor must have ended its killed task.
-    pub kill_deadline: Option<libactor::Time>,
-    /// Whether it has ever subscribed. No task is delivered before that.
-    pub subscribed: bool,
-    /// Whether it replaces a run that a previous agent process requested and that never subscribed.
-    pub relaunched: bool,
-    /// Address at which it expects the agent.
-    pub agent_address: SocketAddr,
-    /// Tasks delivered to the executor for which it has sent no status update yet, in order. They are delivered again
-    /// if the executor reconnects and does not know them.
-    pub delivered: VecDeque<TaskSpec>,
-    /// Kills that the executor may have missed. They are sent when it reconnects.
-    pub pending_kills: BTreeMap<TaskId, Option<KillPolicy>>,
-    /// How long the executor may stay disconnected.
-    pub reregistration_timeout: Duration,
-    /// Resources of its tasks in [`Framework::tasks`] that are not terminal.
-    pub task_resources: ResourceSum,
-    /// Persistent volumes that its container got when it was launched.
-    pub volumes: Resources,
-    /// The part of `volumes` that its tasks only borrow.
-    pub borrowed: Resources,
-    /// Resource limits of its container, as last sent to the containerizer.
-    pub container_resources: Resources,
-}
-
-/// State of one run of an executor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExecutorState {
-    /// Launched, but not subscribed yet.
-    Registering,
-    /// Subscribed by this actor or stream.
-    Running(Pid),
-    /// Had subscribed, but the connection was lost or the agent was restarted. The executor may still be running and
-    /// may subscribe again before a timeout; new tasks are queued.
-    Disconnected,
-    /// Being terminated. Holds the executor's actor or stream if it is connected.
-    Terminating(Option<Pid>),
-}
-
-impl ExecutorState {
-    /// Returns the actor or stream of a connected executor.
-    pub fn pid(&self) -> Option<&Pid> {
-        match self {
-            ExecutorState::Registering | ExecutorState::Disconnected => None,
-            ExecutorState::Running(pid) => Some(pid),
-            ExecutorState::Terminating(pid) => pid.as_ref(),
-        }
-    }
+    pub(super) directory: ReceivedDirectory,
+    pub(super) witness: Witness,
 }
 
 /// Counters since the start of the agent, under the names of Mesos's metrics.
@@ -224,17 +92,27 @@ impl Agent {
 
     /// Frameworks with executors or tasks on this agent.
     pub fn frameworks(&self) -> &BTreeMap<FrameworkId, Framework> {
-        &self.frameworks
+        self.workloads.frameworks()
+    }
+
+    /// Completed frameworks, oldest first.
+    pub fn completed_frameworks(&self) -> &VecDeque<Arc<CompletedFramework>> {
+        self.workloads.completed_frameworks()
+    }
+
+    /// Returns the directory of the network `cluster`, once this process has received one.
+    pub fn directory(&self) -> Option<&Arc<NetworkDirectory>> {
+        self.directory.content()
     }
 
     /// Number of status updates that are not acknowledged.
     pub fn pending_updates(&self) -> usize {
-        self.update_streams.values().map(UpdateStream::len).sum()
+        self.update_streams.all().values().map(UpdateStream::len).sum()
     }
 
     /// Frameworks that have not acknowledged all of their status updates, one entry for each task.
     pub fn frameworks_with_pending_updates(&self) -> impl Iterator<Item = &FrameworkId> {
-        let pending = self.update_streams.iter().filter(|(_, stream)| !stream.is_empty());
+        let pending = self.update_streams.all().iter().filter(|(_, stream)| !stream.is_empty());
         pending.map(|((framework_id, _), _)| framework_id)
     }
 
@@ -244,13 +122,13 @@ impl Agent {
 
     /// Whether the operator has drained the agent.
     pub fn is_draining(&self) -> bool {
-        self.drain.is_some()
+        self.drain.is_active()
     }
 
     /// Sum of the resources of all executors and live tasks.
     pub fn used_resources(&self) -> Resources {
         let mut used = Resources::new();
-        for framework in self.frameworks.values() {
+        for framework in self.frameworks().values() {
             for executor in framework.executors.values().filter(|executor| !executor.command_executor) {
                 used += &executor.info.resources;
             }
@@ -261,33 +139,13 @@ impl Agent {
         used
     }
 
-    /// Returns the executor of a container that has not exited.
-    pub(super) fn executor_mut(&mut self, container_id: &ContainerId) -> Option<&mut Executor> {
-        let (framework_id, executor_id) = self.containers.get(container_id)?;
-        let framework = self.frameworks.get_mut(framework_id)?;
-        framework.executors.get_mut(executor_id)
-    }
-
     /// Updates the description of a framework. `checkpoint` cannot change: Mesos ignores that too.
     pub(super) fn update_framework_info(&mut self, framework_id: &FrameworkId, mut info: FrameworkInfo) {
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        let Some(framework) = self.workloads.framework_mut(framework_id) else { return };
         info.checkpoint = framework.info.checkpoint;
         if framework.info != info {
             framework.info = info;
             self.persist_framework(framework_id);
-        }
-    }
-
-    /// Removes a framework that has neither executors nor tasks.
-    pub(super) fn remove_framework_if_idle(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
-        let idle = |framework: &Framework| framework.executors.is_empty() && framework.tasks.is_empty();
-        if self.frameworks.get(framework_id).is_some_and(idle)
-            && let Some(framework) = self.frameworks.remove(framework_id)
-        {
-            if framework.info.checkpoint {
-                self.checkpoint.remove(RecordKey::Framework(framework_id.clone()));
-            }
-            self.complete_framework(framework.info, framework.completed_executors, out);
         }
     }
 }

@@ -21,7 +21,7 @@ impl Agent {
             let Some(team) = self.omit_largest_team(&mut call) else { break };
             tracing::warn!(%team, "ending the tasks of a team: their descriptions are too large to register again");
             let mut containers = Vec::new();
-            for (id, framework) in &self.frameworks {
+            for (id, framework) in self.frameworks() {
                 let own =
                     framework.executors.values().filter(|one| self.team_of(id, &one.info.labels) == team);
                 containers.extend(own.map(|one| one.container_id.clone()));
@@ -83,7 +83,8 @@ impl Agent {
             status.labels = Vec::new();
             status.details = None;
         }
-        let own = self.update_streams.iter().filter(|(key, _)| self.team_of_task(&key.0, &key.1) == team);
+        let own =
+            self.update_streams.all().iter().filter(|(key, _)| self.team_of_task(&key.0, &key.1) == team);
         let pending: usize = own.map(|(_, stream)| stream.pending_bytes).sum();
         if pending + message_size(&*status) <= MAX_TEAM_UPDATE_BYTES {
             return true;
@@ -94,18 +95,22 @@ impl Agent {
     }
 
     fn team_of_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> TeamName {
-        let task = self.frameworks.get(framework_id).and_then(|framework| framework.tasks.get(task_id));
+        let task = self.workloads.task(framework_id, task_id);
         task.map(|task| self.team_of(framework_id, &task.labels)).unwrap_or_default()
     }
 
     /// Returns the team of a task or an executor with these labels.
     fn team_of(&self, framework_id: &FrameworkId, labels: &[Label]) -> TeamName {
-        let framework = self.frameworks.get(framework_id);
+        let framework = self.frameworks().get(framework_id);
         framework.map(|framework| Owner::of(labels, &framework.info).team).unwrap_or_default()
     }
 
     fn end_for_limit(&mut self, container_id: &ContainerId, message: &str, out: &mut Vec<Output>) {
-        if self.executor_mut(container_id).is_some_and(|executor| executor.termination_reason.is_none()) {
+        if self
+            .workloads
+            .executor_mut(container_id)
+            .is_some_and(|executor| executor.termination_reason.is_none())
+        {
             self.destroy_executor(container_id.clone(), Reason::ContainerLimitation, message.to_owned(), out);
         }
     }
@@ -129,7 +134,7 @@ mod tests {
             TaskInfo::with_executor(TaskId::from(task_id), "S".into(), "cpus:0.1".parse().unwrap(), executor);
         task.labels = vec![Label { key: "k".to_owned(), value: Some("x".repeat(bytes)) }];
         harness.master(AgentEvent::RunTask { framework, task: task.into(), launch_executor: true });
-        harness.agent.executor(&user.into(), &user.into()).unwrap().container_id.clone()
+        harness.agent.workloads.executor(&user.into(), &user.into()).unwrap().container_id.clone()
     }
 
     fn destroys(out: &[Output], wanted: &ContainerId) -> bool {
@@ -148,10 +153,10 @@ mod tests {
         let mut out = Vec::new();
         for container_id in [&of_bob, &of_bob, &of_bob, &of_bob, &of_alice] {
             // Only delivered tasks can have updates.
-            harness.agent.executor_mut(container_id).unwrap().queued.clear();
+            harness.agent.workloads.executor_mut(container_id).unwrap().queued.clear();
             harness.agent.handle_status_update(Time::default(), container_id, status.clone(), &mut out);
         }
-        let stream = &harness.agent.update_streams[&(FrameworkId::from("bob"), TaskId::from("t"))];
+        let stream = &harness.agent.update_streams.all()[&(FrameworkId::from("bob"), TaskId::from("t"))];
         assert_eq!(stream.len(), 3);
         assert!(stream.outstanding().unwrap().message.as_ref().unwrap().len() < MAX_STATUS_BYTES);
         assert!(destroys(&out, &of_bob));

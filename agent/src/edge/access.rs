@@ -63,7 +63,7 @@ fn requirement(actor: &str, route: &str, request: &HttpRequest) -> Requirement {
         // Executors can only make calls on containers, which have their own rules.
         (_, "/api/v1") if ContainerClient::indirect(request).is_some() => Requirement::Nothing,
         // The handlers decide by the team of the volume, also for the clients of a master.
-        (_, route) if super::volume_files::ROUTES.contains(&route) => {
+        (_, route) if super::tickets::VOLUME_ROUTES.contains(&route) => {
             match ContainerClient::indirect(request) {
                 Some(ContainerClient::Relayed(_)) => Requirement::Nothing,
                 _ => Requirement::Level(Level::Viewer),

@@ -38,7 +38,7 @@ pub(crate) struct Api {
     pub(crate) files: Files,
     pub(crate) sandboxes: Arc<Sandboxes>,
     pub(crate) statistics: Arc<Statistics>,
-    pub(crate) idle_clocks: super::idleness::IdleClocks,
+    pub(crate) idle_clocks: super::idle_clocks::IdleClocks,
     pub(crate) socket_owners: SocketOwners,
     pub(crate) requests: PendingRequests<Input, ExecutorCallResult>,
     pub(crate) streams: Arc<ExecutorStreams>,

@@ -4,102 +4,17 @@
 //! The same samples yield the load of the services that scale by it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
 use access::IdleLimits;
-use containerizer::plan::Usage;
-use libactor::Time;
-use libactor::sync::lock;
-use protocol::idle::{IdleReport, LoadSample, MAX_SAMPLE_INTERVAL};
+use protocol::idle::MAX_SAMPLE_INTERVAL;
 use protocol::{ContainerId, Owner};
 
 use super::api::Api;
-use super::limits::{BUSY_CPU_PERCENT, SAMPLES_PER_IDLE_LIMIT};
+use super::idle_clocks::SampledContainer;
+use super::limits::SAMPLES_PER_IDLE_LIMIT;
 use super::snapshot::Snapshot;
 use crate::core::Input;
-
-/// The CPU time of a container at its last load sample.
-#[derive(Debug, Default)]
-struct LoadMeter {
-    sampled_at: Option<Time>,
-    cpu_time: Duration,
-}
-
-impl LoadMeter {
-    /// Returns the load since the last sample, unless that was too recent for a steady value.
-    fn advance(&mut self, usage: &Usage, now: Time) -> Option<LoadSample> {
-        let elapsed = self.sampled_at.map(|at| now.since(at));
-        if elapsed.is_some_and(|elapsed| elapsed < MAX_SAMPLE_INTERVAL / 2) {
-            return None;
-        }
-        self.sampled_at = Some(now);
-        let previous = std::mem::replace(&mut self.cpu_time, usage.cpus_user + usage.cpus_system);
-        let cpu_millis = self.cpu_time.checked_sub(previous)?.as_micros() / elapsed?.as_millis();
-        let percents: Option<u32> = usage.gpus.iter().map(|gpu| gpu.utilization_percent).sum();
-        let gpu_percent = percents.and_then(|sum| sum.checked_div(usage.gpus.len() as u32));
-        Some(LoadSample { cpu_millis: cpu_millis.try_into().ok()?, gpu_percent })
-    }
-}
-
-/// The observations of one container.
-#[derive(Debug, Default)]
-struct IdleClock {
-    idle: IdleReport,
-    sampled_at: Option<Time>,
-    cpu_time: Duration,
-    has_input: bool,
-    is_reported: bool,
-    load: LoadMeter,
-}
-
-impl IdleClock {
-    /// Counts the time since the last sample. A container that cannot be measured is not idle.
-    fn advance(&mut self, usage: Option<&Usage>, has_gpus: bool, now: Time) {
-        let elapsed = now.since(self.sampled_at.replace(now).unwrap_or(now)).min(2 * MAX_SAMPLE_INTERVAL);
-        let Some(usage) = usage else {
-            self.idle = IdleReport::default();
-            return;
-        };
-        let cpu_time = usage.cpus_user + usage.cpus_system;
-        // Without cgroups, the sum can fall when a process ends.
-        let computes = cpu_time.abs_diff(self.cpu_time) > elapsed * BUSY_CPU_PERCENT / 100;
-        self.cpu_time = cpu_time;
-        let has_idle_gpus =
-            !usage.gpus.is_empty() && usage.gpus.iter().all(|gpu| gpu.utilization_percent == Some(0));
-        let is_used = std::mem::take(&mut self.has_input) || computes || (has_gpus && !has_idle_gpus);
-        self.idle.session = if is_used { Duration::ZERO } else { self.idle.session + elapsed };
-        self.idle.gpus = if has_idle_gpus { self.idle.gpus + elapsed } else { Duration::ZERO };
-    }
-
-    /// Returns a report from half of a limit on, and one more when the container is in use again.
-    fn report(&mut self, limits: IdleLimits) -> Option<IdleReport> {
-        let is_near = |idle: Duration, limit: Option<Duration>| limit.is_some_and(|limit| idle >= limit / 2);
-        let is_due = is_near(self.idle.session, limits.session) || is_near(self.idle.gpus, limits.gpus);
-        let was_due = std::mem::replace(&mut self.is_reported, is_due);
-        (is_due || was_due).then_some(self.idle)
-    }
-}
-
-/// The clocks of the containers to which a limit applies, or whose load is reported.
-#[derive(Debug, Default)]
-pub(crate) struct IdleClocks(Mutex<BTreeMap<ContainerId, IdleClock>>);
-
-impl IdleClocks {
-    /// Records that a client has sent data to a container, or to a session in it.
-    pub(super) fn record_input(&self, id: &ContainerId) {
-        if let Some(clock) = lock(&self.0).get_mut(&id.root()) {
-            clock.has_input = true;
-        }
-    }
-}
-
-struct SampledContainer {
-    pid: u32,
-    has_gpus: bool,
-    limits: IdleLimits,
-    reports_load: bool,
-}
 
 fn sampled_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, SampledContainer> {
     let directory = api.policy.latest().directory;
@@ -131,24 +46,11 @@ async fn sample(api: &Api) -> Vec<Input> {
     let containers = sampled_containers(api, &snapshot);
     let processes = containers.iter().map(|(id, container)| (id.clone(), container.pid)).collect();
     let measured = api.statistics.measure_containers(processes).await;
-    let mut clocks = lock(&api.idle_clocks.0);
-    clocks.retain(|id, _| containers.contains_key(id));
-    let mut inputs = Vec::new();
-    for (container_id, container) in containers {
-        let clock = clocks.entry(container_id.clone()).or_default();
-        let usage = measured.get(&container_id).map(|measurement| &measurement.usage);
-        let now = api.node.clock().now();
-        if container.reports_load
-            && let Some(sample) = usage.and_then(|usage| clock.load.advance(usage, now))
-        {
-            inputs.push(Input::LoadMeasured { container_id: container_id.clone(), sample });
-        }
-        clock.advance(usage, container.has_gpus, now);
-        inputs.extend(
-            clock.report(container.limits).map(|report| Input::IdlenessMeasured { container_id, report }),
-        );
-    }
-    inputs
+    api.idle_clocks.advance(
+        containers,
+        |id| measured.get(id).map(|measurement| &measurement.usage),
+        api.node.clock().now(),
+    )
 }
 
 /// Takes samples until the agent terminates.
@@ -166,64 +68,5 @@ pub(crate) async fn watch(api: Arc<Api>) {
                 return;
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use containerizer::plan::GpuUsage;
-
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    /// Returns the idle seconds of the session and of the GPUs, after one second with this use.
-    fn observe(cpu_ms: u64, percents: &[Option<u32>], has_input: bool) -> [u64; 2] {
-        let gpu = |percent: &Option<u32>| GpuUsage { utilization_percent: *percent, ..GpuUsage::default() };
-        let gpus = percents.iter().map(gpu).collect();
-        let usage = Usage { cpus_user: Duration::from_millis(cpu_ms), gpus, ..Usage::default() };
-        let mut clock = IdleClock { sampled_at: Some(Time::default()), has_input, ..IdleClock::default() };
-        clock.advance(Some(&usage), !percents.is_empty(), Time::default() + SECOND);
-        [clock.idle.session.as_secs(), clock.idle.gpus.as_secs()]
-    }
-
-    #[test]
-    fn input_and_computation_keep_a_session_but_not_its_gpus() {
-        assert_eq!(observe(10, &[], false), [1, 0]);
-        assert_eq!(observe(10, &[Some(0)], false), [1, 1]);
-        assert_eq!(observe(10, &[Some(0)], true), [0, 1]);
-        assert_eq!(observe(900, &[Some(0)], false), [0, 1]);
-    }
-
-    #[test]
-    fn one_busy_or_unmeasured_gpu_counts_as_work() {
-        assert_eq!(observe(0, &[Some(0), Some(1)], false), [0, 0]);
-        assert_eq!(observe(0, &[Some(0), None], false), [0, 0]);
-    }
-
-    #[test]
-    fn load_needs_two_samples_with_a_rising_cpu_time() {
-        let gpus =
-            [20, 60].map(|percent| GpuUsage { utilization_percent: Some(percent), ..GpuUsage::default() });
-        let mut meter = LoadMeter::default();
-        let mut sample = |cpu_secs: u32, at_secs: u32| {
-            let usage = Usage { cpus_user: SECOND * cpu_secs, gpus: gpus.to_vec(), ..Usage::default() };
-            meter.advance(&usage, Time::default() + SECOND * at_secs)
-        };
-        assert_eq!(sample(100, 0), None);
-        assert_eq!(sample(101, 1), None);
-        assert_eq!(sample(102, 5), Some(LoadSample { cpu_millis: 400, gpu_percent: Some(40) }));
-        assert_eq!(sample(50, 10), None);
-    }
-
-    #[test]
-    fn end_of_idleness_is_reported_once() {
-        let limits = IdleLimits { session: Some(SECOND), gpus: None };
-        let mut clock = IdleClock::default();
-        clock.idle.session = SECOND;
-        assert!(clock.report(limits).is_some());
-        clock.advance(None, false, Time::default());
-        assert_eq!(clock.report(limits), Some(IdleReport::default()));
-        assert_eq!(clock.report(limits), None);
     }
 }

@@ -14,7 +14,7 @@
 //! | `containers` | its calls on nested and standalone containers |
 //! | `v0` | the older, read-only endpoints |
 //! | `statistics`, `job_metrics` | resource usage of containers, and its sums by job |
-//! | `idleness` | the times for which jobs have been idle, and the load of services |
+//! | `idleness`, `idle_clocks` | the times for which jobs have been idle, and the load of services |
 //! | `sandboxes` | serves sandboxes as files |
 //! | `inspector` | reads files and usage for the clients of a master |
 //! | `volumes`, `volume_files` | creates and erases persistent volumes; exports and imports their files |
@@ -30,6 +30,7 @@ mod executor_api;
 pub(crate) mod executor_identity;
 mod file_rights;
 pub mod health;
+mod idle_clocks;
 pub(crate) mod idleness;
 mod images;
 pub(crate) mod inspector;

@@ -2,11 +2,11 @@
 //! speak for the container in which they run.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::{Arc, Mutex};
 
 use containerizer::Meter;
 use libactor::sync::lock;
+use linux::procfs::socket_inodes;
 use protocol::ContainerId;
 
 use super::limits::MAX_KNOWN_SOCKETS;
@@ -49,11 +49,9 @@ impl SocketOwners {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn has_socket(pid: i32, inode: u32) -> bool {
-    let socket = format!("socket:[{inode}]");
-    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == socket.as_str()))
+    socket_inodes(format!("/proc/{pid}").as_ref())
+        .is_ok_and(|files| files.flatten().any(|found| found == Some(inode.into())))
 }
 
 #[cfg(test)]
@@ -80,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn socket_belongs_to_the_container_of_its_process() {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-        let link = fs::read_link(format!("/proc/self/fd/{}", socket.as_raw_fd())).unwrap();
+        let link = std::fs::read_link(format!("/proc/self/fd/{}", socket.as_raw_fd())).unwrap();
         let inode = link.to_str().unwrap().trim_matches(|letter: char| !letter.is_ascii_digit());
         let inode = inode.parse().unwrap();
         let own = std::process::id();

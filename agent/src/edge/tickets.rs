@@ -1,7 +1,7 @@
 //! Issues tickets for the clients of a master, and limits each ticket to its scope.
 
 use ::api::tickets::{IssuedTicket, TicketScope};
-use ::api::volumes::VolumeAddress;
+use ::api::volumes::{self, VolumeAddress};
 use access::Subject;
 use access::login::ticket::{self, AgentTicket};
 use libactor::VerifiedIdentity;
@@ -13,6 +13,9 @@ use super::api::Api;
 use super::error_response::ErrorResponse;
 use super::file_rights::{is_in_sandbox, parts};
 use super::policy::AgentPolicy;
+
+/// The routes for the files of a volume.
+pub(super) const VOLUME_ROUTES: [&str; 3] = [volumes::USAGE, volumes::EXPORT, volumes::IMPORT];
 
 /// Returns a new ticket, or `None` if this agent has no key.
 pub(super) fn issue(api: &Api, holder: VerifiedIdentity, scope: TicketScope) -> Option<IssuedTicket> {
@@ -49,7 +52,7 @@ impl RequestSender {
             }
             TicketScope::Container(_) => route == "/api/v1",
             TicketScope::Images => matches!(route, "/api/v1" | ::api::images::LIST),
-            TicketScope::Volume(_) => route == "/api/v1" || super::volume_files::ROUTES.contains(&route),
+            TicketScope::Volume(_) => route == "/api/v1" || VOLUME_ROUTES.contains(&route),
         })
     }
 

@@ -22,8 +22,6 @@ use super::limits::TRANSFER_STALL;
 use super::policy::RequestPermit;
 use super::tickets::RequestSender;
 
-/// The routes that this module serves.
-pub(super) const ROUTES: [&str; 3] = [volumes::USAGE, volumes::EXPORT, volumes::IMPORT];
 /// Size of a chunk of an export, in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Number of chunks between a thread and its connection.

@@ -21,9 +21,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::processes::Masters;
-use super::simulated_agents::{self, Registered};
 use crate::measurement::{Measurement, Results};
 use crate::setup::{STALL_TIMEOUT, Scale, Setup};
+use crate::simulated::agents::{self, Registered};
 
 const MASTERS: usize = 3;
 /// Agents that share a node, and therefore a connection to the master.
@@ -106,10 +106,10 @@ impl Followers {
         let mut running_at = (!has_task).then(|| clock.now());
         loop {
             let register = async {
-                simulated_agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
+                agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
                 let agents = self.agents.len();
                 let leader = Some(&self.leader);
-                simulated_agents::wait_for_all(&mut self.registrations, agents, leader).await?;
+                agents::wait_for_all(&mut self.registrations, agents, leader).await?;
                 anyhow::Ok(clock.now())
             };
             let run_task = async {
@@ -151,7 +151,7 @@ async fn measure(
     for first in (0..count).step_by(AGENTS_PER_NODE) {
         let node = Node::bind(NodeConfig { security: security(), ..NodeConfig::default() }).await?;
         let indices = first..count.min(first + AGENTS_PER_NODE);
-        agents.extend(simulated_agents::spawn(&node, indices, |_| None, &sender)?);
+        agents.extend(agents::spawn(&node, agents::SMALL_HOST, indices, |_| None, &sender)?);
         nodes.push(node);
     }
     let mut leaders = LeaderDetector::start(&nodes[0], &masters)?;
@@ -182,7 +182,7 @@ async fn measure(
         let killed = index_of(&masters, &followers.leader)?;
         launch(&next_task, &format!("task-{round}"));
         let start = clock.now();
-        masters.kill(killed)?;
+        masters.kill(killed);
         followers.leader = followers.leaders.next(Some(&followers.leader)).await?;
         times.elected.push(clock.now().since(start));
         let (reregistered, task_running) = followers.follow(BACKOFF, true).await?;

@@ -22,9 +22,9 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::processes::Masters;
-use super::simulated_agents;
 use crate::measurement::{Measurement, Results};
 use crate::setup::{STALL_TIMEOUT, Scale, Setup};
+use crate::simulated::agents;
 
 /// Variable with the address of an empty master to measure instead, for example one of Apache Mesos.
 const OTHER_MASTER: &str = "MESETA_BENCH_MASTER";
@@ -106,7 +106,7 @@ fn measure_fleet(
             .await?,
         );
         if other.is_none() {
-            own.kill(0)?;
+            own.kill(0);
             own.start_master(0)?;
             wait_for_leader(&own).await?;
             let packets = agents.iter().map(|agent| agent.reregistration()).collect();
@@ -156,7 +156,7 @@ async fn fleet(
                 endpoint: Endpoint::new(&node, &format!("slave({index})"), me.clone()),
                 carrier,
                 master: Pid::libprocess("master", master),
-                info: Mutex::new(simulated_agents::info(index)),
+                info: Mutex::new(agents::info(index)),
                 progress: progress.clone(),
             }));
         }

@@ -6,4 +6,3 @@ pub(crate) mod failover;
 pub(crate) mod mesos_fleet;
 mod processes;
 pub(crate) mod registration;
-mod simulated_agents;

@@ -2,14 +2,16 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+
+use crate::daemons::DaemonProcess;
 
 /// Masters on this host. They are killed on drop.
 pub(super) struct Masters {
     program: PathBuf,
     directory: PathBuf,
     pub(super) addresses: Vec<SocketAddr>,
-    children: Vec<Option<Child>>,
+    children: Vec<Option<DaemonProcess>>,
 }
 
 impl Masters {
@@ -42,31 +44,17 @@ impl Masters {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()?;
-        self.children[index] = Some(child);
+        self.children[index] = Some(DaemonProcess(child));
         Ok(())
     }
 
-    /// Kills a master with SIGKILL.
-    pub(super) fn kill(&mut self, index: usize) -> anyhow::Result<()> {
-        if let Some(mut child) = self.children[index].take() {
-            child.kill()?;
-            child.wait()?;
-        }
-        Ok(())
+    /// Kills a master with SIGKILL, and waits for its exit.
+    pub(super) fn kill(&mut self, index: usize) {
+        self.children[index] = None;
     }
 
     /// Returns the addresses in the form that `--master` and drivers accept.
     pub(super) fn address_list(&self) -> String {
         self.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-    }
-}
-
-impl Drop for Masters {
-    fn drop(&mut self) {
-        for index in 0..self.children.len() {
-            if let Err(error) = self.kill(index) {
-                tracing::error!(%error, "cannot kill a master of the benchmark");
-            }
-        }
     }
 }

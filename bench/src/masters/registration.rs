@@ -18,10 +18,10 @@ use registry::replication::Recovered;
 use registry::{Admitted, DiskId, MemberId, OperatorSettings};
 use tokio::sync::mpsc;
 
-use super::simulated_agents::{self, FormerAgent};
 use crate::measurement::{Measurement, Results};
 use crate::setup::Scale;
 use crate::setup::random_seed;
+use crate::simulated::agents::{self, FormerAgent};
 
 /// Capacity of the channel for disk events.
 const DISK_EVENTS: usize = 1024;
@@ -86,7 +86,7 @@ fn add_to_registry(recovered: &mut Recovered, agents: usize) {
     let state = Arc::make_mut(&mut recovered.snapshot.state);
     for index in 0..agents {
         let id = agent_id(index);
-        let info = Arc::new(AgentInfo { id: Some(id.clone()), ..simulated_agents::info(index) });
+        let info = Arc::new(AgentInfo { id: Some(id.clone()), ..agents::info(index) });
         state.admitted.insert(id, Admitted { info, settings: OperatorSettings::default(), node: None });
     }
 }
@@ -116,11 +116,11 @@ async fn register_agents(
         bail!("the master has stopped");
     }
     let (sender, mut events) = mpsc::channel(2 * agents);
-    let actors = simulated_agents::spawn(node, 0..agents, former, &sender)?;
+    let actors = agents::spawn(node, agents::SMALL_HOST, 0..agents, former, &sender)?;
     let clock = Clock::real();
     let start = clock.now();
-    simulated_agents::register(&actors, &master.pid(), Duration::ZERO, &mut Random::new(1)).await;
-    simulated_agents::wait_for_all(&mut events, agents, None).await?;
+    agents::register(&actors, &master.pid(), Duration::ZERO, &mut Random::new(1)).await;
+    agents::wait_for_all(&mut events, agents, None).await?;
     let elapsed = clock.now().since(start);
     node.shutdown().await;
     Ok(elapsed)

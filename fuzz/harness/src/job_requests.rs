@@ -1,13 +1,18 @@
 //! Job files, and requests for the APIs of Marathon and Chronos.
 
+use std::time::Duration;
+
+use access::AccessPolicy;
 use api::job_file::JobFile;
+use jobs::model::ModelCluster;
 use libactor::HttpRequest;
-use libactor::http::Method;
+use libactor::http::{Method, StatusCode};
 use serde_json::json;
 
-use crate::model_scheduler::ModelScheduler;
 use crate::{TitledRecord, Verdict, records};
 
+/// Time between two requests.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(40);
 /// Requests that render whatever an input has stored.
 const READS: [&str; 9] = [
     "GET /meseta/v1/jobs",
@@ -50,20 +55,29 @@ fn request(line: &str, body: &[u8]) -> Option<HttpRequest> {
     jobs::model::request(line, body.to_vec())
 }
 
+fn respond(cluster: &mut ModelCluster, request: &HttpRequest) -> StatusCode {
+    let jobs = cluster.jobs.at(cluster.now);
+    let response =
+        jobs::model::respond(jobs, &AccessPolicy::default(), &marathon::adapters(), request.clone());
+    cluster.settle();
+    response.status
+}
+
 fn run(requests: &[HttpRequest]) -> Verdict {
-    let mut scheduler = ModelScheduler::new();
+    let mut cluster = ModelCluster::with_agent("cpus:4;mem:2048;disk:4096;gpus:1;ports:[31000-31099]");
     for request in requests {
-        if !scheduler.respond(request).is_success() {
+        if !respond(&mut cluster, request).is_success() {
             return Verdict::Rejected;
         }
         if request.method != Method::GET {
-            scheduler.advance();
+            cluster.advance(REQUEST_INTERVAL);
         }
     }
     for line in READS {
-        let status = scheduler.respond(&request(line, b"").expect("the request must be valid"));
+        let status = respond(&mut cluster, &request(line, b"").expect("the request must be valid"));
         assert!(status.is_success(), "{line}: {status}");
     }
-    scheduler.fail_over();
+    cluster.fail_over();
+    cluster.advance(Duration::ZERO);
     Verdict::Accepted
 }

@@ -7,7 +7,7 @@
 //! | `connections` | frames and heads of requests, which a real node reads from a socket |
 //! | `calls` | calls of the HTTP APIs, and messages of libprocess |
 //! | `model_master` | a master machine that receives the calls |
-//! | `job_requests`, `model_scheduler` | job files and requests for the scheduler of jobs |
+//! | `job_requests` | job files and requests for the scheduler of jobs |
 //! | `dns` | queries for the name server |
 //! | `leader_detection` | requests of ZooKeeper clients |
 //! | `unpacking`, `jail` | layers and archives, and the mount namespace in which they are unpacked |
@@ -19,7 +19,6 @@ mod jail;
 mod job_requests;
 mod leader_detection;
 mod model_master;
-mod model_scheduler;
 mod unpacking;
 
 pub use calls::{calls_json, calls_protobuf, libprocess_messages};

@@ -6,7 +6,6 @@ mod mail;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::sync::Arc;
 
 use api::notifications::{Recipient, UrlSource, WebhookFormat};
@@ -20,24 +19,11 @@ pub use mail::{MailError, Mailer};
 
 use crate::core::{DeliveryAbilities, DeliveryFailure, Notification, Refusal};
 use crate::limits::DELIVERY_TIMEOUT;
+use crate::secrets::SecretReader;
 use addresses::GuardedResolver;
 
 /// The path at which Alertmanager accepts alerts.
 const ALERTS_PATH: &str = "/api/v2/alerts";
-
-/// The secrets of the cluster.
-pub trait SecretReader: fmt::Debug + Send + Sync {
-    /// Returns the value that a task of this owner would get.
-    ///
-    /// # Errors
-    /// The owner has no such secret.
-    fn read(&self, name: &str, owner: &Owner) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>>;
-
-    /// Returns the means to store secrets, unless the cluster cannot encrypt any.
-    fn vault(&self) -> Option<&dyn crate::ingress::certificates::SecretVault> {
-        None
-    }
-}
 
 /// Delivers notifications within the operator's settings.
 #[derive(Debug, Default)]

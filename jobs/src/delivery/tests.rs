@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::core::{EventId, LoggedEvent, ReceiverKey};
+use crate::secrets::SecretReader;
 
 /// Has this value under every name.
 #[derive(Debug)]

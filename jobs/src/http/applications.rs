@@ -15,7 +15,7 @@ use protocol::TeamName;
 use router::{Failure, Json, Query};
 use utoipa::OpenApi;
 
-use super::routes::with_agents;
+use super::errand::with_agents;
 use super::secrets::NeededSecrets;
 use super::views::{self, Depth};
 use super::{Caller, ClientSession, Scheduler, Timing};

@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 
 use super::{Caller, subject_of};
 use crate::core::{EventId, Jobs, Refusal};
-use crate::delivery::SecretReader;
 use crate::limits::{EVENT_COALESCING, EVENT_WAIT, WATCH_COALESCING};
+use crate::secrets::SecretReader;
 use crate::uploads::Uploads;
 
 /// Passes the result of an [`Errand`] to its handler.
@@ -192,4 +192,9 @@ impl ClientSession {
             }
         }
     }
+}
+
+/// Returns the timing of a request whose result depends on the agents.
+pub(super) fn with_agents(max_age: Duration) -> Timing {
+    Timing { agents_age: Some(max_age), ..Timing::default() }
 }

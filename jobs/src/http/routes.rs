@@ -26,7 +26,7 @@ use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
 use super::applications::{self, ApplicationsApi};
-use super::errand::{ClientSession, Scheduler, Timing};
+use super::errand::{ClientSession, Scheduler, Timing, with_agents};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
 use crate::discovery::prometheus::TargetsApi;
@@ -121,10 +121,6 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(volumes::LIST, get(list_volumes))
         .route(volumes::CHANGE, post(change_volume))
         .with_state(scheduler)
-}
-
-pub(super) fn with_agents(max_age: Duration) -> Timing {
-    Timing { agents_age: Some(max_age), ..Timing::default() }
 }
 
 /// Lists jobs, one page at a time.

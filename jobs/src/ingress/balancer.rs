@@ -3,7 +3,7 @@
 //! Reading the services, reporting, and controlling HAProxy are separate loops, so a silent leader delays nothing here.
 
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,42 +17,12 @@ use super::haproxy::{self, BoundPort, ProxyFrontends, ServerLines};
 use super::limits::{POLL_INTERVAL, REPORT_INTERVAL};
 use super::process::{ProxyError, check};
 use super::proxy::Haproxy;
-use super::routing::{Routing, ServedGroups};
+use super::routing::Routing;
+use super::settings::BalancerSettings;
 use crate::discovery::{AskError, ask};
 
 /// Time for open requests when a copy stops. Its successor may start only afterwards.
 const STOP_GRACE: Duration = Duration::from_secs(2);
-
-/// Settings of the load balancer.
-#[derive(Clone, Debug)]
-pub struct BalancerSettings {
-    /// The address for all ports.
-    pub bind: IpAddr,
-    /// The port for routes over HTTP, unless it is the default.
-    pub http_port: Option<u16>,
-    /// The port for routes over HTTPS, unless it is the default.
-    pub https_port: Option<u16>,
-    /// Whether this is a task of the ingress. It gets its ports from the leader, and reports problems instead of exiting.
-    pub is_job: bool,
-    /// Serve only services with one of these labels HAPROXY_GROUP. Without any, serve all that have a route, labels
-    /// of HAProxy, or an explicit service port.
-    pub groups: Vec<String>,
-    /// The program of HAProxy 2.5 or later.
-    pub haproxy: String,
-    /// The arguments with which this program calls [`become_haproxy`](super::process::become_haproxy). The program
-    /// of HAProxy is appended.
-    pub child_arguments: Vec<String>,
-}
-
-impl BalancerSettings {
-    pub(super) fn served_groups(&self) -> ServedGroups<'_> {
-        if self.is_job && self.groups.is_empty() {
-            ServedGroups::Public
-        } else {
-            ServedGroups::Listed(&self.groups)
-        }
-    }
-}
 
 /// The reason why the load balancer has not started.
 #[derive(Debug, thiserror::Error)]

@@ -17,6 +17,7 @@ pub(crate) mod limits;
 pub mod process;
 mod proxy;
 mod routing;
+pub mod settings;
 mod sockets;
 #[cfg(test)]
 mod tests;

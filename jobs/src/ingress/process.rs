@@ -21,10 +21,10 @@ use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::{Pid, Uid, setgid, setgroups, setuid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::balancer::BalancerSettings;
 use super::haproxy::slot_count;
 use super::limits::{COMMAND_TIMEOUT, KEEP_ALIVE, MAX_CONNECTIONS, MAX_THREADS};
 use super::routing::{BackendPool, Routing};
+use super::settings::BalancerSettings;
 use super::sockets::make_inheritable;
 
 /// Arguments of HAProxy: stay in the foreground, and read the configuration from the standard input.

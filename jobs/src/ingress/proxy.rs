@@ -10,12 +10,12 @@ use api::ingress::{HTTP_PORT, HTTPS_PORT, IngressInstructions, IngressReport, Se
 use api::jobs::ServiceEndpoints;
 use libactor::Time;
 
-use super::balancer::BalancerSettings;
 use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
 use super::key_files::KeyFiles;
 use super::limits::{MAX_DRAINING, RELOAD_PAUSE};
 use super::process::{ProxyError, ProxyProcess};
 use super::routing::{BackendPool, Routing};
+use super::settings::BalancerSettings;
 use super::sockets::{PortUse, ProxySockets};
 use super::traffic::TrafficMeter;
 use super::waiting_room::WaitingRooms;

@@ -195,6 +195,21 @@ impl ModelCluster {
         cluster
     }
 
+    /// Starts only the agent `a1`, with these resources.
+    pub fn with_agent(resources: &str) -> Self {
+        let mut cluster = Self::new(0);
+        cluster.agents.insert("a1".into(), AgentInfo { resources: resources.parse().unwrap(), ..agent(1) });
+        cluster.advance(Duration::ZERO);
+        cluster
+    }
+
+    /// Lets time pass in one jump, and lists the agents. No task exits.
+    pub fn advance(&mut self, time: Duration) {
+        self.now = self.now + time;
+        self.list_agents();
+        self.settle();
+    }
+
     /// Replaces the machine by one that starts from the store.
     pub fn fail_over(&mut self) {
         self.fail_over_with_damage();
@@ -308,7 +323,7 @@ impl ModelCluster {
     }
 
     /// Runs the machine until it has nothing left to do at the present time.
-    pub(crate) fn settle(&mut self) {
+    pub fn settle(&mut self) {
         while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
             let mut out = self.handle_inputs();
             self.jobs.tick(self.now, &mut out);
@@ -461,6 +476,7 @@ impl ModelCluster {
             *total = change.apply(total).unwrap();
         }
         for task in operation.tasks() {
+            protocol::validate::task_id(&task.task_id).expect("a master must accept the ID of a task");
             assert!(
                 self.free(&task.agent_id).contains(&task.resources),
                 "{} does not fit beside {:?}",

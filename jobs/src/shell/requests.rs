@@ -11,12 +11,12 @@ use libactor::http::{HttpRequest, HttpResponse, LabeledMetrics, StatusCode, forw
 use libactor::{Context, Install, Node, SpawnError};
 use tokio::sync::oneshot;
 
-use super::server::ServerInput;
-use super::supervisor::{client_error, contain_future};
+use super::server::{ServerInput, client_error};
+use super::supervisor::contain_future;
 use super::{Destination, JobsService};
-use crate::delivery::SecretReader;
 use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
 use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
+use crate::secrets::SecretReader;
 use crate::uploads::{ChunkResponse, TeamUploads, Uploads};
 
 /// An actor that only has HTTP routes.

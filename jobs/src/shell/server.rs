@@ -13,11 +13,11 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use super::supervisor::client_error;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
 use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
+use crate::limits::MAX_MESSAGE_CHARS;
 
 pub(super) enum ServerInput {
     Core(Input),
@@ -232,4 +232,9 @@ impl Machine for JobsServer {
     fn check(&self) {
         self.jobs.check();
     }
+}
+
+/// Returns the error for a request that has caused a panic.
+pub(super) fn client_error(message: &str) -> String {
+    format!("the request has caused an internal error of the scheduler: {message:.MAX_MESSAGE_CHARS$}")
 }

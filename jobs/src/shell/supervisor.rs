@@ -14,15 +14,10 @@ use tokio::sync::oneshot;
 
 use super::server::{JobsServer, ServerInput};
 use crate::core::{JobFocus, Output, RecentPanics, RecordChange, SchedulerPanic, Tables};
-use crate::limits::{MAX_DELAY_AFTER_JOB_PANIC, MAX_MESSAGE_CHARS};
+use crate::limits::MAX_DELAY_AFTER_JOB_PANIC;
 
 /// For tests: a variable of the scheduler's process. Its value is the name of a variable with which jobs request a panic.
 const PLANTED_PANIC: &str = "MESETA_PLANTED_PANIC";
-
-/// Returns the error for a request that has caused a panic.
-pub(super) fn client_error(message: &str) -> String {
-    format!("the request has caused an internal error of the scheduler: {message:.MAX_MESSAGE_CHARS$}")
-}
 
 /// Runs a future whose panic does not end the process.
 pub(super) async fn contain_future<T>(future: impl Future<Output = T>) -> Result<T, ContainedPanic> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use libactor::Time;
 use libactor::sync::lock;
+use linux::if_present;
 use nix::sys::statvfs::statvfs;
 use protocol::TeamName;
 use protocol::notation::ByteSize;
@@ -104,10 +105,7 @@ fn hash_in_name(path: &Path) -> Option<ChunkHash> {
 }
 
 fn remove_if_present(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    if_present(fs::remove_file(path)).map(drop)
 }
 
 impl ChunkStore {

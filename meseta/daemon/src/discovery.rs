@@ -10,7 +10,8 @@ use cli::connection::ConnectionArgs;
 use cli::output::print;
 use client::Client;
 use jobs::discovery::name_server::{self, DnsSettings, Domain};
-use jobs::ingress::balancer::{self, BalancerSettings};
+use jobs::ingress::balancer;
+use jobs::ingress::settings::BalancerSettings;
 
 use crate::flags::parsers::{duration, ip_address, port};
 use crate::process;

@@ -81,6 +81,24 @@ impl ShareFlags {
     }
 }
 
+/// The flags that the scheduler has both in a master and as a process of its own.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+pub struct CommonSchedulerFlags {
+    #[command(flatten)]
+    pub place: WorkplaceFlag,
+    #[command(flatten)]
+    shares: ShareFlags,
+    /// Partition for the batch jobs that name none (default: all agents).
+    #[arg(long, value_name = "NAME")]
+    default_partition: Option<String>,
+    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
+    #[arg(long, value_name = "CIDR")]
+    cluster_network: Option<ClusterRange>,
+    #[command(flatten)]
+    disks: DiskFlags,
+}
+
 /// The flag for the place in which batch jobs work.
 #[derive(Debug, Args)]
 pub struct WorkplaceFlag {
@@ -109,17 +127,7 @@ pub struct EmbeddedSchedulerFlags {
     #[arg(long, value_name = "SIZE", default_value = "8MB")]
     pub store_quota: ByteSize,
     #[command(flatten)]
-    pub place: WorkplaceFlag,
-    #[command(flatten)]
-    shares: ShareFlags,
-    /// Partition for the batch jobs that name none (default: all agents).
-    #[arg(long, value_name = "NAME")]
-    default_partition: Option<String>,
-    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
-    #[arg(long, value_name = "CIDR")]
-    cluster_network: Option<ClusterRange>,
-    #[command(flatten)]
-    disks: DiskFlags,
+    pub common: CommonSchedulerFlags,
     #[command(flatten)]
     accounting: AccountingFlags,
     #[command(flatten)]
@@ -140,25 +148,25 @@ impl EmbeddedSchedulerFlags {
                 "the scheduler sends the notifications; give their flags to 'meseta jobs'",
             ));
         }
-        if self.default_partition.is_some() && !self.jobs {
+        if self.common.default_partition.is_some() && !self.jobs {
             return Err(invalid(
                 "default_partition",
                 "the scheduler places the jobs; give the flag to 'meseta jobs'",
             ));
         }
-        if self.cluster_network.is_some() && !self.jobs {
+        if self.common.cluster_network.is_some() && !self.jobs {
             return Err(invalid(
                 "cluster_network",
                 "the scheduler assigns the addresses; give the flag to 'meseta jobs'",
             ));
         }
-        if !self.disks.profiles()?.is_empty() && !self.jobs {
+        if !self.common.disks.profiles()?.is_empty() && !self.jobs {
             return Err(invalid(
                 "disk_profiles",
                 "the scheduler manages the disks; give the flag to 'meseta jobs'",
             ));
         }
-        if !self.jobs && self.place.workplace.is_some() {
+        if !self.jobs && self.common.place.workplace.is_some() {
             return Err(invalid(
                 "workplace",
                 "the scheduler publishes the default; give the flag to 'meseta jobs'",
@@ -205,17 +213,8 @@ impl EmbeddedSchedulerFlags {
         }
         let service = install(
             node,
-            &self.disks,
-            self.cluster_network,
-            config(
-                node.address().to_string(),
-                self.jobs_history,
-                &self.place,
-                &self.shares,
-                self.default_partition.clone(),
-                master.policy(),
-                courier,
-            ),
+            &self.common.disks,
+            config(node.address().to_string(), self.jobs_history, &self.common, master.policy(), courier),
             routes,
         )?;
         crate::job_secrets::connect(master, service.clone());
@@ -269,7 +268,6 @@ async fn lead(service: &JobsService, own: &OwnMaster, accepts_tokens: bool) -> I
 fn install(
     node: &Node,
     flags: &DiskFlags,
-    range: Option<ClusterRange>,
     config: JobsConfig,
     routes: impl FnOnce(&mut Install<RouteActor>),
 ) -> Result<Arc<JobsService>> {
@@ -277,32 +275,26 @@ fn install(
     if !disk_profiles.is_empty() {
         disks::report_calls(node);
     }
-    Ok(JobsService::install(
-        node,
-        JobsConfig { disk_profiles, cluster_range: range.unwrap_or_default(), ..config },
-        routes,
-    )?)
+    Ok(JobsService::install(node, JobsConfig { disk_profiles, ..config }, routes)?)
 }
 
 fn config(
     masters: String,
     history: Duration,
-    place: &WorkplaceFlag,
-    shares: &ShareFlags,
-    default_partition: Option<String>,
+    flags: &CommonSchedulerFlags,
     policy: SharedPolicy,
     courier: Arc<Courier>,
 ) -> JobsConfig {
     JobsConfig {
-        shares: shares.settings(),
-        default_partition,
-        defaults: JobDefaults { workplace: place.workplace.unwrap_or_default() },
+        shares: flags.shares.settings(),
+        default_partition: flags.default_partition.clone(),
+        defaults: JobDefaults { workplace: flags.place.workplace.unwrap_or_default() },
         masters,
         history,
         policy,
         courier,
         disk_profiles: Default::default(),
-        cluster_range: ClusterRange::default(),
+        cluster_range: flags.cluster_network.unwrap_or_default(),
         adapters: marathon::adapters(),
     }
 }
@@ -357,17 +349,7 @@ pub struct SchedulerFlags {
     #[arg(long)]
     insecure: bool,
     #[command(flatten)]
-    place: WorkplaceFlag,
-    #[command(flatten)]
-    shares: ShareFlags,
-    /// Partition for the batch jobs that name none (default: all agents).
-    #[arg(long, value_name = "NAME")]
-    default_partition: Option<String>,
-    /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
-    #[arg(long, value_name = "CIDR")]
-    cluster_network: Option<ClusterRange>,
-    #[command(flatten)]
-    disks: DiskFlags,
+    common: CommonSchedulerFlags,
     #[command(flatten)]
     permissions: PermissionFlags,
     #[command(flatten)]
@@ -407,12 +389,12 @@ impl SchedulerFlags {
         let has_address = self.ip.is_some() || self.advertise_ip.is_some() || self.port.is_some();
         has_address
             || self.jobs_history.is_some()
-            || self.default_partition.is_some()
-            || self.cluster_network.is_some()
-            || self.shares.settings() != ShareSettings::default()
+            || self.common.default_partition.is_some()
+            || self.common.cluster_network.is_some()
+            || self.common.shares.settings() != ShareSettings::default()
             || self.notifications.are_set()
-            || self.disks.disk_profiles.is_some()
-            || self.place.workplace.is_some()
+            || self.common.disks.disk_profiles.is_some()
+            || self.common.place.workplace.is_some()
             || self.insecure
             || self.permissions.acls.is_some()
             || self.log.output.file("jobs").is_some()
@@ -445,9 +427,7 @@ impl SchedulerFlags {
         let config = config(
             masters.join(","),
             self.jobs_history.unwrap_or(DEFAULT_HISTORY),
-            &self.place,
-            &self.shares,
-            self.default_partition.clone(),
+            &self.common,
             policy.clone(),
             self.notifications.courier(None)?,
         );
@@ -470,7 +450,7 @@ impl SchedulerFlags {
                 requirement.check(&policy.current(), &subject).err()?,
             ))
         });
-        let service = install(&node, &self.disks, self.cluster_network, config, |_| {})?;
+        let service = install(&node, &self.common.disks, config, |_| {})?;
         tracing::info!("scheduler listening on {}", node.address());
         let mut has_failed = false;
         let changes = async |query| {

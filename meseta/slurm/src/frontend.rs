@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::Result;
-use api::job_file::JobFile;
+use api::job_file::JobSpec;
 use api::jobs::{Export, JobId, SubmitRequest};
 use client::Client;
 use protocol::CommandInfo;
@@ -36,7 +36,7 @@ pub trait Frontend {
     fn connect(&self) -> Result<Client>;
 
     /// Returns the request for a job with the account, the directory and the environment of this process.
-    fn submission(&self, job: JobFile, export: &Export) -> Result<SubmitRequest>;
+    fn submission(&self, job: &JobSpec, export: &Export) -> Result<SubmitRequest>;
 
     /// Waits for the end of a job, and returns its exit status.
     fn wait(&self, client: &Client, job: &JobId) -> Result<ExitCode>;

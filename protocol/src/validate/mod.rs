@@ -18,7 +18,6 @@ pub use image::{command_in_image, user_in_image};
 pub use pod::{api_container, api_container_id, group, group_member};
 pub use size::{framework_size, resources_size, task_record_size};
 
-use crate::AgentInfo;
 use crate::gpus::{MAX_MODELS, WHOLE_GPU, is_part};
 pub use crate::invalid::Invalid;
 use crate::limits::{MAX_DURATION_NANOS, MAX_ID_BYTES, MAX_NAMES_IN_ERROR, MAX_ROLES};
@@ -29,6 +28,7 @@ use crate::{
     AgentId, Capability, Carried, Command, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId,
     FrameworkInfo, OfferId, Resources, Role, SecretText, TaskId, TaskInfo, Uri,
 };
+use crate::{AgentInfo, Source, TaskState, TaskStatus};
 
 fn invalid<T>(error: String) -> Result<T, Invalid> {
     Err(Invalid(error))
@@ -506,6 +506,37 @@ fn checks(task: &v1::TaskInfo) -> Result<(), Invalid> {
     }
     if let Some(wire) = &task.health_check {
         convert::health_check(wire).map_err(|error| within("health check", error.0))?;
+    }
+    Ok(())
+}
+
+/// Checks a status update that an executor sends over HTTP.
+///
+/// # Errors
+/// The update is not this executor's own, or lacks a uuid. Source of the texts: Mesos.
+pub fn executor_update(
+    framework_id: &FrameworkId,
+    executor_id: &ExecutorId,
+    status: &TaskStatus,
+) -> Result<(), Invalid> {
+    if status.uuid.is_none() {
+        return Err("Expecting 'uuid' to be present".into());
+    }
+    if let Some(named) = status.executor_id.as_ref().filter(|named| *named != executor_id) {
+        return Err(Invalid(format!(
+            "ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
+        )));
+    }
+    if status.source != Source::Executor {
+        return Err(Invalid(format!(
+            "Received Call from executor {executor_id} of framework {framework_id} with invalid source, expecting \
+             'SOURCE_EXECUTOR'"
+        )));
+    }
+    if status.state == TaskState::Staging {
+        return Err(Invalid(format!(
+            "Received TASK_STAGING from executor {executor_id} of framework {framework_id} which is not allowed"
+        )));
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use linux::task_dir::{FileKind, FileStatus, Resolver, TaskDir, TaskFile};
 use nix::unistd::{Gid, Group, Uid, User};
+use protocol::wire::v1;
 
 use super::FilesError;
 use super::limits::{LISTED_BYTES, LISTED_ENTRIES, LISTED_LINKS, LISTED_OWNERS};
@@ -172,4 +173,18 @@ fn name(known: &mut BTreeMap<u32, String>, id: u32, look_up: impl Fn(u32) -> Opt
     let name = look_up(id).unwrap_or_else(|| id.to_string());
     known.insert(id, name.clone());
     name
+}
+
+impl From<&FileInfo> for v1::FileInfo {
+    fn from(file: &FileInfo) -> Self {
+        Self {
+            path: file.path.clone(),
+            nlink: Some(i32::try_from(file.nlink).unwrap_or(i32::MAX)),
+            size: Some(file.size),
+            mtime: Some(v1::TimeInfo { nanoseconds: file.mtime }),
+            mode: Some(file.mode),
+            uid: Some(file.uid.clone()),
+            gid: Some(file.gid.clone()),
+        }
+    }
 }

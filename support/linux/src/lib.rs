@@ -13,3 +13,16 @@ pub mod netlink;
 pub mod own_files;
 pub mod procfs;
 pub mod task_dir;
+
+use std::io;
+
+/// Turns the error for a missing file into `None`.
+///
+/// # Errors
+/// Any other error.
+pub fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

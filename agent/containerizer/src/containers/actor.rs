@@ -8,26 +8,26 @@ use protocol::ContainerId;
 use super::control::Control;
 use super::message::ContainerMessage;
 use super::recover::recover;
-use super::shared::Inner;
+use super::shared::ContainerParts;
 use super::supervise;
 use crate::host::actor::{Service, respond};
 use crate::plan::ContainerSpec;
 
 /// The state of the containerizer's actor.
 pub(super) struct ContainerActor {
-    inner: Arc<Inner>,
+    parts: Arc<ContainerParts>,
     /// Containers that are starting or running.
     containers: BTreeMap<ContainerId, Arc<Control>>,
 }
 
 impl ContainerActor {
-    pub(super) fn new(inner: Arc<Inner>) -> Self {
-        Self { inner, containers: BTreeMap::new() }
+    pub(super) fn new(parts: Arc<ContainerParts>) -> Self {
+        Self { parts, containers: BTreeMap::new() }
     }
 
     fn launch(&mut self, spec: ContainerSpec, control: Arc<Control>) {
         self.containers.insert(spec.container_id.clone(), control.clone());
-        libactor::task::spawn(supervise::launch(self.inner.clone(), spec, control));
+        libactor::task::spawn(supervise::launch(self.parts.clone(), spec, control));
     }
 }
 
@@ -38,17 +38,17 @@ impl Service for ContainerActor {
     fn handle(&mut self, message: ContainerMessage) {
         match message {
             ContainerMessage::Recover { containers, rebooted } => {
-                libactor::task::spawn(recover(self.inner.clone(), containers, rebooted));
+                libactor::task::spawn(recover(self.parts.clone(), containers, rebooted));
             }
             ContainerMessage::Launch(spec) => {
-                self.inner.family.add_executor(&spec, self.inner.config.work_dir.join(&spec.sandbox));
+                self.parts.family.add_executor(&spec, self.parts.config.work_dir.join(&spec.sandbox));
                 self.launch(*spec, Arc::default());
             }
             ContainerMessage::LaunchForClient { spec, control } => self.launch(*spec, control),
             ContainerMessage::Update { container_id, resources } => {
                 if let Some(control) = self.containers.get(&container_id) {
                     if !super::supervise::are_only_volumes(&resources) {
-                        self.inner.family.set_resources(&container_id, &resources);
+                        self.parts.family.set_resources(&container_id, &resources);
                     }
                     control.update(resources);
                 }

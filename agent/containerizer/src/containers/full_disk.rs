@@ -16,7 +16,7 @@ use protocol::{ContainerId, Reason};
 use super::family::retention;
 use super::message::ContainerMessage;
 use super::records::{self, ContainerRecord};
-use super::shared::Inner;
+use super::shared::ContainerParts;
 use crate::host::context::StepError;
 use crate::host::disk_space::{self, Shortage};
 use crate::host::os::DiskSpace;
@@ -36,7 +36,7 @@ const MIN_EXCESS_INODES: u64 = 64;
 
 /// The disk and the containers that may fill it.
 pub(super) struct DiskGuard {
-    inner: Weak<Inner>,
+    parts: Weak<ContainerParts>,
     /// Whether the disk was full at the last look.
     full: AtomicBool,
     /// Time of the last garbage collection of nested sandboxes.
@@ -48,30 +48,30 @@ impl DiskGuard {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub(super) fn start(inner: Weak<Inner>) -> Result<Watcher, StepError> {
-        let guard = Arc::new(Self { inner, full: AtomicBool::new(false), collected: Mutex::default() });
+    pub(super) fn start(parts: Weak<ContainerParts>) -> Result<Watcher, StepError> {
+        let guard = Arc::new(Self { parts, full: AtomicBool::new(false), collected: Mutex::default() });
         Watcher::start("disk-space", INTERVAL, guard, |guard, _| guard.check())
     }
 
     fn check(&self) {
-        let Some(inner) = self.inner.upgrade() else { return };
-        let work_dir = &inner.config.work_dir;
-        inner.reclaimer.restore_headroom();
-        let is_low = !remove_sandboxes(&inner);
+        let Some(parts) = self.parts.upgrade() else { return };
+        let work_dir = &parts.config.work_dir;
+        parts.reclaimer.restore_headroom();
+        let is_low = !remove_sandboxes(&parts);
         let now = Clock::real().now();
         let mut collected = lock(&self.collected);
-        if is_low || now.since(*collected) >= inner.config.sandbox_gc.interval {
+        if is_low || now.since(*collected) >= parts.config.sandbox_gc.interval {
             *collected = now;
-            retention::collect(&inner);
+            retention::collect(&parts);
         }
         let shortage = disk_space::shortage(work_dir).unwrap_or_default();
         let was_full = self.full.swap(shortage.is_some(), Ordering::Relaxed);
         match shortage {
             None => disk_space::create_reserve(work_dir),
-            Some(shortage) if was_full => kill_largest(&inner, shortage),
+            Some(shortage) if was_full => kill_largest(&parts, shortage),
             Some(shortage) => {
                 tracing::warn!(work_dir = %work_dir.display(), ?shortage, "the disk is full");
-                if let Err(error) = inner.provisioner.store.make_room() {
+                if let Err(error) = parts.provisioner.store.make_room() {
                     tracing::warn!(%error, "cannot make room by emptying the caches");
                 }
             }
@@ -85,15 +85,15 @@ pub(super) fn is_low(work_dir: &Path) -> bool {
 }
 
 /// Removes old sandboxes while the disk is low on space. Returns whether it has enough then. May block.
-pub(super) fn remove_sandboxes(inner: &Inner) -> bool {
-    let work_dir = inner.config.work_dir.clone();
-    inner.reclaimer.make_room(move || !is_low(&work_dir))
+pub(super) fn remove_sandboxes(parts: &ContainerParts) -> bool {
+    let work_dir = parts.config.work_dir.clone();
+    parts.reclaimer.make_room(move || !is_low(&work_dir))
 }
 
-fn kill_largest(inner: &Inner, shortage: Shortage) {
-    let Ok(supervised) = inner.actor.ask_blocking(ContainerMessage::ListSupervised) else { return };
-    let running = inner.records.all().into_iter().filter(|record| supervised.contains(&record.container_id));
-    let Some(Culprit { container_id, used, .. }) = largest(&inner.config.work_dir, shortage, running) else {
+fn kill_largest(parts: &ContainerParts, shortage: Shortage) {
+    let Ok(supervised) = parts.actor.ask_blocking(ContainerMessage::ListSupervised) else { return };
+    let running = parts.records.all().into_iter().filter(|record| supervised.contains(&record.container_id));
+    let Some(Culprit { container_id, used, .. }) = largest(&parts.config.work_dir, shortage, running) else {
         return tracing::error!(
             ?shortage,
             "the disk is full, and no container uses more of it than it requested: make room"
@@ -112,7 +112,7 @@ fn kill_largest(inner: &Inner, shortage: Shortage) {
         ),
         resources: Default::default(),
     };
-    inner.actor.tell(ContainerMessage::Limit { container_id, limitation });
+    parts.actor.tell(ContainerMessage::Limit { container_id, limitation });
 }
 
 /// A container that uses more of the disk than it has requested. The amounts are bytes or inodes, whichever the disk lacks.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libactor::{Node, SpawnError};
 use protocol::{ContainerId, Resources};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::actor::ContainerActor;
 use super::config::ProcessConfig;
@@ -13,11 +13,11 @@ use super::family::api::ContainerApi;
 use super::family::lifecycle;
 use super::family::table::Family;
 use super::full_disk::DiskGuard;
-use super::ledger::{self, UsageLedger};
+use super::ledger::UsageLedger;
 use super::message::ContainerMessage;
-use super::meter::ContainerMeter;
+use super::meter::{self, ContainerMeter};
 use super::records::ContainerRecords;
-use super::shared::Inner;
+use super::shared::{ContainerParts, Turns};
 use super::steps::PendingSteps;
 use crate::event::ContainerEvent;
 use crate::fetcher::actor::FetcherActor;
@@ -53,7 +53,7 @@ const REPORT_CAPACITY: usize = 64;
 /// A containerizer that runs containers as processes of this host. Dropping it stops its actors, but leaves the
 /// containers running.
 pub struct ProcessContainerizer {
-    inner: Arc<Inner>,
+    parts: Arc<ContainerParts>,
     /// Absent once they are spawned.
     unspawned: Option<SupportingActors>,
     _disk_guard: Watcher,
@@ -68,9 +68,9 @@ struct SupportingActors {
 
 impl Drop for ProcessContainerizer {
     fn drop(&mut self) {
-        self.inner.actor.stop();
-        self.inner.fetcher.stop();
-        self.inner.provisioner.store.stop();
+        self.parts.actor.stop();
+        self.parts.fetcher.stop();
+        self.parts.provisioner.store.stop();
     }
 }
 
@@ -114,7 +114,7 @@ impl ProcessContainerizer {
         let reclaimer = Reclaimer::default();
         let actors = SupportingActors::new(&config, &reclaimer)?;
         let provisioner = Provisioner::new(provisioner_config(&config), owner, actors.images.store());
-        let inner = Arc::new(Inner {
+        let parts = Arc::new(ContainerParts {
             provisioner: provisioner.map_err(ContainerizerError::Provisioner)?,
             config,
             owner,
@@ -127,27 +127,25 @@ impl ProcessContainerizer {
             steps: PendingSteps::default(),
             zygote,
             fetcher: actors.fetcher.fetcher(),
-            starting: Semaphore::new(concurrent_starts),
-            starting_nested: Semaphore::new(concurrent_starts),
-            stopping: Arc::new(Semaphore::new(MAX_CONCURRENT_TEARDOWNS)),
+            turns: Turns::new(concurrent_starts, MAX_CONCURRENT_TEARDOWNS),
             actor: Address::new(),
             events,
         });
-        libactor::task::spawn(forward_limitations(inner.actor.clone(), exceeded));
-        libactor::task::spawn(forward_resources(inner.events.downgrade(), totals));
-        let disk_guard = DiskGuard::start(Arc::downgrade(&inner)).map_err(ContainerizerError::DiskGuard)?;
-        let sampler = ledger::start_sampling(Arc::downgrade(&inner)).map_err(ContainerizerError::Sampler)?;
-        Ok((Self { inner, unspawned: Some(actors), _disk_guard: disk_guard, _sampler: sampler }, receiver))
+        libactor::task::spawn(forward_limitations(parts.actor.clone(), exceeded));
+        libactor::task::spawn(forward_resources(parts.events.downgrade(), totals));
+        let disk_guard = DiskGuard::start(Arc::downgrade(&parts)).map_err(ContainerizerError::DiskGuard)?;
+        let sampler = meter::start_sampling(Arc::downgrade(&parts)).map_err(ContainerizerError::Sampler)?;
+        Ok((Self { parts, unspawned: Some(actors), _disk_guard: disk_guard, _sampler: sampler }, receiver))
     }
 
     /// Returns the isolators that `--isolation=auto` has not enabled, each with the reason.
     pub fn disabled_isolators(&self) -> &[(&'static str, String)] {
-        self.inner.isolators.disabled()
+        self.parts.isolators.disabled()
     }
 
     /// Returns the features that this host or the settings rule out.
     pub fn missing_features(&self) -> protocol::features::MissingFeatures {
-        self.inner.provisioner.missing_features(&self.inner.isolators.names())
+        self.parts.provisioner.missing_features(&self.parts.isolators.names())
     }
 }
 
@@ -211,44 +209,44 @@ impl Containerizer for ProcessContainerizer {
             self.unspawned.take().expect("a containerizer is spawned only once");
         fetcher.spawn(node, &format!("{agent}-fetcher"))?;
         images.spawn(node, &format!("{agent}-image-store"))?;
-        let errors = self.inner.provisioner.release_errors.clone();
+        let errors = self.parts.provisioner.release_errors.clone();
         node.metrics()
             .pulled("containerizer/mesos/provisioner/remove_container_errors", move || errors.value() as f64);
-        self.inner.actor.spawn(
+        self.parts.actor.spawn(
             node,
             &format!("{agent}-containerizer"),
-            ContainerActor::new(self.inner.clone()),
+            ContainerActor::new(self.parts.clone()),
         )
     }
 
     fn recover(&mut self, containers: Vec<ContainerId>, rebooted: bool) {
-        self.inner.actor.tell(ContainerMessage::Recover { containers, rebooted });
+        self.parts.actor.tell(ContainerMessage::Recover { containers, rebooted });
     }
 
     fn launch(&mut self, spec: ContainerSpec) {
-        self.inner.actor.tell(ContainerMessage::Launch(Box::new(spec)));
+        self.parts.actor.tell(ContainerMessage::Launch(Box::new(spec)));
     }
 
     fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
-        self.inner.actor.tell(ContainerMessage::Update {
+        self.parts.actor.tell(ContainerMessage::Update {
             container_id: container_id.clone(),
             resources: resources.clone(),
         });
     }
 
     fn destroy(&mut self, container_id: &ContainerId) {
-        self.inner.actor.tell(ContainerMessage::Destroy(container_id.clone()));
+        self.parts.actor.tell(ContainerMessage::Destroy(container_id.clone()));
     }
 
     fn api(&self) -> Option<ContainerApi> {
-        Some(ContainerApi(Arc::downgrade(&self.inner)))
+        Some(ContainerApi(Arc::downgrade(&self.parts)))
     }
 
     fn reclaimer(&self) -> Reclaimer {
-        self.inner.reclaimer.clone()
+        self.parts.reclaimer.clone()
     }
 
     fn meter(&self) -> Option<Arc<dyn Meter>> {
-        Some(Arc::new(ContainerMeter(Arc::downgrade(&self.inner))))
+        Some(Arc::new(ContainerMeter(Arc::downgrade(&self.parts))))
     }
 }

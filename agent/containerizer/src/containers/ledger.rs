@@ -1,23 +1,13 @@
 //! The resources that the container of each executor has consumed, together with the containers in it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::sync::Mutex;
 
 use libactor::sync::lock;
-use linux::procfs;
 use protocol::ContainerId;
 
-use super::family::origin::ContainerKind;
-use super::records::ContainerRecord;
-use super::shared::Inner;
-use crate::host::context::StepError;
-use crate::host::usage;
-use crate::host::watcher::Watcher;
 use crate::plan::{Consumption, Usage};
 
-/// Interval between two samples. Not in Mesos.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of intervals for which the agent can read the totals of an ended container. Not in Mesos.
 const RETAINED_INTERVALS: u32 = 12;
 
@@ -42,13 +32,13 @@ impl UsageLedger {
         lock(&self.0).entry(id.root()).or_default().parts.entry(id.clone()).or_default();
     }
 
-    fn record(&self, id: &ContainerId, reading: Consumption) {
+    pub(super) fn record(&self, id: &ContainerId, reading: Consumption) {
         if let Some(part) = lock(&self.0).get_mut(&id.root()).and_then(|entry| entry.parts.get_mut(id)) {
             part.advance(reading);
         }
     }
 
-    fn close(&self, id: &ContainerId) {
+    pub(super) fn close(&self, id: &ContainerId) {
         if let Some(entry) = lock(&self.0).get_mut(&id.root())
             && let Some(part) = entry.parts.remove(id)
         {
@@ -62,12 +52,12 @@ impl UsageLedger {
             .map(|entry| entry.parts.values().copied().fold(entry.ended, Consumption::plus))
     }
 
-    fn parts_of(&self, root: &ContainerId) -> Vec<ContainerId> {
+    pub(super) fn parts_of(&self, root: &ContainerId) -> Vec<ContainerId> {
         lock(&self.0).get(root).map(|entry| entry.parts.keys().cloned().collect()).unwrap_or_default()
     }
 
     /// Removes the entries that ended long ago, and returns all running parts.
-    fn next_interval(&self) -> Vec<ContainerId> {
+    pub(super) fn next_interval(&self) -> Vec<ContainerId> {
         let mut entries = lock(&self.0);
         entries.retain(|_, entry| {
             entry.idle_intervals += u32::from(entry.parts.is_empty());
@@ -77,89 +67,7 @@ impl UsageLedger {
     }
 }
 
-/// Starts the thread that takes samples.
-pub(super) fn start_sampling(inner: Weak<Inner>) -> Result<Watcher, StepError> {
-    Watcher::start("usage", SAMPLE_INTERVAL, Arc::new(inner), |inner, _| {
-        if let Some(inner) = inner.upgrade() {
-            inner.sample_consumption();
-        }
-    })
-}
-
-impl Inner {
-    /// Starts to count a running container, unless the cgroups of its parent include it.
-    pub(super) fn count_consumption(&self, id: &ContainerId) {
-        let is_apart = match self.family.kind(id) {
-            ContainerKind::Executor | ContainerKind::Limited => true,
-            ContainerKind::Nested => self.tree.directory().is_none(),
-            ContainerKind::Standalone | ContainerKind::Session => false,
-        };
-        if is_apart {
-            self.ledger.open(id);
-        }
-    }
-
-    /// Records the kernel's counters for an executor's container and the containers in it. May block.
-    pub(super) fn measure_consumption(&self, root: &ContainerId) {
-        for id in self.ledger.parts_of(root) {
-            let mut reading = self.counters(&id);
-            if reading.cpu_time.is_none() && !self.provisioner.is_in_docker(&id) {
-                reading.cpu_time =
-                    self.family.running_record(&id).and_then(|record| reaped_cpu_time(&record));
-            }
-            self.ledger.record(&id, reading);
-        }
-    }
-
-    /// Records the last counters of a container whose cgroups are about to be removed. May block.
-    pub(super) fn finish_consumption(&self, id: &ContainerId) {
-        self.ledger.record(id, self.counters(id));
-        self.ledger.close(id);
-    }
-
-    fn counters(&self, id: &ContainerId) -> Consumption {
-        // The cgroups of a Docker container contain only its executor.
-        if self.provisioner.is_in_docker(id) {
-            return Consumption::default();
-        }
-        let cpu_time = self.tree.cpu_time(id);
-        Consumption { cpu_time, peak_mem_bytes: self.isolators.peak_memory(id), ..Consumption::default() }
-    }
-
-    fn sample_consumption(&self) {
-        let mut sampled = Vec::new();
-        for id in self.ledger.next_interval() {
-            let Some(record) = self.family.running_record(&id) else { continue };
-            let counters = self.counters(&id);
-            self.ledger.record(&id, counters);
-            let has_gpus = self.family.resources(&id).scalar("gpus").millis() > 0;
-            if has_gpus || counters.peak_mem_bytes.is_none() || self.tree.directory().is_none() {
-                sampled.push((id, record.pid.cast_unsigned()));
-            }
-        }
-        if sampled.is_empty() {
-            return;
-        }
-        for (id, mut usage) in self.tree.usage(&sampled) {
-            self.isolators.usage(&id, &mut usage);
-            self.provisioner.usage(&id, &mut usage);
-            self.ledger.record(&id, sample(&usage));
-        }
-    }
-}
-
-/// Returns the CPU time of a container's init process and its executor, which includes that of the children that they
-/// have reaped.
-fn reaped_cpu_time(record: &ContainerRecord) -> Option<Duration> {
-    let processes = if procfs::lists_children() {
-        [vec![record.pid], procfs::children(record.pid)].concat()
-    } else {
-        usage::processes_of_session(&record.container_id, record.pid.cast_unsigned())
-    };
-    usage::of_processes(processes).map(|usage| usage.cpus_user + usage.cpus_system)
-}
-
-fn sample(usage: &Usage) -> Consumption {
+pub(super) fn sample(usage: &Usage) -> Consumption {
     let percentages = usage.gpus.iter().filter_map(|gpu| gpu.utilization_percent);
     Consumption {
         cpu_time: Some(usage.cpus_user + usage.cpus_system),
@@ -176,6 +84,8 @@ fn sample(usage: &Usage) -> Consumption {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::plan::GpuUsage;
 

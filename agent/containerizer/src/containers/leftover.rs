@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::logger_process::LoggerProcess;
 use super::process_handle::{ProcessHandle, ProcessId};
 use super::records::ContainerRecord;
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::teardown::{MainState, tear_down};
 use crate::host::process_tree::identity;
 use crate::isolation::error::IsolationError;
@@ -17,16 +17,16 @@ use crate::plan::ContainerEnd;
 
 /// Tears down a container that has exited or was not requested. Returns at the deadline at the latest.
 pub(super) async fn tear_down_leftover(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     container_id: &ContainerId,
     record: Option<ContainerRecord>,
     requested: bool,
     deadline: Instant,
 ) -> ContainerEnd {
-    let inner = inner.clone();
+    let parts = parts.clone();
     let id = container_id.clone();
     let teardown =
-        libactor::task::spawn(async move { kill_and_tear_down(&inner, &id, record, requested).await });
+        libactor::task::spawn(async move { kill_and_tear_down(&parts, &id, record, requested).await });
     match timeout_at(deadline, teardown).await {
         Ok(end) => end.expect("tearing down a container must not panic"),
         Err(_) => {
@@ -38,22 +38,22 @@ pub(super) async fn tear_down_leftover(
 }
 
 async fn kill_and_tear_down(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     container_id: &ContainerId,
     record: Option<ContainerRecord>,
     requested: bool,
 ) -> ContainerEnd {
     let Some(record) = record else {
-        return tear_down(inner, container_id, MainState::Absent, LoggerProcess::default()).await.into_end();
+        return tear_down(parts, container_id, MainState::Absent, LoggerProcess::default()).await.into_end();
     };
     // Another process may have got the ID of the main process.
     let has_its_id = identity::start_time(record.pid).is_none_or(|current| current == record.start_time);
     if requested {
         // The isolators may know for which limit the container was killed.
         let recovered = {
-            let inner = inner.clone();
+            let parts = parts.clone();
             let record = record.clone();
-            run_blocking(move || recover_isolation(&inner, &record)).await
+            run_blocking(move || recover_isolation(&parts, &record)).await
         };
         if let Err(error) = recovered {
             tracing::info!(%container_id, %error, "cannot restore the isolator state of an exited container");
@@ -61,7 +61,7 @@ async fn kill_and_tear_down(
     }
     let mut main = MainState::Absent;
     if has_its_id {
-        inner.tree.recover(container_id, record.pid);
+        parts.tree.recover(container_id, record.pid);
         main = MainState::Exited { pid: record.pid, status: None };
     }
     if identity::is_running(record.pid, record.start_time)
@@ -71,10 +71,13 @@ async fn kill_and_tear_down(
     }
     // A logger that cannot be watched is killed with the remaining processes.
     let logger = LoggerProcess::open(record.logger).unwrap_or_default();
-    tear_down(inner, container_id, main, logger).await.into_end()
+    tear_down(parts, container_id, main, logger).await.into_end()
 }
 
-pub(super) fn recover_isolation(inner: &Inner, record: &ContainerRecord) -> Result<(), IsolationError> {
+pub(super) fn recover_isolation(
+    parts: &ContainerParts,
+    record: &ContainerRecord,
+) -> Result<(), IsolationError> {
     let container = RecoveredContainer {
         container_id: &record.container_id,
         pid: record.first_process() as u32,
@@ -82,7 +85,7 @@ pub(super) fn recover_isolation(inner: &Inner, record: &ContainerRecord) -> Resu
         resources: &record.resources,
         state: &serde_json::Value::Null,
     };
-    inner.family.with_own_share(&record.container_id, &record.resources, |resources| {
-        inner.isolators.recover(&RecoveredContainer { resources, ..container }, &record.states)
+    parts.family.with_own_share(&record.container_id, &record.resources, |resources| {
+        parts.isolators.recover(&RecoveredContainer { resources, ..container }, &record.states)
     })
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::error::StartError;
 use super::process_handle::{ProcessHandle, ProcessId};
-use super::shared::Inner;
+use super::shared::ContainerParts;
 use crate::host::os;
 use crate::host::process_tree::{frozen, identity, session};
 use crate::launch::logger::process::{FINISH_SIGNAL, LoggerSpec};
@@ -33,7 +33,7 @@ pub(super) struct ForkedLogger {
 
 /// Forks the logger of a container, which reads from these pipes. May block.
 pub(super) fn fork(
-    inner: &Inner,
+    parts: &ContainerParts,
     spec: &ContainerSpec,
     launch: &LaunchSpec,
     pipes: PipeEnds,
@@ -42,11 +42,11 @@ pub(super) fn fork(
     let variables = &spec.executor.command.environment.0;
     let mode = variables.iter().rfind(|(name, _)| name == MODE_VARIABLE);
     let is_attached = mode.is_some_and(|(_, value)| value == ATTACHED);
-    let logger_spec = encode(&LoggerSpec::new(launch, inner.config.logger, is_attached))?;
+    let logger_spec = encode(&LoggerSpec::new(launch, parts.config.logger, is_attached))?;
     let (socket, remote) = UnixStream::pair().map_err(StartError::Socket)?;
     socket.set_nonblocking(true).map_err(StartError::Socket)?;
     pipes.send(&socket).map_err(StartError::Socket)?;
-    let pid = inner.zygote.fork(&launch.plan, ProcessKind::Logger, cgroup, &remote)?;
+    let pid = parts.zygote.fork(&launch.plan, ProcessKind::Logger, cgroup, &remote)?;
     // The process exists even if it has exited: it is a child that has not been reaped.
     let id = ProcessId { pid, start_time: identity::start_time(pid).unwrap_or_default() };
     Ok(ForkedLogger { id, socket, spec: logger_spec })
@@ -91,9 +91,9 @@ impl LoggerProcess {
 
     /// Kills the other processes in the container's cgroup, lets the logger store their last output, and waits for its exit.
     /// Killing the cgroup as a whole would lose what the pipes contain.
-    pub(super) async fn finish(&mut self, inner: &Inner, container_id: &ContainerId) {
+    pub(super) async fn finish(&mut self, parts: &ContainerParts, container_id: &ContainerId) {
         let Some(process) = &self.0 else { return };
-        for pid in inner.tree.processes_in_cgroup(container_id) {
+        for pid in parts.tree.processes_in_cgroup(container_id) {
             if pid != process.id.pid {
                 os::kill(pid);
             }

@@ -22,7 +22,7 @@ use nix::unistd::{AccessFlags, access, linkat};
 use protocol::job_access::{PROGRAM_VARIABLE, SLURM_COMMANDS};
 
 use super::error::StartError;
-use super::shared::Inner;
+use super::shared::ContainerParts;
 use crate::isolation::isolator::NewContainer;
 use crate::plan::{LaunchSpec, Mount};
 
@@ -47,14 +47,14 @@ static INSTALLATION: Mutex<()> = Mutex::new(());
 
 /// Makes the program available to a container, if its task requests that. May block.
 pub(super) fn expose(
-    inner: &Inner,
+    parts: &ContainerParts,
     container: &NewContainer<'_>,
     launch: &mut LaunchSpec,
 ) -> Result<(), StartError> {
     if !container.spec.needs.has_program || container.spec.executor.is_default() {
         return Ok(());
     }
-    let directory = install(&inner.config.work_dir.join("programs"), || versions_in_use(inner))
+    let directory = install(&parts.config.work_dir.join("programs"), || versions_in_use(parts))
         .map_err(StartError::Program)?;
     let mut target = directory.clone();
     let mut program = directory.join("bin/meseta");
@@ -78,8 +78,8 @@ pub(super) fn expose(
     Ok(())
 }
 
-fn versions_in_use(inner: &Inner) -> BTreeSet<String> {
-    let heritages = inner.records.all().into_iter().map(|record| record.heritage);
+fn versions_in_use(parts: &ContainerParts) -> BTreeSet<String> {
+    let heritages = parts.records.all().into_iter().map(|record| record.heritage);
     let variables = heritages.flat_map(|heritage| heritage.environment);
     let programs = variables.filter(|(name, _)| name == PROGRAM_VARIABLE);
     programs.filter_map(|(_, path)| Some(path.rsplit('/').nth(2)?.to_owned())).collect()

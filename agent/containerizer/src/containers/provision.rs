@@ -10,7 +10,7 @@ use super::control::Control;
 use super::error::StartError;
 use super::family::lifecycle;
 use super::family::origin::ContainerKind;
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use crate::event::ContainerEvent;
 use crate::fetcher::message::{FetchError, FetchRequest};
@@ -29,43 +29,43 @@ const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(8);
 /// Provides the files, images, networks and volumes of a container. Returns the container as the isolators must see it.
 /// A [local](Provision::is_local) one only gets its files and images: the thread that forks it provides the rest.
 pub(super) async fn provision(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     mut spec: ContainerSpec,
     control: &Control,
 ) -> Result<(ContainerSpec, Option<Provision>), StartError> {
-    if inner.provisioner.ignores(&spec) || inner.family.kind(&spec.container_id) == ContainerKind::Session {
-        return fetch(inner, &spec, control).await.map(|()| (spec, None));
+    if parts.provisioner.ignores(&spec) || parts.family.kind(&spec.container_id) == ContainerKind::Session {
+        return fetch(parts, &spec, control).await.map(|()| (spec, None));
     }
-    let provisioner = inner.provisioner.clone();
+    let provisioner = parts.provisioner.clone();
     let may_block = provisioner.admission_may_block(&spec);
     let admit = move || provisioner.admit(&mut spec).map(|provision| (provision, spec));
     let (mut provision, spec) = if may_block { run_blocking(admit).await? } else { admit()? };
 
-    fetch(inner, &spec, control).await?;
-    inner.steps.enter(&spec.container_id, ContainerStep::PullImages);
+    fetch(parts, &spec, control).await?;
+    parts.steps.enter(&spec.container_id, ContainerStep::PullImages);
     let (progress, reports) = watch::channel(PullReport::default());
     tokio::select! {
         biased;
         () = control.must_kill() => return Err(StartError::Killed),
-        pulled = inner.provisioner.pull(&mut provision, &spec, &inner.config.fetcher.uploads, progress) => pulled?,
-        never = report_progress(inner, &spec.container_id, &reports) => match never {},
+        pulled = parts.provisioner.pull(&mut provision, &spec, &parts.config.fetcher.uploads, progress) => pulled?,
+        never = report_progress(parts, &spec.container_id, &reports) => match never {},
     }
-    report_image(inner, &spec.container_id, &reports).await;
+    report_image(parts, &spec.container_id, &reports).await;
     if provision.is_local {
         return Ok((spec, Some(provision)));
     }
-    inner.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
+    parts.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
     if provision.has_seeds() {
-        create_sandbox(inner, &spec).await?;
+        create_sandbox(parts, &spec).await?;
     }
-    let provided = inner.provisioner.clone().provide_on_thread(provision, spec).await;
+    let provided = parts.provisioner.clone().provide_on_thread(provision, spec).await;
     let (provision, spec) = provided?;
-    report_networks(inner, &spec.container_id).await;
+    report_networks(parts, &spec.container_id).await;
     Ok((spec, Some(provision)))
 }
 
 async fn report_progress(
-    inner: &Inner,
+    parts: &ContainerParts,
     container_id: &ContainerId,
     progress: &watch::Receiver<PullReport>,
 ) -> std::convert::Infallible {
@@ -74,54 +74,61 @@ async fn report_progress(
     loop {
         tokio::time::sleep(interval).await;
         interval = MAX_REPORT_INTERVAL.min(interval * 2);
-        report_image(inner, container_id, progress).await;
+        report_image(parts, container_id, progress).await;
         let latest = progress.borrow().message.clone();
         if std::mem::replace(&mut reported, latest.clone()) != latest {
-            inner
+            parts
                 .report(ContainerEvent::Reported(container_id.clone(), ContainerReport::Progress(latest)))
                 .await;
         }
     }
 }
 
-async fn report_image(inner: &Inner, container_id: &ContainerId, progress: &watch::Receiver<PullReport>) {
+async fn report_image(
+    parts: &ContainerParts,
+    container_id: &ContainerId,
+    progress: &watch::Receiver<PullReport>,
+) {
     let image = progress.borrow().image.clone();
     if let Some(image) = image {
         // The tasks of a pod get their status updates through the container of their executor.
-        inner.report(ContainerEvent::Reported(container_id.root(), ContainerReport::Image(image))).await;
+        parts.report(ContainerEvent::Reported(container_id.root(), ContainerReport::Image(image))).await;
     }
 }
 
-async fn report_networks(inner: &Inner, container_id: &ContainerId) {
-    let networks = inner.provisioner.networks(container_id);
+async fn report_networks(parts: &ContainerParts, container_id: &ContainerId) {
+    let networks = parts.provisioner.networks(container_id);
     if !networks.is_empty() {
-        inner
+        parts
             .report(ContainerEvent::Reported(container_id.clone(), ContainerReport::Networks(networks)))
             .await;
     }
 }
 
 /// Recovers the provisioner, and connects to the executors that cannot connect to the agent.
-pub(super) async fn recover(inner: &Inner, running: RunningContainers) {
-    inner.provisioner.recover(running.clone()).await;
+pub(super) async fn recover(parts: &ContainerParts, running: RunningContainers) {
+    parts.provisioner.recover(running.clone()).await;
     for container_id in running.into_keys() {
-        report_networks(inner, &container_id).await;
-        if let Some(stream) = inner.provisioner.reconnect(&container_id).await {
-            inner.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;
+        report_networks(parts, &container_id).await;
+        if let Some(stream) = parts.provisioner.reconnect(&container_id).await {
+            parts.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;
         }
     }
 }
 
-async fn create_sandbox(inner: &Arc<Inner>, spec: &ContainerSpec) -> Result<std::path::PathBuf, StartError> {
-    let inner = inner.clone();
+async fn create_sandbox(
+    parts: &Arc<ContainerParts>,
+    spec: &ContainerSpec,
+) -> Result<std::path::PathBuf, StartError> {
+    let parts = parts.clone();
     let spec = spec.clone();
-    Ok(run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?)
+    Ok(run_blocking(move || lifecycle::create_sandbox(&parts, &spec)).await?)
 }
 
 /// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
 /// start and delays no other launch.
 pub(super) async fn fetch(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     spec: &ContainerSpec,
     control: &Control,
 ) -> Result<(), StartError> {
@@ -129,9 +136,9 @@ pub(super) async fn fetch(
     if uris.is_empty() {
         return Ok(());
     }
-    inner.steps.enter(&spec.container_id, ContainerStep::FetchFiles);
-    let sandbox = create_sandbox(inner, spec).await?;
-    let enforced = inner.config.settings.disk.enforce;
+    parts.steps.enter(&spec.container_id, ContainerStep::FetchFiles);
+    let sandbox = create_sandbox(parts, spec).await?;
+    let enforced = parts.config.settings.disk.enforce;
     let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
     let request = FetchRequest {
         framework_id: spec.framework_id.clone(),
@@ -150,7 +157,7 @@ pub(super) async fn fetch(
         disk_limit,
     };
     tokio::select! {
-        fetched = inner.fetcher.fetch(request) => Ok(fetched?),
+        fetched = parts.fetcher.fetch(request) => Ok(fetched?),
         () = control.must_kill() => Err(StartError::Killed),
     }
 }

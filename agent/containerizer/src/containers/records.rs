@@ -16,6 +16,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use libactor::sync::lock;
+use linux::if_present;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::signal::Signal;
 use protocol::{ContainerId, Resources};
@@ -149,10 +150,7 @@ impl ContainerRecords {
 impl Log {
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn open(path: PathBuf) -> io::Result<Self> {
-        let text = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            read => read?,
-        };
+        let text = if_present(fs::read(&path))?.unwrap_or_default();
         let mut records = BTreeMap::new();
         for (container_id, record) in parse(&path, &text) {
             records.insert(container_id, encode(&Line::Container(Cow::Owned(record)))?);
@@ -256,10 +254,7 @@ fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
 #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn replace_file(path: &Path, records: &BTreeMap<ContainerId, Vec<u8>>) -> io::Result<(File, u64)> {
     let new = path.with_extension("new");
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    if_present(fs::remove_file(&new))?;
     let mut file = File::options().append(true).create_new(true).mode(0o600).open(&new)?;
     let text = text_of(records);
     file.write_all(&text)?;

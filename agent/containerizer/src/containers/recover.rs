@@ -20,7 +20,7 @@ use super::leftover::{recover_isolation, tear_down_leftover};
 use super::main_process::MainProcess;
 use super::message::ContainerMessage;
 use super::records::ContainerRecord;
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::supervise::supervise;
 use crate::event::ContainerEvent;
 use crate::host::process_tree::identity;
@@ -52,39 +52,39 @@ struct Leftover {
 
 /// Supervises the `requested` containers that are still running, tears down all others, and reports the
 /// result.
-pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebooted: bool) {
+pub(super) async fn recover(parts: Arc<ContainerParts>, requested: Vec<ContainerId>, rebooted: bool) {
     tracing::info!(containers = requested.len(), "container recovery started");
     let (step, steps) = watch::channel("finding the containers");
     libactor::task::spawn(log_progress(steps));
     let deadline = Instant::now() + TEARDOWN_PATIENCE;
     let mut requested: BTreeSet<ContainerId> = requested.into_iter().collect();
-    let records = restore(&inner, &mut requested, rebooted, deadline).await;
+    let records = restore(&parts, &mut requested, rebooted, deadline).await;
     let survey = {
-        let inner = inner.clone();
+        let parts = parts.clone();
         let requested = requested.clone();
-        run_blocking(move || find_containers(&inner, &requested, rebooted)).await
+        run_blocking(move || find_containers(&parts, &requested, rebooted)).await
     };
     let mut found: BTreeMap<ContainerId, Found> = BTreeMap::new();
     let mut others = survey.others;
-    let running = open_running(&inner, survey.running, &mut found, &mut others);
+    let running = open_running(&parts, survey.running, &mut found, &mut others);
     let terminated = others.len();
     step.send_replace("removing terminated containers");
-    tear_down_leftovers(&inner, others, &requested, &mut found, deadline).await;
+    tear_down_leftovers(&parts, others, &requested, &mut found, deadline).await;
     // The running containers are registered now, so that the search for orphans spares them. Their supervision starts
     // only after `Recovered` has been reported, because their exits must be reported later.
-    let controls: Vec<_> = running.iter().map(|process| adopt(&inner, process)).collect();
+    let controls: Vec<_> = running.iter().map(|process| adopt(&parts, process)).collect();
     step.send_replace("searching for orphaned processes");
-    let Orphans { killed, scans } = kill_orphans(&inner).await;
+    let Orphans { killed, scans } = kill_orphans(&parts).await;
     for requested in requested {
         found.entry(requested).or_insert_with(|| Found::Ended(ContainerEnd::default()));
     }
     step.send_replace("restoring the isolation of containers");
-    let failed = recover_all_isolation(&inner, &running).await;
+    let failed = recover_all_isolation(&parts, &running).await;
     step.send_replace("restoring images, networks and volumes");
     let images =
         running.iter().map(|process| (process.record.container_id.clone(), process.record.images.clone()));
-    crate::containers::provision::recover(&inner, images.collect()).await;
-    recovered(&inner, records, &mut found).await;
+    crate::containers::provision::recover(&parts, images.collect()).await;
+    recovered(&parts, records, &mut found).await;
     drop(step);
     tracing::info!(
         running = running.len(),
@@ -93,7 +93,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
         process_scans = scans,
         "container recovery finished"
     );
-    inner.report(ContainerEvent::Recovered { containers: found }).await;
+    parts.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {
         if let Some(error) = failed.get(&process.record.container_id) {
             control.kill_for(Limitation {
@@ -104,14 +104,14 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
                 resources: Resources::new(),
             });
         }
-        libactor::task::spawn(supervise(inner.clone(), process, control));
+        libactor::task::spawn(supervise(parts.clone(), process, control));
     }
 }
 
 /// Makes a recovered container reachable through the actor.
-fn adopt(inner: &Inner, process: &MainProcess) -> Arc<Control> {
+fn adopt(parts: &ContainerParts, process: &MainProcess) -> Arc<Control> {
     let control = Arc::new(Control::default());
-    inner.actor.tell(ContainerMessage::Adopt {
+    parts.actor.tell(ContainerMessage::Adopt {
         container_id: process.record.container_id.clone(),
         control: control.clone(),
     });
@@ -129,7 +129,7 @@ async fn log_progress(mut steps: watch::Receiver<&'static str>) {
 
 /// Opens the main processes of running containers, and adds these to `found`. Adds the containers for which that fails to `others`.
 fn open_running(
-    inner: &Inner,
+    parts: &ContainerParts,
     records: Vec<ContainerRecord>,
     found: &mut BTreeMap<ContainerId, Found>,
     others: &mut Vec<Leftover>,
@@ -142,7 +142,7 @@ fn open_running(
         if identity::is_running(record.pid, record.start_time) {
             match opened {
                 Ok(process) => {
-                    inner.tree.recover(&container_id, record.pid);
+                    parts.tree.recover(&container_id, record.pid);
                     found.insert(container_id, Found::Running(record.pid as u32));
                     running.push(process);
                     continue;
@@ -158,12 +158,12 @@ fn open_running(
 }
 
 /// Kills the processes of all containers that are not registered.
-async fn kill_orphans(inner: &Arc<Inner>) -> Orphans {
-    if inner.config.is_temporary {
+async fn kill_orphans(parts: &Arc<ContainerParts>) -> Orphans {
+    if parts.config.is_temporary {
         return Orphans::default();
     }
-    let owner = inner.owner;
-    let actor = inner.actor.clone();
+    let owner = parts.owner;
+    let actor = parts.actor.clone();
     // New containers are registered too, so a search that continues in the background spares them.
     let is_orphan = move |id: &ContainerId| {
         let request = |responder| ContainerMessage::IsSupervised { container_id: id.clone(), responder };
@@ -178,7 +178,7 @@ async fn kill_orphans(inner: &Arc<Inner>) -> Orphans {
 
 /// Tears all of them down concurrently, and adds to `found` how the `requested` ones ended.
 async fn tear_down_leftovers(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     leftovers: Vec<Leftover>,
     requested: &BTreeSet<ContainerId>,
     found: &mut BTreeMap<ContainerId, Found>,
@@ -186,10 +186,10 @@ async fn tear_down_leftovers(
 ) {
     let mut teardowns = JoinSet::new();
     for Leftover { container_id, record } in leftovers {
-        let inner = inner.clone();
+        let parts = parts.clone();
         let is_requested = requested.contains(&container_id);
         teardowns.spawn(async move {
-            let end = tear_down_leftover(&inner, &container_id, record, is_requested, deadline).await;
+            let end = tear_down_leftover(&parts, &container_id, record, is_requested, deadline).await;
             is_requested.then_some((container_id, Found::Ended(end)))
         });
     }
@@ -197,13 +197,13 @@ async fn tear_down_leftovers(
 }
 
 /// Finds containers by their records and by their cgroups.
-fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: bool) -> Survey {
+fn find_containers(parts: &ContainerParts, requested: &BTreeSet<ContainerId>, rebooted: bool) -> Survey {
     let mut survey = Survey { running: Vec::new(), others: Vec::new() };
     let mut recorded = BTreeSet::new();
-    for record in inner.records.all().into_iter().filter(|record| record.result.is_none()) {
+    for record in parts.records.all().into_iter().filter(|record| record.result.is_none()) {
         let container_id = record.container_id.clone();
         recorded.insert(container_id.clone());
-        let record = Some(record).filter(|record| record.boot_id == inner.records.boot_id);
+        let record = Some(record).filter(|record| record.boot_id == parts.records.boot_id);
         match record {
             Some(record)
                 if requested.contains(&container_id)
@@ -215,7 +215,7 @@ fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: b
             record => survey.others.push(Leftover { container_id, record }),
         }
     }
-    let others = inner.tree.containers().into_iter().chain(requested.iter().cloned());
+    let others = parts.tree.containers().into_iter().chain(requested.iter().cloned());
     let unrecorded = others.filter(|other| recorded.insert(other.clone()));
     survey.others.extend(unrecorded.map(|container_id| Leftover { container_id, record: None }));
     survey
@@ -223,14 +223,14 @@ fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: b
 
 /// Restores the isolation of all running containers. Returns the failures.
 async fn recover_all_isolation(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     running: &[MainProcess],
 ) -> BTreeMap<ContainerId, IsolationError> {
     let records: Vec<ContainerRecord> = running.iter().map(|process| process.record.clone()).collect();
-    let inner = inner.clone();
+    let parts = parts.clone();
     run_blocking(move || {
         let failed = records.iter().filter_map(|record| {
-            let error = recover_isolation(&inner, record).err()?;
+            let error = recover_isolation(&parts, record).err()?;
             Some((record.container_id.clone(), error))
         });
         failed.collect()

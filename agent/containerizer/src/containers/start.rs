@@ -21,7 +21,7 @@ use super::main_process::MainProcess;
 use super::provision::provision;
 use super::records::ContainerRecord;
 use super::sandbox::{self, SandboxError};
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use super::teardown::{MainState, tear_down};
 use crate::host::process_tree::{identity, session};
@@ -43,24 +43,24 @@ const MAX_MESSAGE_BYTES: u64 = 16 << 10;
 /// Starts the executor and waits until it runs. Also returns the socket through which the agent communicates
 /// with it, if it is a command executor. On an error nothing is left of the container.
 pub(super) async fn start(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     spec: ContainerSpec,
     control: &Control,
 ) -> Result<(MainProcess, Option<StdStream>), StartError> {
     let container_id = spec.container_id.clone();
-    inner.steps.enter(&container_id, ContainerStep::Admit);
+    parts.steps.enter(&container_id, ContainerStep::Admit);
     let mut process = None;
-    let error = match try_start(inner, spec, control, &mut process).await {
+    let error = match try_start(parts, spec, control, &mut process).await {
         Ok(pipe) => return Ok((process.expect("a started container has a main process"), pipe)),
         Err(error) => error,
     };
     match process {
         Some(MainProcess { record, process, logger }) => {
-            tear_down(inner, &container_id, MainState::running(process, &record), logger).await;
-            lifecycle::remove_monitor_files(inner, &record);
+            tear_down(parts, &container_id, MainState::running(process, &record), logger).await;
+            lifecycle::remove_monitor_files(parts, &record);
         }
         None => {
-            tear_down(inner, &container_id, MainState::Absent, LoggerProcess::default()).await;
+            tear_down(parts, &container_id, MainState::Absent, LoggerProcess::default()).await;
         }
     }
     Err(error)
@@ -68,29 +68,28 @@ pub(super) async fn start(
 
 /// Sets `process` as soon as the main process exists, also if a later step fails.
 async fn try_start(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     spec: ContainerSpec,
     control: &Control,
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
-    if !inner.config.switches_user && !spec.team.is_default() && os::is_root() {
+    if !parts.config.switches_user && !spec.team.is_default() && os::is_root() {
         return Err(StartError::TeamAsRoot);
     }
-    if full_disk::is_low(&inner.config.work_dir) {
-        let inner = inner.clone();
+    if full_disk::is_low(&parts.config.work_dir) {
+        let parts = parts.clone();
         // Many launches may wait here, so they must not occupy the threads that fork containers.
-        on_thread(move || Ok::<_, ProvisionError>(full_disk::remove_sandboxes(&inner))).await?;
+        on_thread(move || Ok::<_, ProvisionError>(full_disk::remove_sandboxes(&parts))).await?;
     }
-    let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
-    inner.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
-    let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
-    let permit = queue.acquire().await.expect("the semaphore is never closed");
+    let (spec, provision) = Box::pin(provision(parts, spec, control)).await?;
+    parts.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
+    let permit = parts.turns.start(&spec.container_id).await;
     let ForkedContainer { record, registered, launch_spec, stream, logger } = {
-        let inner = inner.clone();
-        run_blocking(move || fork(&inner, spec, provision)).await?
+        let parts = parts.clone();
+        run_blocking(move || fork(&parts, spec, provision)).await?
     };
     drop(permit);
-    inner.steps.enter(&record.container_id, ContainerStep::StartExecutor);
+    parts.steps.enter(&record.container_id, ContainerStep::StartExecutor);
     let pid = record.pid;
     match MainProcess::open(record) {
         Ok(opened) => *process = Some(opened),
@@ -137,25 +136,25 @@ struct ForkedContainer {
 
 /// Creates the sandbox and the cgroups, prepares the isolators, and forks the main process. May block.
 fn fork(
-    inner: &Inner,
+    parts: &ContainerParts,
     mut spec: ContainerSpec,
     mut provision: Option<Provision>,
 ) -> Result<ForkedContainer, StartError> {
     // The launches that were ahead in the queue may have used up the space.
-    full_disk::remove_sandboxes(inner);
+    full_disk::remove_sandboxes(parts);
     if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
-        inner.provisioner.provide(provision, &mut spec)?;
+        parts.provisioner.provide(provision, &mut spec)?;
     }
-    let sandbox = lifecycle::create_sandbox(inner, &spec)?;
+    let sandbox = lifecycle::create_sandbox(parts, &spec)?;
     crash_points::reached("sandbox-created");
-    let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
+    let cgroup = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
     let container = NewContainer { spec: &spec, sandbox: &sandbox };
-    if inner.config.must_enforce_limits {
-        requirements::check_limits(&container, &inner.isolators)?;
+    if parts.config.must_enforce_limits {
+        requirements::check_limits(&container, &parts.isolators)?;
     }
-    requirements::check(&container, &inner.isolators)?;
-    lifecycle::take_share(inner, &spec.container_id)?;
-    let (plan, states) = inner.isolators.prepare(&container)?;
+    requirements::check(&container, &parts.isolators)?;
+    lifecycle::take_share(parts, &spec.container_id)?;
+    let (plan, states) = parts.isolators.prepare(&container)?;
     crash_points::reached("prepared");
     let mut environment = vec![("PATH".to_string(), DEFAULT_PATH.to_string())];
     let path = sandbox.to_string_lossy().into_owned();
@@ -176,29 +175,29 @@ fn fork(
         adopts_orphans: cgroup.is_none(),
         session_directory: None,
         first_id: 0,
-        agent_directory: is_default.then(|| inner.config.work_dir.clone()),
+        agent_directory: is_default.then(|| parts.config.work_dir.clone()),
     };
-    expose_domain_socket(inner, &container, &mut launch);
-    super::program::expose(inner, &container, &mut launch)?;
-    share_cgroups(inner, &spec, &mut launch.plan);
+    expose_domain_socket(parts, &container, &mut launch);
+    super::program::expose(parts, &container, &mut launch)?;
+    share_cgroups(parts, &spec, &mut launch.plan);
     if let Some(provision) = provision {
-        inner.provisioner.finish(provision, &mut launch)?;
+        parts.provisioner.finish(provision, &mut launch)?;
     }
-    let heritage = inherit(inner, &spec, &mut launch)?;
+    let heritage = inherit(parts, &spec, &mut launch)?;
     // Added last: the variables of the framework or of a parent container may contain another container's mark.
-    launch.environment.push(inner.owner.mark(&spec.container_id));
-    record_mounts(inner, &launch);
-    protect_sandbox(inner, &spec.container_id, &launch)?;
+    launch.environment.push(parts.owner.mark(&spec.container_id));
+    record_mounts(parts, &launch);
+    protect_sandbox(parts, &spec.container_id, &launch)?;
     let launch_spec = encode(&launch)?;
     let ForkedProcesses { pid, stream, logger } =
-        fork_processes(inner, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
+        fork_processes(parts, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
     let mut record =
-        record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states, heritage);
+        record(parts, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states, heritage);
     record.logger = logger.as_ref().map(|logger| logger.id);
-    let registered = lifecycle::instruct_monitor(inner, &mut record, &launch, &stream)
+    let registered = lifecycle::instruct_monitor(parts, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
-        .and_then(|()| register(inner, &record));
+        .and_then(|()| register(parts, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream, logger })
 }
 
@@ -213,7 +212,7 @@ struct ForkedProcesses {
 
 /// Forks the logger and the main process, and connects them by pipes. After an error, neither exists. May block.
 fn fork_processes(
-    inner: &Inner,
+    parts: &ContainerParts,
     spec: &ContainerSpec,
     launch: &LaunchSpec,
     kind: ProcessKind,
@@ -225,9 +224,9 @@ fn fork_processes(
     if kind != ProcessKind::Session {
         let pipes = OutputPipes::create(&launch.plan).map_err(StartError::Pipes)?;
         pipes.writing.send(&stream).map_err(StartError::Socket)?;
-        logger = Some(logger_process::fork(inner, spec, launch, pipes.reading, cgroup)?);
+        logger = Some(logger_process::fork(parts, spec, launch, pipes.reading, cgroup)?);
     }
-    match inner.zygote.fork(&launch.plan, kind, cgroup, &remote) {
+    match parts.zygote.fork(&launch.plan, kind, cgroup, &remote) {
         Ok(pid) => Ok(ForkedProcesses { pid, stream, logger }),
         Err(error) => {
             logger_process::discard(logger);
@@ -237,18 +236,22 @@ fn fork_processes(
 }
 
 /// Gives a custom executor the agent's Unix socket, if there is one.
-fn expose_domain_socket(inner: &Inner, container: &NewContainer<'_>, launch: &mut LaunchSpec) {
-    if let Some(socket) = &inner.config.domain_socket
+fn expose_domain_socket(parts: &ContainerParts, container: &NewContainer<'_>, launch: &mut LaunchSpec) {
+    if let Some(socket) = &parts.config.domain_socket
         && launch.command.is_some()
-        && inner.family.kind(&container.spec.container_id) == ContainerKind::Executor
+        && parts.family.kind(&container.spec.container_id) == ContainerKind::Executor
     {
         socket.expose(launch, container.has_image());
     }
 }
 
 /// Closes the sandbox of an executor in a user namespace. A nested one is protected by its parent's.
-fn protect_sandbox(inner: &Inner, id: &ContainerId, launch: &LaunchSpec) -> Result<(), SandboxError> {
-    if launch.first_id == 0 || inner.family.kind(id) != ContainerKind::Executor {
+fn protect_sandbox(
+    parts: &ContainerParts,
+    id: &ContainerId,
+    launch: &LaunchSpec,
+) -> Result<(), SandboxError> {
+    if launch.first_id == 0 || parts.family.kind(id) != ContainerKind::Executor {
         return Ok(());
     }
     sandbox::close(&launch.sandbox)
@@ -256,22 +259,22 @@ fn protect_sandbox(inner: &Inner, id: &ContainerId, launch: &LaunchSpec) -> Resu
 }
 
 /// Lets clients read the volumes in a sandbox. The container also works without that.
-fn record_mounts(inner: &Inner, LaunchSpec { sandbox, plan, .. }: &LaunchSpec) {
-    let inside = if plan.root.is_some() { &inner.config.provisioner.sandbox_directory } else { sandbox };
+fn record_mounts(parts: &ContainerParts, LaunchSpec { sandbox, plan, .. }: &LaunchSpec) {
+    let inside = if plan.root.is_some() { &parts.config.provisioner.sandbox_directory } else { sandbox };
     if let Err(error) = sandbox_mounts::record(sandbox, inside, &plan.mounts) {
         tracing::warn!(sandbox = %sandbox.display(), %error, "cannot record the volumes of a sandbox: they will appear empty");
     }
 }
 
 /// Records the container and informs its isolators, before the first instruction of its executor.
-fn register(inner: &Inner, record: &ContainerRecord) -> Result<(), StartError> {
-    inner.records.write(record).map_err(StartError::Record)?;
+fn register(parts: &ContainerParts, record: &ContainerRecord) -> Result<(), StartError> {
+    parts.records.write(record).map_err(StartError::Record)?;
     crash_points::reached("recorded");
-    Ok(inner.isolators.started(&record.container_id, record.first_process() as u32)?)
+    Ok(parts.isolators.started(&record.container_id, record.first_process() as u32)?)
 }
 
 fn record(
-    inner: &Inner,
+    parts: &ContainerParts,
     container_id: ContainerId,
     pid: i32,
     sandbox: PathBuf,
@@ -281,9 +284,9 @@ fn record(
 ) -> ContainerRecord {
     // The process exists even if it has exited: it is a child that has not been reaped.
     let start_time = identity::start_time(pid).unwrap_or_default();
-    let boot_id = inner.records.boot_id.clone();
+    let boot_id = parts.records.boot_id.clone();
     ContainerRecord {
-        images: inner.provisioner.images(&container_id),
+        images: parts.provisioner.images(&container_id),
         container_id,
         boot_id,
         pid,

@@ -9,7 +9,7 @@ use super::family::lifecycle;
 use super::family::origin::ContainerKind;
 use super::main_process::MainProcess;
 use super::message::ContainerMessage;
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::start::start;
 use super::steps::ContainerStep;
 use super::teardown::{MainState, exit_status, tear_down};
@@ -21,47 +21,47 @@ use crate::plan::{ContainerSpec, Limitation, PreparationError};
 
 /// Launches a container and supervises it. Only the agent machine gets events, about its executors; clients wait for
 /// their containers through the family.
-pub(super) async fn launch(inner: Arc<Inner>, spec: ContainerSpec, control: Arc<Control>) {
+pub(super) async fn launch(parts: Arc<ContainerParts>, spec: ContainerSpec, control: Arc<Control>) {
     let container_id = spec.container_id.clone();
-    let kind = inner.family.kind(&container_id);
+    let kind = parts.family.kind(&container_id);
     if kind != ContainerKind::Executor {
         let info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
-        lifecycle::share_isolation(&inner, &container_id, kind, &info);
+        lifecycle::share_isolation(&parts, &container_id, kind, &info);
     }
-    let (process, pipe) = match start(&inner, spec, &control).await {
+    let (process, pipe) = match start(&parts, spec, &control).await {
         Ok(started) => started,
         Err(error) => {
-            inner.actor.tell(ContainerMessage::Removed(container_id.clone()));
+            parts.actor.tell(ContainerMessage::Removed(container_id.clone()));
             let error = PreparationError::from(error);
-            lifecycle::not_started(&inner, &container_id, error.clone());
+            lifecycle::not_started(&parts, &container_id, error.clone());
             if kind == ContainerKind::Executor {
-                inner.report(ContainerEvent::Launched { container_id, result: Err(error) }).await;
+                parts.report(ContainerEvent::Launched { container_id, result: Err(error) }).await;
             } else {
                 tracing::info!(%container_id, %error, "container launch failed");
             }
             return;
         }
     };
-    inner.family.set_running(&process.record);
-    inner.count_consumption(&container_id);
+    parts.family.set_running(&process.record);
+    parts.count_consumption(&container_id);
     if kind == ContainerKind::Executor {
         if let Some(stream) = pipe {
-            inner
+            parts
                 .report(ContainerEvent::ExecutorConnected { container_id: container_id.clone(), stream })
                 .await;
         }
         let result = Ok(process.record.pid.cast_unsigned());
-        inner.report(ContainerEvent::Launched { container_id, result }).await;
+        parts.report(ContainerEvent::Launched { container_id, result }).await;
         crash_points::reached("launched");
     }
-    supervise(inner, process, control).await;
+    supervise(parts, process, control).await;
 }
 
 /// Supervises a running container, tears it down, and reports its exit.
-pub(super) async fn supervise(inner: Arc<Inner>, mut process: MainProcess, control: Arc<Control>) {
+pub(super) async fn supervise(parts: Arc<ContainerParts>, mut process: MainProcess, control: Arc<Control>) {
     let container_id = process.record.container_id.clone();
-    let kind = inner.family.kind(&container_id);
-    let cause = serve_requests(&inner, &mut process, &control).await;
+    let kind = parts.family.kind(&container_id);
+    let cause = serve_requests(&parts, &mut process, &control).await;
     let MainProcess { record, process, logger } = process;
     let main = match cause {
         EndCause::Exited(status) => {
@@ -71,16 +71,16 @@ pub(super) async fn supervise(inner: Arc<Inner>, mut process: MainProcess, contr
         }
         EndCause::KillRequested | EndCause::LoggerFailed(_) => MainState::running(process, &record),
     };
-    let mut teardown = tear_down(&inner, &container_id, main, logger).await;
-    inner.actor.tell(ContainerMessage::Removed(container_id.clone()));
+    let mut teardown = tear_down(&parts, &container_id, main, logger).await;
+    parts.actor.tell(ContainerMessage::Removed(container_id.clone()));
     if let EndCause::LoggerFailed(status) = cause {
         teardown.problems.push(format!("the process that stores its output has ended with status {status}"));
     }
     teardown.limitation = control.take().limitation.or(teardown.limitation);
     let end = teardown.into_end();
-    lifecycle::finish(&inner, record, &end);
+    lifecycle::finish(&parts, record, &end);
     if kind == ContainerKind::Executor {
-        inner.report(ContainerEvent::Exited { container_id, end }).await;
+        parts.report(ContainerEvent::Exited { container_id, end }).await;
     }
 }
 
@@ -95,15 +95,19 @@ enum EndCause {
 }
 
 /// Serves requests until the container must be torn down.
-async fn serve_requests(inner: &Arc<Inner>, process: &mut MainProcess, control: &Control) -> EndCause {
+async fn serve_requests(
+    parts: &Arc<ContainerParts>,
+    process: &mut MainProcess,
+    control: &Control,
+) -> EndCause {
     loop {
-        inner.steps.finish(&process.record.container_id);
+        parts.steps.finish(&process.record.container_id);
         let requests = control.take();
         if requests.must_kill() {
             return EndCause::KillRequested;
         }
         if let Some(resources) = requests.update {
-            update(inner, process, resources, control).await;
+            update(parts, process, resources, control).await;
             continue;
         }
         let container_id = &process.record.container_id;
@@ -125,8 +129,13 @@ pub(super) fn are_only_volumes(resources: &Resources) -> bool {
     !resources.is_empty() && resources.iter().all(|one| one.volume().is_some())
 }
 
-async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {
-    inner.steps.enter(&process.record.container_id, ContainerStep::UpdateLimits);
+async fn update(
+    parts: &Arc<ContainerParts>,
+    process: &mut MainProcess,
+    resources: Resources,
+    control: &Control,
+) {
+    parts.steps.enter(&process.record.container_id, ContainerStep::UpdateLimits);
     // A full update would replace the limits of a command task by its resources.
     let has_only_volumes = are_only_volumes(&resources);
     let retained = process.record.resources.filtered(|one| has_only_volumes && one.volume().is_none());
@@ -135,23 +144,23 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
     let in_docker = tokio::select! {
         biased;
         () = std::future::ready(()), if has_only_volumes => Ok(()),
-        updated = inner.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
+        updated = parts.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
         () = control.must_kill() => Ok(()),
     };
-    let inner = inner.clone();
+    let parts = parts.clone();
     let record = process.record.clone();
     let updated = run_blocking(move || {
-        if let Err(error) = inner.records.write(&record) {
+        if let Err(error) = parts.records.write(&record) {
             let container_id = &record.container_id;
             tracing::error!(%container_id, %error, "failed to record the new resources of a container");
         }
         let container_id = &record.container_id;
         if has_only_volumes {
-            return inner.isolators.update_disks(container_id, &record.resources);
+            return parts.isolators.update_disks(container_id, &record.resources);
         }
-        inner.provisioner.update_networks(container_id, &record.resources)?;
-        inner.family.with_own_share(container_id, &record.resources, |share| {
-            inner.isolators.update(container_id, share)
+        parts.provisioner.update_networks(container_id, &record.resources)?;
+        parts.family.with_own_share(container_id, &record.resources, |share| {
+            parts.isolators.update(container_id, share)
         })
     });
     if let Err(error) = updated.await.and(in_docker.map_err(IsolationError::from)) {

@@ -11,7 +11,7 @@ use super::family::{lifecycle, retention};
 use super::logger_process::LoggerProcess;
 use super::process_handle::ProcessHandle;
 use super::records::ContainerRecord;
-use super::shared::{Inner, run_blocking};
+use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use crate::host::descriptors;
 use crate::plan::{ContainerEnd, Limitation};
@@ -50,10 +50,10 @@ impl MainState {
     }
 
     /// Kills all processes and waits for the main process, unless that has exited.
-    async fn kill(&mut self, inner: &Inner, container_id: &ContainerId) {
+    async fn kill(&mut self, parts: &ContainerParts, container_id: &ContainerId) {
         let Self::Running { process, .. } = self else { return };
         let pid = process.id.pid;
-        if let Err(error) = inner.tree.kill(container_id, pid).await {
+        if let Err(error) = parts.tree.kill(container_id, pid).await {
             tracing::error!(%container_id, %error, "failed to kill the processes of a container");
         }
         // The main process may not have joined its cgroup yet.
@@ -89,68 +89,68 @@ impl TornDown {
 
 /// Ends all processes of a container, lets its logger store their last output, and removes everything else.
 pub(super) async fn tear_down(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     container_id: &ContainerId,
     mut main: MainState,
     mut logger: LoggerProcess,
 ) -> TornDown {
-    inner.steps.enter(container_id, ContainerStep::KillProcesses);
+    parts.steps.enter(container_id, ContainerStep::KillProcesses);
     // Nested containers may be in the cgroup of this one, and have loggers of their own that must finish first.
-    lifecycle::end_children(inner, container_id).await;
+    lifecycle::end_children(parts, container_id).await;
     main.stop_monitor(container_id).await;
     // Killing a cgroup also kills the logger in it, so the logger must finish before. Without cgroups, the logger
     // is not among the killed processes, and can read until all of them have ended.
-    if inner.tree.directory().is_none() {
-        main.kill(inner, container_id).await;
+    if parts.tree.directory().is_none() {
+        main.kill(parts, container_id).await;
     }
-    logger.finish(inner, container_id).await;
-    main.kill(inner, container_id).await;
-    let MainState::Exited { pid, status } = main else { return remove(inner, container_id, None).await };
+    logger.finish(parts, container_id).await;
+    main.kill(parts, container_id).await;
+    let MainState::Exited { pid, status } = main else { return remove(parts, container_id, None).await };
     if let Some(status) = status {
-        inner.tree.exited(container_id, status);
+        parts.tree.exited(container_id, status);
     }
-    TornDown { status, ..remove(inner, container_id, Some(pid)).await }
+    TornDown { status, ..remove(parts, container_id, Some(pid)).await }
 }
 
 /// Removes the remains of a container whose main process has exited, or never started (`main` is `None`).
-async fn remove(inner: &Arc<Inner>, container_id: &ContainerId, main: Option<i32>) -> TornDown {
+async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: Option<i32>) -> TornDown {
     let mut problems = Vec::new();
     if main.is_some() {
         descriptors::wait_until_free().await;
     }
-    let killed = inner.tree.kill_remaining(container_id, main).await;
-    inner.steps.enter(container_id, ContainerStep::CleanUp);
+    let killed = parts.tree.kill_remaining(container_id, main).await;
+    parts.steps.enter(container_id, ContainerStep::CleanUp);
     // Docker and plugins may use what the isolators release. Files can wait, and most need no further thread.
-    let is_local = inner.provisioner.is_local(container_id);
+    let is_local = parts.provisioner.is_local(container_id);
     if !is_local {
         problems.extend(
-            inner.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
+            parts.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
         );
     }
-    let permit = inner.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let permit = parts.turns.stop().await;
     let (exceeded, removed, failures) = {
-        let inner = inner.clone();
+        let parts = parts.clone();
         let container_id = container_id.clone();
         run_blocking(move || {
-            inner.finish_consumption(&container_id);
-            let exceeded = inner.isolators.limitation(&container_id);
-            let removed = inner.tree.remove(&container_id);
-            let failures = inner.isolators.cleanup(&container_id);
-            lifecycle::return_share(&inner, &container_id);
-            retention::record_end(&inner, &container_id);
+            parts.finish_consumption(&container_id);
+            let exceeded = parts.isolators.limitation(&container_id);
+            let removed = parts.tree.remove(&container_id);
+            let failures = parts.isolators.cleanup(&container_id);
+            lifecycle::return_share(&parts, &container_id);
+            retention::record_end(&parts, &container_id);
             // The records of other containers receive their results.
-            if inner.family.kind(&container_id) == ContainerKind::Executor {
-                inner.records.remove(&container_id);
+            if parts.family.kind(&container_id) == ContainerKind::Executor {
+                parts.records.remove(&container_id);
             }
             drop(permit);
-            inner.provisioner.release_unchanged(&container_id);
+            parts.provisioner.release_unchanged(&container_id);
             (exceeded, removed, failures)
         })
         .await
     };
     if is_local {
         problems.extend(
-            inner.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
+            parts.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
         );
     }
     if let Err(error) = killed.and(removed) {
@@ -158,6 +158,6 @@ async fn remove(inner: &Arc<Inner>, container_id: &ContainerId, main: Option<i32
         problems.push(format!("failed to kill its remaining processes: {error}"));
     }
     problems.extend(failures);
-    inner.steps.finish(container_id);
+    parts.steps.finish(container_id);
     TornDown { status: None, limitation: exceeded, problems }
 }

@@ -24,11 +24,7 @@ pub(crate) fn run<E: From<io::Error>>(
     stragglers: Stragglers,
     await_exit: impl FnOnce(BorrowedFd<'_>) -> Result<(), E>,
 ) -> Result<ExitStatus, E> {
-    let mut child = session::start_awaited(|| {
-        let child = command.process_group(0).spawn()?;
-        let pid = child.id().cast_signed();
-        io::Result::Ok((child, pid))
-    })?;
+    let mut child = session::spawn_awaited(command.process_group(0))?;
     let pid = child.id().cast_signed();
     let exited = syscalls::open_process(pid).map_err(E::from).and_then(|process| await_exit(process.as_fd()));
     if exited.is_err() || stragglers == Stragglers::Kill {

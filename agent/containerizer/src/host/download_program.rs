@@ -49,11 +49,7 @@ impl ProgramOutput {
         let (output, output_writer) = io::pipe()?;
         let (reader, writer) = io::pipe()?;
         command.stdin(Stdio::piped()).stdout(output_writer).stderr(writer.try_clone()?);
-        let child = session::start_awaited(|| {
-            let child = command.spawn()?;
-            let pid = child.id().cast_signed();
-            io::Result::Ok((child, pid))
-        });
+        let child = session::spawn_awaited(&mut command);
         let child =
             child.map_err(|error| io::Error::other(format!("cannot start '{}': {error}", name.display())))?;
         let errors = ErrorStream { reader, _writer: writer, tail: Vec::new(), stall_timeout };

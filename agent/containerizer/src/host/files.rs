@@ -13,6 +13,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
+use linux::if_present;
 use linux::task_dir::{self, TaskDir, TaskFile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,10 +41,7 @@ pub(crate) fn empty(path: &Path) -> io::Result<()> {
 
 /// Returns the sorted names in a directory, or none if it is missing.
 pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
+    let Some(entries) = if_present(fs::read_dir(directory))? else { return Ok(Vec::new()) };
     let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;
     names.sort();
@@ -56,10 +54,7 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 
 /// Reads a document that may be missing.
 pub(crate) fn read_optional<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    match read_json(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some),
-    }
+    if_present(read_json(path))
 }
 
 /// Replaces a document atomically and durably.

@@ -10,16 +10,11 @@ use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{self, Pid, SysconfVar};
 
-use super::{rootless, syscalls};
+use super::syscalls;
 
 /// Returns whether this process runs as root, of the host or of a [user namespace](super::rootless).
 pub(crate) fn is_root() -> bool {
     unistd::geteuid().is_root()
-}
-
-/// Returns whether this process runs as root outside of a user namespace of its own.
-pub fn is_root_of_host() -> bool {
-    is_root() && !rootless::is_active()
 }
 
 /// Starts a new session with this process as its leader.

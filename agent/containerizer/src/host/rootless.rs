@@ -143,6 +143,11 @@ fn rehearse(users: &File) -> io::Result<()> {
     }
 }
 
+/// Returns whether this process runs as root outside of a user namespace of its own.
+pub fn is_root_of_host() -> bool {
+    os::is_root() && !is_active()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
 use nix::libc;
 use nix::mount::MsFlags;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 /// The parent of the calling process becomes the parent of the new one.
 pub(crate) const CLONE_PARENT: u64 = libc::CLONE_PARENT as u64;
@@ -226,7 +228,7 @@ fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Resu
     // The main process of a container does nothing until the agent has its ID, so it cannot escape before it is moved.
     if let Some(cgroup) = cgroup.filter(|_| pid != 0) {
         std::fs::write(format!("/proc/self/fd/{}/cgroup.procs", cgroup.as_raw_fd()), pid.to_string())
-            .inspect_err(|_| crate::host::os::kill(pid))?;
+            .inspect_err(|_| _ = kill(Pid::from_raw(pid), Signal::SIGKILL))?;
     }
     Ok((pid != 0).then_some(pid))
 }

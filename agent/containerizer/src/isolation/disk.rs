@@ -33,11 +33,11 @@ const NOMINAL_BYTES: u64 = 1 << 20;
 
 /// Measures and limits the disk usage of sandboxes.
 pub struct DiskIsolator {
-    inner: Arc<Inner>,
+    inner: Arc<DiskWatch>,
     _watchers: Vec<Watcher>,
 }
 
-struct Inner {
+struct DiskWatch {
     work_dir: PathBuf,
     enforce: bool,
     limitations: mpsc::Sender<(ContainerId, Limitation)>,
@@ -89,16 +89,21 @@ impl DiskIsolator {
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let DiskSettings { interval, enforce } = context.settings.disk;
         let containers = Mutex::default();
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(DiskWatch {
             work_dir: context.work_dir.clone(),
             enforce,
             limitations: context.limitations.clone(),
             containers,
         });
-        let mut watchers = vec![Watcher::start("disk/du", interval, inner.clone(), Inner::scan)?];
+        let mut watchers = vec![Watcher::start("disk/du", interval, inner.clone(), DiskWatch::scan)?];
         // Volumes may have millions of files. Their scans must not delay those of sandboxes, nor run without need.
         if enforce {
-            watchers.push(Watcher::start("disk/du volumes", interval, inner.clone(), Inner::scan_volumes)?);
+            watchers.push(Watcher::start(
+                "disk/du volumes",
+                interval,
+                inner.clone(),
+                DiskWatch::scan_volumes,
+            )?);
         }
         Ok(Arc::new(Self { inner, _watchers: watchers }))
     }
@@ -130,10 +135,6 @@ fn disk_bytes(resources: &Resources) -> u64 {
 }
 
 impl Isolator for DiskIsolator {
-    fn name(&self) -> &'static str {
-        "disk/du"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         self.insert(&container.spec.container_id, container.sandbox, &container.spec.resources);
         Ok(Value::Null)
@@ -166,7 +167,7 @@ impl Isolator for DiskIsolator {
     }
 }
 
-impl Inner {
+impl DiskWatch {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Sandbox>> {
         libactor::sync::lock(&self.containers)
     }

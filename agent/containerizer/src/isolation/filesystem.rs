@@ -21,7 +21,7 @@ use protocol::wire::v1::volume::{self, source};
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use super::parent_paths;
 use crate::host::account::Account;
 use crate::host::context::During;
@@ -102,10 +102,6 @@ impl FilesystemIsolator {
 }
 
 impl Isolator for FilesystemIsolator {
-    fn name(&self) -> &'static str {
-        "filesystem/linux"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if self.settings.private_tmp && !container.has_image() {
             let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
@@ -141,10 +137,6 @@ impl Isolator for FilesystemIsolator {
             add(mount, container, plan);
         }
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
     }
 
     /// Does nothing: the kernel unmounts everything when the last process of the mount namespace exits.

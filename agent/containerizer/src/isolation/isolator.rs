@@ -130,9 +130,6 @@ pub struct RecoveredContainer<'a> {
 
 /// Isolates containers in one respect.
 pub trait Isolator: Send + Sync + 'static {
-    /// Returns the name in `--isolation`.
-    fn name(&self) -> &'static str;
-
     /// Prepares the launch of a container and adds steps to the launcher's plan. The returned value is stored
     /// and passed to [`Isolator::recover`] after a restart of the agent; it need not survive a reboot.
     ///
@@ -153,7 +150,10 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// The container can no longer be isolated. It is killed.
-    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError>;
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        let _ = container;
+        Ok(())
+    }
 
     /// Changes the resources of a running container.
     ///
@@ -192,7 +192,17 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// Something could not be removed. The error is logged and reported.
-    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError>;
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        let _ = container_id;
+        Ok(())
+    }
+}
+
+/// An isolator with its name in `--isolation`, which is also the key of its stored state.
+#[derive(Clone)]
+pub(super) struct NamedIsolator {
+    pub(super) name: &'static str,
+    pub(super) isolator: Arc<dyn Isolator>,
 }
 
 /// Paths, settings and channels that isolators are created with.

@@ -20,7 +20,7 @@ use super::error::{IsolationError, UnsupportedError};
 use super::filesystem::FilesystemIsolator;
 use super::gpu;
 use super::gpu::isolator::NAME;
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NamedIsolator, NewContainer, RecoveredContainer};
 use super::links::LinkIsolator;
 use super::namespaces::{IpcNamespace, PidNamespace};
 use super::ports::PortsIsolator;
@@ -51,8 +51,8 @@ const ALL_CGROUPS: &str = "cgroups/all";
 
 /// All isolators, in the order in which they prepare a container.
 const KINDS: &[IsolatorKind] = &[
-    kind("posix/cpu", &["process"], never, PosixIsolator::cpu),
-    kind("posix/mem", &["process"], never, PosixIsolator::memory),
+    kind("posix/cpu", &["process"], never, PosixIsolator::create),
+    kind("posix/mem", &["process"], never, PosixIsolator::create),
     kind("cgroups/cpu", &["cgroups", ALL_CGROUPS], always, CpuIsolator::create)
         .required_by(|flags| flags.enable_cfs.then_some("--cgroups_enable_cfs")),
     kind("cgroups/mem", &["cgroups", ALL_CGROUPS], always, MemoryIsolator::create)
@@ -143,11 +143,11 @@ pub enum IsolationFlagError {
 /// The enabled isolators of an agent, in order.
 #[derive(Clone, Default)]
 pub struct Isolators {
-    enabled: Vec<Arc<dyn Isolator>>,
+    enabled: Vec<NamedIsolator>,
     /// Isolators that `auto` has not enabled, with the reasons.
     disabled: Vec<(&'static str, String)>,
     /// Isolators that are no longer enabled, for the containers that a previous agent process launched with them.
-    retired: Vec<Arc<dyn Isolator>>,
+    retired: Vec<NamedIsolator>,
     /// Containers that need the retired isolators.
     recovered: Arc<Mutex<BTreeSet<ContainerId>>>,
     /// Beginnings of the names of isolators that do not apply to a nested container.
@@ -190,7 +190,7 @@ impl Isolators {
             }
             let reason = match (kind.create)(context) {
                 Ok(isolator) => {
-                    isolators.enabled.push(isolator);
+                    isolators.enabled.push(NamedIsolator { name: kind.name, isolator });
                     continue;
                 }
                 Err(error) => error.to_string(),
@@ -213,7 +213,7 @@ impl Isolators {
         match Self::from_names(earlier, context) {
             Ok(Self { enabled, .. }) => {
                 let current = self.names();
-                let retired = enabled.into_iter().filter(|isolator| !current.contains(&isolator.name()));
+                let retired = enabled.into_iter().filter(|named| !current.contains(&named.name));
                 self.retired = retired.collect();
             }
             Err(error) => tracing::warn!(%error, "cannot use the previous isolators for running containers"),
@@ -221,12 +221,12 @@ impl Isolators {
     }
 
     /// Returns the isolators of a container.
-    fn of(&self, container_id: &ContainerId) -> impl DoubleEndedIterator<Item = &Arc<dyn Isolator>> {
+    fn of(&self, container_id: &ContainerId) -> impl DoubleEndedIterator<Item = &NamedIsolator> {
         let recovered = !self.retired.is_empty() && lock(&self.recovered).contains(container_id);
         let retired = if recovered { &self.retired[..] } else { &[] };
         let exempt = lock(&self.exemptions).get(container_id).cloned().unwrap_or_default();
         let all = self.enabled.iter().chain(retired);
-        all.filter(move |isolator| !exempt.iter().any(|start| isolator.name().starts_with(start)))
+        all.filter(move |named| !exempt.iter().any(|start| named.name.starts_with(start)))
     }
 
     /// Exempts a container from the isolators whose names start with one of these texts, until its cleanup.
@@ -236,7 +236,7 @@ impl Isolators {
 
     /// Returns the names of the enabled isolators.
     pub fn names(&self) -> Vec<&'static str> {
-        self.enabled.iter().map(|isolator| isolator.name()).collect()
+        self.enabled.iter().map(|named| named.name).collect()
     }
 
     /// Returns the isolators that `auto` has not enabled, and why.
@@ -252,10 +252,10 @@ impl Isolators {
     pub fn prepare(&self, container: &NewContainer<'_>) -> Result<(LaunchPlan, States), IsolationError> {
         let mut plan = LaunchPlan::default();
         let mut states = States::new();
-        for isolator in self.of(&container.spec.container_id) {
-            match isolator.prepare(container, &mut plan) {
+        for named in self.of(&container.spec.container_id) {
+            match named.isolator.prepare(container, &mut plan) {
                 Ok(Value::Null) => {}
-                Ok(state) => drop(states.insert(isolator.name().to_owned(), state)),
+                Ok(state) => drop(states.insert(named.name.to_owned(), state)),
                 Err(error) => {
                     self.cleanup(&container.spec.container_id);
                     return Err(error);
@@ -270,7 +270,7 @@ impl Isolators {
     /// # Errors
     /// That of the first isolator that failed.
     pub fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
-        self.of(container_id).try_for_each(|isolator| isolator.started(container_id, pid))
+        self.of(container_id).try_for_each(|named| named.isolator.started(container_id, pid))
     }
 
     /// See [`Isolator::recover`]; sets `container.state`. Calls all isolators even if one fails, because they
@@ -282,9 +282,9 @@ impl Isolators {
         let container_id = container.container_id.clone();
         lock(&self.recovered).insert(container_id);
         let mut outcome = Ok(());
-        for isolator in self.of(container.container_id) {
-            let state = states.get(isolator.name()).unwrap_or(&Value::Null);
-            outcome = outcome.and(isolator.recover(&RecoveredContainer { state, ..*container }));
+        for named in self.of(container.container_id) {
+            let state = states.get(named.name).unwrap_or(&Value::Null);
+            outcome = outcome.and(named.isolator.recover(&RecoveredContainer { state, ..*container }));
         }
         outcome
     }
@@ -294,7 +294,7 @@ impl Isolators {
     /// # Errors
     /// That of the first isolator that failed.
     pub fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        self.of(container_id).try_for_each(|isolator| isolator.update(container_id, resources))
+        self.of(container_id).try_for_each(|named| named.isolator.update(container_id, resources))
     }
 
     /// As [`Self::update`], but changes only the limits for disk space.
@@ -303,35 +303,35 @@ impl Isolators {
         container_id: &ContainerId,
         resources: &Resources,
     ) -> Result<(), IsolationError> {
-        let mut of_disks = self.of(container_id).filter(|isolator| isolator.name().starts_with("disk/"));
-        of_disks.try_for_each(|isolator| isolator.update(container_id, resources))
+        let mut of_disks = self.of(container_id).filter(|named| named.name.starts_with("disk/"));
+        of_disks.try_for_each(|named| named.isolator.update(container_id, resources))
     }
 
     /// Returns the limit that a container has exceeded: see [`Isolator::limitation`].
     pub fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
-        self.of(container_id).find_map(|isolator| isolator.limitation(container_id))
+        self.of(container_id).find_map(|named| named.isolator.limitation(container_id))
     }
 
     /// Adds the statistics of all isolators.
     pub fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
-        self.of(container_id).for_each(|isolator| isolator.usage(container_id, usage));
+        self.of(container_id).for_each(|named| named.isolator.usage(container_id, usage));
     }
 
     /// Returns the highest use of memory, in bytes, if an isolator counts it.
     pub fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
-        self.of(container_id).find_map(|isolator| isolator.peak_memory(container_id))
+        self.of(container_id).find_map(|named| named.isolator.peak_memory(container_id))
     }
 
     /// Adds the status information of all isolators.
     pub fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
-        self.of(container_id).for_each(|isolator| isolator.status(container_id, status));
+        self.of(container_id).for_each(|named| named.isolator.status(container_id, status));
     }
 
     /// See [`Isolator::cleanup`]. Returns the error messages of all isolators that failed.
     pub fn cleanup(&self, container_id: &ContainerId) -> Vec<String> {
-        let failures = self.of(container_id).rev().filter_map(|isolator| {
-            let error = isolator.cleanup(container_id).err()?;
-            tracing::error!(%container_id, isolator = isolator.name(), %error, "isolator cleanup failed");
+        let failures = self.of(container_id).rev().filter_map(|named| {
+            let error = named.isolator.cleanup(container_id).err()?;
+            tracing::error!(%container_id, isolator = named.name, %error, "isolator cleanup failed");
             Some(error.0)
         });
         let failures = failures.collect();
@@ -365,10 +365,6 @@ mod tests {
     struct FailingIsolator(std::sync::Mutex<Vec<ContainerId>>);
 
     impl Isolator for FailingIsolator {
-        fn name(&self) -> &'static str {
-            "failing"
-        }
-
         fn prepare(&self, _: &NewContainer<'_>, _: &mut LaunchPlan) -> Result<Value, IsolationError> {
             Ok(Value::Null)
         }
@@ -378,17 +374,14 @@ mod tests {
             recovered.push(container.container_id.clone());
             Err(IsolationError(format!("call {}", recovered.len())))
         }
-
-        fn cleanup(&self, _: &ContainerId) -> Result<(), IsolationError> {
-            Ok(())
-        }
     }
 
     /// Otherwise the GPU of a container that is about to be killed could be assigned to another one.
     #[test]
     fn failed_recovery_of_one_isolator_does_not_skip_the_others() {
         let failing = Arc::new(FailingIsolator::default());
-        let isolators = Isolators { enabled: vec![failing.clone(), failing.clone()], ..Isolators::default() };
+        let named = NamedIsolator { name: "failing", isolator: failing.clone() };
+        let isolators = Isolators { enabled: vec![named; 2], ..Isolators::default() };
         let container_id = ContainerId::from("c");
         let resources = Resources::new();
         let container = RecoveredContainer {

@@ -9,7 +9,7 @@ use protocol::resources::PersistentVolume;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use super::parent_paths::{ensure_link, find_link, is_single_name};
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::LaunchPlan;
@@ -27,10 +27,6 @@ impl LinkIsolator {
 }
 
 impl Isolator for LinkIsolator {
-    fn name(&self) -> &'static str {
-        "filesystem/posix"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if plan.mounts.iter().all(|mount| mount.parent_sandbox.is_none()) {
             crate::isolation::parent_paths::link_all(container)
@@ -51,10 +47,6 @@ impl Isolator for LinkIsolator {
             })?;
         }
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
     }
 
     /// Does nothing: the links are removed with the sandbox.

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use protocol::ContainerId;
 use protocol::wire::v1::linux_info::IpcMode;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::host::context::During;
 use crate::host::{namespace, os};
 use crate::plan::{LaunchPlan, Mount};
@@ -42,10 +41,6 @@ impl PidNamespace {
 }
 
 impl Isolator for PidNamespace {
-    fn name(&self) -> &'static str {
-        "namespaces/pid"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let linux_info = container.info().linux_info.unwrap_or_default();
         let shares = linux_info.share_pid_namespace == Some(true);
@@ -58,14 +53,6 @@ impl Isolator for PidNamespace {
         }
         plan.namespaces.pid = !shares;
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }
 
@@ -97,10 +84,6 @@ fn probe(flag: CloneFlags, file_system: &str, target: &str) -> io::Result<()> {
 }
 
 impl Isolator for IpcNamespace {
-    fn name(&self) -> &'static str {
-        "namespaces/ipc"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let linux_info = container.info().linux_info.unwrap_or_default();
         if linux_info.ipc_mode() == IpcMode::ShareParent {
@@ -126,13 +109,5 @@ impl Isolator for IpcNamespace {
             ..Mount::default()
         });
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }

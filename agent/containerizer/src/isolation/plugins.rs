@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::error::IsolationError;
-use super::isolator::{Isolator, NewContainer, RecoveredContainer, encode_state};
+use super::isolator::{Isolator, NamedIsolator, NewContainer, RecoveredContainer, encode_state};
 use super::plugin_watch::PluginWatch;
 use crate::host::extension::{Plugin, PluginError, RunningPlugin};
 use crate::plan::{LaunchPlan, Limitation, Usage};
@@ -37,15 +37,16 @@ impl PluginSettings {
     pub(super) fn isolators(
         &self,
         limitations: &mpsc::Sender<(ContainerId, Limitation)>,
-    ) -> impl Iterator<Item = Arc<dyn Isolator>> {
-        self.0.iter().cloned().map(|(name, kind, plugin)| -> Arc<dyn Isolator> {
-            match kind {
-                PluginKind::Logger => Arc::new(LoggerProgram { name, plugin, running: Mutex::default() }),
+    ) -> impl Iterator<Item = NamedIsolator> {
+        self.0.iter().cloned().map(|(name, kind, plugin)| {
+            let isolator: Arc<dyn Isolator> = match kind {
+                PluginKind::Logger => Arc::new(LoggerProgram { plugin, running: Mutex::default() }),
                 _ => {
                     let watch = PluginWatch::new(plugin.clone(), limitations.clone());
-                    Arc::new(IsolatorProgram { name, kind, plugin, watch })
+                    Arc::new(IsolatorProgram { kind, plugin, watch })
                 }
-            }
+            };
+            NamedIsolator { name, isolator }
         })
     }
 }
@@ -114,7 +115,6 @@ fn description(NewContainer { spec, sandbox }: &NewContainer<'_>) -> Result<Valu
 }
 
 struct IsolatorProgram {
-    name: &'static str,
     kind: PluginKind,
     plugin: Plugin,
     watch: PluginWatch,
@@ -152,10 +152,6 @@ impl IsolatorProgram {
 }
 
 impl Isolator for IsolatorProgram {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let read = |output| {
             serde_json::from_value(output)
@@ -200,7 +196,6 @@ impl Isolator for IsolatorProgram {
 
 /// A logger reads the files in the sandbox, so that no container ever waits for it.
 struct LoggerProgram {
-    name: &'static str,
     plugin: Plugin,
     running: Mutex<BTreeMap<ContainerId, RunningPlugin>>,
 }
@@ -215,10 +210,6 @@ impl LoggerProgram {
 }
 
 impl Isolator for LoggerProgram {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, _: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let input = description(container)?;
         self.start("follow", &container.spec.container_id, &input);

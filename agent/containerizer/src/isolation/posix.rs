@@ -3,46 +3,28 @@
 
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::LaunchPlan;
 
-/// The isolator, with its name.
-pub struct PosixIsolator(&'static str);
+/// The isolator of both names.
+pub struct PosixIsolator;
 
 impl PosixIsolator {
-    /// Creates `posix/cpu`. Never fails.
-    pub fn cpu(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
-        Ok(Arc::new(Self("posix/cpu")))
-    }
-
-    /// Creates `posix/mem`. Never fails.
-    pub fn memory(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
-        Ok(Arc::new(Self("posix/mem")))
+    /// Creates the isolator. Never fails.
+    pub fn create(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        Ok(Arc::new(Self))
     }
 }
 
 impl Isolator for PosixIsolator {
-    fn name(&self) -> &'static str {
-        self.0
-    }
-
     fn prepare(
         &self,
         _container: &NewContainer<'_>,
         _plan: &mut LaunchPlan,
     ) -> Result<Value, IsolationError> {
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::wire::v1::capability_info::Capability;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::{Capabilities, ENUM_OFFSET, LaunchPlan};
 
 pub use super::capability_set::{CapabilitySet, UnknownCapability};
@@ -96,24 +95,12 @@ fn agent_capabilities() -> Option<CapabilitySet> {
 }
 
 impl Isolator for CapabilitiesIsolator {
-    fn name(&self) -> &'static str {
-        "linux/capabilities"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         plan.capabilities = self.sets(container)?.map(|(effective, bounding)| Capabilities {
             effective: effective.map(|set| set.numbers()),
             bounding: bounding.numbers(),
         });
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }
 
@@ -128,21 +115,9 @@ impl NoNewPrivileges {
 }
 
 impl Isolator for NoNewPrivileges {
-    fn name(&self) -> &'static str {
-        "linux/nnp"
-    }
-
     fn prepare(&self, _container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         plan.no_new_privileges = true;
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }
 

@@ -170,10 +170,6 @@ impl QuotaIsolator {
 }
 
 impl Isolator for QuotaIsolator {
-    fn name(&self) -> &'static str {
-        "disk/xfs"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         const FAILED: &str = "cannot give the sandbox a quota";
         let container_id = &container.spec.container_id;

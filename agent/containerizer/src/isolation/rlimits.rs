@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::wire::v1::r_limit_info::r_limit::Type;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError};
-use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::LaunchPlan;
 
 /// Applies the `rlimit_info` of a container.
@@ -45,10 +44,6 @@ fn number(kind: Type) -> Option<u32> {
 }
 
 impl Isolator for RlimitsIsolator {
-    fn name(&self) -> &'static str {
-        "posix/rlimits"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let info = container.info().rlimit_info.unwrap_or_default();
         let mut seen = BTreeSet::new();
@@ -70,13 +65,5 @@ impl Isolator for RlimitsIsolator {
             }
         }
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
-    }
-
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }

@@ -10,6 +10,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use linux::procfs::{MountEntry, mountinfo};
 use linux::task_dir::{Create, FileKind, TaskDir, TaskFile};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MsFlags, mount};
@@ -80,13 +81,9 @@ impl SharedSources {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn is_on_shared_mount(path: &Path) -> io::Result<bool> {
-    let start = format!("{} ", syscalls::mount_id(files::locate(path)?.as_fd())?);
-    let table = std::fs::read("/proc/self/mountinfo")?;
-    let table = String::from_utf8_lossy(&table);
-    let entry = table.lines().find(|line| line.starts_with(&start));
-    Ok(entry.is_some_and(|line| line.contains(" shared:")))
+    let id = syscalls::mount_id(files::locate(path)?.as_fd())?;
+    Ok(mountinfo()?.lines().filter_map(MountEntry::parse).any(|mount| mount.id == id && mount.is_shared))
 }
 
 /// Mounts everything that the plan contains, for a container of this user.

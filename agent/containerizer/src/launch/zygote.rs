@@ -130,12 +130,8 @@ impl LauncherProcess {
         // Containers must not inherit the agent's environment.
         process.args(&command[1..]).env_clear().stdin(remote).stdout(Stdio::null());
         let program = || command[0].to_string_lossy().into_owned();
-        let child = session::start_awaited(|| {
-            let child = process.spawn()?;
-            let pid = child.id().cast_signed();
-            Ok((child, pid))
-        })
-        .map_err(|source| ZygoteError::Start { program: program(), source })?;
+        let child = session::spawn_awaited(&mut process)
+            .map_err(|source| ZygoteError::Start { program: program(), source })?;
         Ok(Self { socket: local, child })
     }
 

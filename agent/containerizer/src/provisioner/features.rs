@@ -21,7 +21,7 @@ impl Provisioner {
     /// Returns the features that containers cannot get with these enabled isolators. May block.
     pub(crate) fn missing_features(&self, isolators: &[&str]) -> MissingFeatures {
         let settings = self.settings();
-        let is_root_of_host = os::is_root_of_host();
+        let is_root_of_host = rootless::is_root_of_host();
         let shares_root = is_root_of_host && settings.user_namespaces == Some(false);
         let features = [
             (HostFeature::Images, os::is_root() && settings.provides_images),

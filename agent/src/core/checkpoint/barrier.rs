@@ -12,7 +12,7 @@ use crate::core::checkpoint::{Batch, Change, Record, RecordKey};
 
 /// Changed records, and the outputs that wait until they are durable.
 #[derive(Clone, Debug, Default)]
-pub(in crate::core) struct CheckpointBarrier {
+pub(crate) struct CheckpointBarrier {
     /// Changes of the current turn. The last change of a key wins; `None` removes the record.
     changes: BTreeMap<RecordKey, Option<Box<Record>>>,
     /// Number of the newest batch.
@@ -21,6 +21,8 @@ pub(in crate::core) struct CheckpointBarrier {
     durable: u64,
     /// Held outputs, each with the number of the batch that it waits for.
     held: VecDeque<(u64, Output)>,
+    /// Order of the next tasks to be recorded.
+    next_task_order: u64,
 }
 
 impl CheckpointBarrier {
@@ -32,6 +34,17 @@ impl CheckpointBarrier {
     /// Removes the record with this key.
     pub(in crate::core) fn remove(&mut self, key: RecordKey) {
         self.changes.insert(key, None);
+    }
+
+    /// Returns the position of a new launch among the recorded ones.
+    pub(in crate::core) fn next_task_order(&mut self) -> u64 {
+        self.next_task_order += 1;
+        self.next_task_order - 1
+    }
+
+    /// Makes new launches follow a restored one.
+    pub(in crate::core) fn restore_task_order(&mut self, order: u64) {
+        self.next_task_order = self.next_task_order.max(order + 1);
     }
 
     /// Ends a turn that has produced these outputs.

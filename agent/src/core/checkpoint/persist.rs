@@ -2,16 +2,15 @@
 //!
 //! Everything about a framework that checkpoints is recorded, nothing about others: their executors end with the agent.
 
-use protocol::{ContainerId, FrameworkId, TaskId, TaskSpec, TaskState, TaskStatus};
+use protocol::{ContainerId, FrameworkId, TaskId, TaskSpec, TaskState};
 
-use crate::core::checkpoint::{AgentRecord, ExecutorRecord, Record, RecordKey, TaskRecord, UpdateRecord};
+use crate::core::checkpoint::{AgentRecord, ExecutorRecord, Record, RecordKey, TaskRecord};
 use crate::core::state::Agent;
-use crate::core::status_updates::UpdateStream;
 
 impl Agent {
     /// Whether this framework is on the agent and checkpoints.
     pub(in crate::core) fn is_checkpointing(&self, framework_id: &FrameworkId) -> bool {
-        self.frameworks.get(framework_id).is_some_and(|framework| framework.info.checkpoint)
+        self.workloads.frameworks().get(framework_id).is_some_and(|framework| framework.info.checkpoint)
     }
 
     /// Records the agent: its id, its resources, and the host's boot id.
@@ -24,15 +23,8 @@ impl Agent {
         }
     }
 
-    pub(in crate::core) fn persist_drain(&mut self) {
-        match self.drain {
-            Some(drain) => self.checkpoint.put(Record::Drain(drain)),
-            None => self.checkpoint.remove(RecordKey::Drain),
-        }
-    }
-
     pub(in crate::core) fn persist_framework(&mut self, framework_id: &FrameworkId) {
-        if let Some(framework) = self.frameworks.get(framework_id)
+        if let Some(framework) = self.workloads.frameworks().get(framework_id)
             && framework.info.checkpoint
         {
             self.checkpoint.put(Record::Framework(framework.info.clone()));
@@ -40,8 +32,8 @@ impl Agent {
     }
 
     pub(in crate::core) fn persist_executor(&mut self, container_id: &ContainerId) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
-        let framework = &self.frameworks[framework_id];
+        let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id) else { return };
+        let framework = &self.workloads.frameworks()[framework_id];
         if !framework.info.checkpoint {
             return;
         }
@@ -66,22 +58,21 @@ impl Agent {
         if !self.is_checkpointing(framework_id) {
             return;
         }
+        let order = self.checkpoint.next_task_order();
         let is_group = work.is_group();
         for (position, info) in (0..).zip(work.containers()) {
-            let task = self.frameworks[framework_id].tasks[&info.task_id].clone();
+            let task = self.workloads.frameworks()[framework_id].tasks[&info.task_id].clone();
             let group_position = is_group.then_some(position);
-            let order = self.next_task_order;
             let mut info = info.clone();
             info.remove_secret_values();
             self.checkpoint.put(Record::Task(TaskRecord { task, info: Some(info), group_position, order }));
         }
-        self.next_task_order += 1;
-        self.witness_work();
+        self.witness.record_work(&mut self.checkpoint);
     }
 
     /// Records a task that need not be delivered any more.
     pub(in crate::core) fn persist_task(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
-        let Some(framework) = self.frameworks.get(framework_id) else { return };
+        let Some(framework) = self.workloads.frameworks().get(framework_id) else { return };
         if let (true, Some(task)) = (framework.info.checkpoint, framework.tasks.get(task_id)) {
             let task = task.clone();
             self.checkpoint.put(Record::Task(TaskRecord {
@@ -95,49 +86,10 @@ impl Agent {
 
     /// Records the state of all reported tasks of a framework whose updates are no longer recorded.
     pub(in crate::core) fn persist_task_states(&mut self, framework_id: &FrameworkId) {
-        let Some(framework) = self.frameworks.get(framework_id) else { return };
+        let Some(framework) = self.workloads.frameworks().get(framework_id) else { return };
         let reported = framework.tasks.values().filter(|task| task.state != TaskState::Staging);
         for task_id in reported.map(|task| task.task_id.clone()).collect::<Vec<_>>() {
             self.persist_task(framework_id, &task_id);
-        }
-    }
-
-    pub(in crate::core) fn persist_update(
-        &mut self,
-        framework_id: &FrameworkId,
-        number: u64,
-        status: TaskStatus,
-    ) {
-        let framework_id = framework_id.clone();
-        self.checkpoint.put(Record::Update(UpdateRecord {
-            framework_id,
-            number,
-            status,
-            acknowledged: false,
-        }));
-    }
-
-    /// Records that an update is acknowledged. It is kept to recognize repetitions.
-    pub(in crate::core) fn persist_acknowledged_update(
-        &mut self,
-        framework_id: &FrameworkId,
-        number: u64,
-        status: TaskStatus,
-    ) {
-        let framework_id = framework_id.clone();
-        let status = TaskStatus { data: Default::default(), ..status };
-        self.checkpoint.put(Record::Update(UpdateRecord {
-            framework_id,
-            number,
-            status,
-            acknowledged: true,
-        }));
-    }
-
-    pub(in crate::core) fn remove_stream(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
-        let stream = self.update_streams.remove(&(framework_id.clone(), task_id.clone()));
-        for key in stream.iter().flat_map(|stream| update_keys(framework_id, task_id, stream)) {
-            self.checkpoint.remove(key);
         }
     }
 
@@ -153,11 +105,11 @@ impl Agent {
     pub(in crate::core) fn persisted_keys(&self) -> Vec<RecordKey> {
         let mut keys: Vec<RecordKey> = Vec::new();
         keys.extend(self.id.is_some().then_some(RecordKey::Agent));
-        keys.extend(self.drain.is_some().then_some(RecordKey::Drain));
+        keys.extend(self.drain.is_active().then_some(RecordKey::Drain));
         keys.extend(self.operation_keys());
         keys.extend(self.witness.keys());
         for (framework_id, framework) in
-            self.frameworks.iter().filter(|(_, framework)| framework.info.checkpoint)
+            self.workloads.frameworks().iter().filter(|(_, framework)| framework.info.checkpoint)
         {
             let id = || framework_id.clone();
             keys.push(RecordKey::Framework(id()));
@@ -166,19 +118,7 @@ impl Agent {
             );
             keys.extend(framework.tasks.keys().map(|task_id| RecordKey::Task(id(), task_id.clone())));
         }
-        let streams = self.update_streams.iter();
-        keys.extend(streams.flat_map(|((framework_id, task_id), stream)| {
-            update_keys(framework_id, task_id, stream).collect::<Vec<_>>()
-        }));
+        keys.extend(self.update_streams.keys());
         keys
     }
-}
-
-fn update_keys<'a>(
-    framework_id: &'a FrameworkId,
-    task_id: &'a TaskId,
-    stream: &'a UpdateStream,
-) -> impl Iterator<Item = RecordKey> + 'a {
-    let numbers = stream.checkpointed.then(|| stream.persisted_numbers()).into_iter().flatten();
-    numbers.map(|number| RecordKey::Update(framework_id.clone(), task_id.clone(), number))
 }

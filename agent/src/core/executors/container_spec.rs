@@ -14,7 +14,8 @@ use wire::v1::NetworkInfo;
 use wire::v1::network_info::{IpAddress, Protocol};
 
 use crate::core::limits::{COMMAND_EXECUTOR_CPUS_MILLIS, COMMAND_EXECUTOR_MEM_MB};
-use crate::core::state::{Agent, Executor};
+use crate::core::parts::Executor;
+use crate::core::state::Agent;
 use crate::core::{ContainerSpec, Limitation};
 
 /// Longest command that is shown in full in the name of its executor, in characters. Source: Mesos.
@@ -37,7 +38,7 @@ impl Agent {
             "slaves/{agent_id}/frameworks/{framework_id}/executors/{}/runs/{container_id}",
             info.executor_id
         ));
-        let framework = &self.frameworks[framework_id].info;
+        let framework = &self.frameworks()[framework_id].info;
         let user = info.command.user.clone().or_else(|| Some(framework.user.clone()));
         let user = user.filter(|user| self.config.switch_user && !user.is_empty());
         let tasks = || work.iter().flat_map(TaskSpec::containers);
@@ -105,7 +106,7 @@ impl Agent {
         first: &TaskInfo,
         container_id: &ContainerId,
     ) -> Vec<(String, String)> {
-        let framework = &self.frameworks[framework_id].info;
+        let framework = &self.frameworks()[framework_id].info;
         let custom = first.executor.is_some();
         let reconnects = framework.checkpoint;
         let grace = info.shutdown_grace_period.unwrap_or(self.config.executor_shutdown_grace_period);

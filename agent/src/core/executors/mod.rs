@@ -1,7 +1,6 @@
 //! Runs of executors: calls, launch results, resource limits and exits.
 
 mod container_spec;
-mod resource_sum;
 mod shutdown;
 mod subscription;
 
@@ -13,23 +12,21 @@ use protocol::task::StatusCause;
 use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
 use crate::core::checkpoint::RecordKey;
-use crate::core::registration::RegistrationPhase;
-use crate::core::state::{Agent, Executor, ExecutorState, Timer};
-use crate::core::status_updates::TaskTermination;
-use crate::core::tasks::NEVER_STARTED_STATUS;
+use crate::core::parts::{ExecutorState, Timer, Unacknowledged};
+use crate::core::state::Agent;
+use crate::core::termination::{NEVER_STARTED_STATUS, TaskTermination};
 use crate::core::{ContainerEnd, Output};
 
-pub(in crate::core) use container_spec::{add_container_status, add_limitation, command_executor_info};
-pub use resource_sum::ResourceSum;
-pub(in crate::core) use subscription::{Caller, Unacknowledged};
+pub(super) use container_spec::{add_container_status, add_limitation, command_executor_info};
+pub(super) use subscription::Caller;
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries if the real one is
 /// unknown. Source: Mesos.
-pub(in crate::core) const UNKNOWN_EXIT_STATUS: i32 = -1;
+pub(super) const UNKNOWN_EXIT_STATUS: i32 = -1;
 
 impl Agent {
     /// Handles a call of an executor. Rejects calls that do not match the recorded run.
-    pub(in crate::core) fn handle_executor_call(
+    pub(super) fn handle_executor_call(
         &mut self,
         now: Time,
         from: Pid,
@@ -37,7 +34,7 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let container_id = call.container_id;
-        let known = self.containers.get(&container_id).is_some_and(|(framework, executor)| {
+        let known = self.workloads.containers().get(&container_id).is_some_and(|(framework, executor)| {
             (framework, executor) == (&call.framework_id, &call.executor_id)
         });
         if !known {
@@ -52,7 +49,7 @@ impl Agent {
                 Err(message) => self.reject_call(from, message, out),
             };
         }
-        if self.subscribers.get(&from) != Some(&container_id) {
+        if self.workloads.subscribers().get(&from) != Some(&container_id) {
             if self.is_disconnected(&container_id) {
                 // The executor has not noticed yet that the agent restarted, and repeats this call when it subscribes
                 // again.
@@ -71,39 +68,34 @@ impl Agent {
 
     /// Whether an executor that had subscribed is disconnected.
     fn is_disconnected(&self, container_id: &ContainerId) -> bool {
-        let run = self.containers.get(container_id);
-        let executor = run.and_then(|(framework_id, executor_id)| self.executor(framework_id, executor_id));
+        let executor = self.workloads.executor_in(container_id);
         executor.is_some_and(|executor| executor.state == ExecutorState::Disconnected)
     }
 
     /// Passes a measurement to the scheduler. The next one replaces a lost message.
-    pub(in crate::core) fn report_measurement(
+    pub(super) fn report_measurement(
         &mut self,
         container_id: &ContainerId,
         report: &impl std::fmt::Display,
         out: &mut Vec<Output>,
     ) {
-        if let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() {
+        if let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id).cloned() {
             self.message_to_framework(framework_id, executor_id, report.to_string().into(), out);
         }
     }
 
-    pub(in crate::core) fn message_to_framework(
+    pub(super) fn message_to_framework(
         &mut self,
         framework_id: FrameworkId,
         executor_id: ExecutorId,
         data: bytes::Bytes,
         out: &mut Vec<Output>,
     ) {
-        match (self.phase(), self.master().cloned()) {
-            (RegistrationPhase::Running, Some(to)) => {
-                self.counters.valid_framework_messages += 1;
-                out.push(Output::ToMaster {
-                    to,
-                    call: AgentCall::Message { framework_id, executor_id, data },
-                });
-            }
-            _ => self.counters.invalid_framework_messages += 1,
+        if self.registration.is_registered() {
+            self.counters.valid_framework_messages += 1;
+            self.registration.send(AgentCall::Message { framework_id, executor_id, data }, out);
+        } else {
+            self.counters.invalid_framework_messages += 1;
         }
     }
 
@@ -114,7 +106,7 @@ impl Agent {
     }
 
     /// A container launch has succeeded or failed.
-    pub(in crate::core) fn container_launched(
+    pub(super) fn container_launched(
         &mut self,
         now: Time,
         container_id: &ContainerId,
@@ -124,7 +116,7 @@ impl Agent {
         match result {
             Ok(os_pid) => {
                 let timeout = now + self.config.executor_registration_timeout;
-                if let Some(executor) = self.executor_mut(container_id) {
+                if let Some(executor) = self.workloads.executor_mut(container_id) {
                     executor.os_pid = Some(os_pid);
                     if executor.state == ExecutorState::Registering {
                         self.timers.set(Timer::ExecutorRegistration(container_id.clone()), timeout);
@@ -134,8 +126,10 @@ impl Agent {
             }
             Err(error) => {
                 self.counters.container_launch_errors += 1;
-                let reason =
-                    self.executor_mut(container_id).and_then(|executor| executor.termination_reason.take());
+                let reason = self
+                    .workloads
+                    .executor_mut(container_id)
+                    .and_then(|executor| executor.termination_reason.take());
                 let cause = (reason.is_none() && error.is_temporary).then_some(StatusCause::TemporaryError);
                 let (reason, message) = reason.unwrap_or_else(|| {
                     (Reason::ContainerLaunchFailed, format!("Failed to launch container: {error}"))
@@ -154,28 +148,25 @@ impl Agent {
     }
 
     /// The executor has not subscribed in time. Its tasks get a terminal update once the container has exited.
-    pub(in crate::core) fn executor_registration_timed_out(
+    pub(super) fn executor_registration_timed_out(
         &mut self,
         container_id: &ContainerId,
         out: &mut Vec<Output>,
     ) {
         let timeout = self.config.executor_registration_timeout;
-        let Some(executor) = self.executor_mut(container_id) else { return };
         let message = format!("Executor did not register within {}", Span(timeout));
         tracing::warn!(%container_id, timeout = %Span(timeout), "executor did not register in time; destroying its container");
-        executor.termination_reason = Some((Reason::ExecutorRegistrationTimeout, message));
-        executor.state = ExecutorState::Terminating(None);
-        out.push(Output::DestroyContainer { container_id: container_id.clone() });
+        self.destroy_executor(container_id.clone(), Reason::ExecutorRegistrationTimeout, message, out);
     }
 
-    pub(in crate::core) fn container_exited(
+    pub(super) fn container_exited(
         &mut self,
         now: Time,
         container_id: &ContainerId,
         end: ContainerEnd,
         out: &mut Vec<Output>,
     ) {
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let limitation = end.limitation.as_ref();
         let was_killed =
             limitation.is_none() && executor.kill_deadline.is_some_and(|deadline| deadline <= now);
@@ -199,7 +190,7 @@ impl Agent {
     }
 
     /// Removes a run whose container has exited. Its remaining tasks get this terminal update.
-    pub(in crate::core) fn remove_executor(
+    pub(super) fn remove_executor(
         &mut self,
         now: Time,
         container_id: &ContainerId,
@@ -208,13 +199,15 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         self.report_held_end(now, container_id, out);
-        let Some((framework_id, executor_id)) = self.containers.remove(container_id) else { return };
+        let Some((framework_id, executor)) = self.workloads.remove_executor(container_id, out) else {
+            return;
+        };
         self.cancel_executor_timers(container_id);
         if let Some(recovery) = &mut self.recovery {
             recovery.deferred_subscriptions.remove(container_id);
         }
-        let framework = self.frameworks.get_mut(&framework_id).expect("every container has a framework");
-        let executor = framework.executors.remove(&executor_id).expect("every container has an executor");
+        let framework = &self.workloads.frameworks()[&framework_id];
+        let executor_id = executor.info.executor_id.clone();
         if framework.info.checkpoint {
             self.checkpoint.remove(RecordKey::Executor(framework_id.clone(), executor_id.clone()));
         }
@@ -224,11 +217,6 @@ impl Agent {
             .filter(|task| task.executor_id == executor_id && !task.state.is_terminal())
             .map(|task| task.task_id.clone())
             .collect();
-        if let Some(pid) = executor.state.pid()
-            && self.subscribers.remove(pid).is_some()
-        {
-            out.push(Output::Unlink { pid: pid.clone() });
-        }
         self.counters.executors_terminated += 1;
         let tasks = live_tasks.len();
         let message = termination.message;
@@ -238,76 +226,37 @@ impl Agent {
             tracing::info!(%executor_id, %framework_id, %container_id, tasks, reason = message, "executor terminated");
         }
         let command_executor = executor.command_executor;
-        self.complete_executor(&framework_id, executor, out);
+        self.workloads.complete_executor(&framework_id, executor, out);
         for task_id in live_tasks {
             self.report_termination(now, &framework_id, &task_id, termination, out);
         }
         if !command_executor {
-            self.report_executor_exit(&framework_id, &executor_id, status, out);
+            self.registration.report_executor_exit(&framework_id, &executor_id, status, out);
         }
-        self.remove_framework_if_idle(&framework_id, out);
-        self.start_volume_change(out);
+        self.workloads.remove_framework_if_idle(&framework_id, &mut self.checkpoint, out);
+        self.volume_changes.start_next(&self.workloads, out);
         self.finish_shutdown_if_idle(out);
-    }
-
-    pub(in crate::core) fn report_executor_exit(
-        &mut self,
-        framework_id: &FrameworkId,
-        executor_id: &ExecutorId,
-        status: i32,
-        out: &mut Vec<Output>,
-    ) {
-        let framework_id = framework_id.clone();
-        let executor_id = executor_id.clone();
-        match (self.phase(), self.master().cloned()) {
-            (RegistrationPhase::Running, Some(to)) => {
-                let call = AgentCall::ExecutorExited { framework_id, executor_id, status };
-                out.push(Output::ToMaster { to, call });
-            }
-            // The pending registration may still name the executor.
-            (RegistrationPhase::Registering, Some(_)) => {
-                self.deferred_exits.insert((framework_id, executor_id), status);
-            }
-            // The master sees that it is missing from the list of executors at the next registration.
-            (RegistrationPhase::Disconnected | RegistrationPhase::Recovering, _) | (_, None) => {}
-        }
-    }
-
-    /// Reports the executors that exited after the accepted registration was sent.
-    pub(in crate::core) fn report_deferred_exits(&mut self, out: &mut Vec<Output>) {
-        for ((framework_id, executor_id), status) in std::mem::take(&mut self.deferred_exits) {
-            let relaunched = self.frameworks.get(&framework_id);
-            if relaunched.is_none_or(|framework| !framework.executors.contains_key(&executor_id)) {
-                self.report_executor_exit(&framework_id, &executor_id, status, out);
-            }
-        }
     }
 
     /// A linked actor has exited, the master's or an executor's, or an executor's stream was closed. With `may_return`,
     /// it only does not respond.
-    pub(in crate::core) fn peer_exited(
-        &mut self,
-        now: Time,
-        pid: &Pid,
-        may_return: bool,
-        out: &mut Vec<Output>,
-    ) {
+    pub(super) fn peer_exited(&mut self, now: Time, pid: &Pid, may_return: bool, out: &mut Vec<Output>) {
         if self.master() == Some(pid) {
             self.master_disconnected(now, out);
         }
-        if let Some(container_id) = self.subscribers.remove(pid) {
+        if let Some(container_id) = self.workloads.remove_subscriber(pid) {
             self.executor_disconnected(now, pid, container_id, may_return);
         }
     }
 
-    pub(in crate::core) fn message_to_executor(
+    pub(super) fn message_to_executor(
         &mut self,
         framework_id: &FrameworkId,
         executor_id: &ExecutorId,
         data: bytes::Bytes,
         out: &mut Vec<Output>,
     ) {
-        let executor = self.executor(framework_id, executor_id);
+        let executor = self.workloads.executor(framework_id, executor_id);
         match executor.map(|executor| executor.state.clone()) {
             Some(ExecutorState::Running(to)) => {
                 self.counters.valid_framework_messages += 1;
@@ -320,23 +269,10 @@ impl Agent {
         }
     }
 
-    pub(in crate::core) fn executor(
-        &self,
-        framework_id: &FrameworkId,
-        executor_id: &ExecutorId,
-    ) -> Option<&Executor> {
-        self.frameworks.get(framework_id)?.executors.get(executor_id)
-    }
-
     /// Updates the resource limits of an executor's container if they have changed. During a launch, this is
     /// postponed until the container is running. For a command executor, only the sizes of volumes can change.
-    pub(in crate::core) fn update_container_resources(
-        &mut self,
-        container_id: &ContainerId,
-        out: &mut Vec<Output>,
-    ) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
-        let executor = &self.frameworks[framework_id].executors[executor_id];
+    pub(super) fn update_container_resources(&mut self, container_id: &ContainerId, out: &mut Vec<Output>) {
+        let Some(executor) = self.workloads.executor_in(container_id) else { return };
         if executor.os_pid.is_none() {
             return;
         }
@@ -350,7 +286,7 @@ impl Agent {
         if executor.command_executor && resources == executor.volumes {
             return;
         }
-        if let Some(executor) = self.executor_mut(container_id)
+        if let Some(executor) = self.workloads.executor_mut(container_id)
             && executor.container_resources != resources
         {
             executor.container_resources = resources.clone();
@@ -359,13 +295,13 @@ impl Agent {
     }
 
     /// Updates the resource limits of an executor's container after one of its tasks has terminated.
-    pub(in crate::core) fn update_container_of_task(
+    pub(super) fn update_container_of_task(
         &mut self,
         framework_id: &FrameworkId,
         task_id: &TaskId,
         out: &mut Vec<Output>,
     ) {
-        let Some(framework) = self.frameworks.get(framework_id) else { return };
+        let Some(framework) = self.frameworks().get(framework_id) else { return };
         let executor =
             framework.tasks.get(task_id).and_then(|task| framework.executors.get(&task.executor_id));
         if let Some(container_id) = executor.map(|executor| executor.container_id.clone()) {

@@ -2,11 +2,11 @@
 
 use libactor::Time;
 use protocol::messages::ExecutorEvent;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason};
 
 use crate::core::Output;
-use crate::core::checkpoint::RecordKey;
-use crate::core::state::{Agent, ExecutorState, Timer};
+use crate::core::parts::{ExecutorState, Timer};
+use crate::core::state::Agent;
 
 impl Agent {
     pub(in crate::core) fn shutdown_executor(
@@ -16,7 +16,8 @@ impl Agent {
         executor_id: &ExecutorId,
         out: &mut Vec<Output>,
     ) {
-        match self.executor(framework_id, executor_id).map(|executor| executor.container_id.clone()) {
+        let existing = self.workloads.executor(framework_id, executor_id);
+        match existing.map(|executor| executor.container_id.clone()) {
             Some(container_id) => self.shutdown_container(now, &container_id, out),
             None => {
                 tracing::info!(%framework_id, %executor_id, "shutdown ignored: the agent has no such executor")
@@ -31,25 +32,20 @@ impl Agent {
         framework_id: &FrameworkId,
         out: &mut Vec<Output>,
     ) {
-        self.remove_streams_of(framework_id);
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        self.update_streams.remove_framework(framework_id, &mut self.timers, &mut self.checkpoint);
+        let Some(framework) = self.workloads.framework_mut(framework_id) else { return };
         framework.removed = true;
         let containers: Vec<ContainerId> =
             framework.executors.values().map(|executor| executor.container_id.clone()).collect();
-        let tasks = std::mem::take(&mut framework.tasks);
-        let (terminal, live) = tasks.into_iter().partition(|(_, task)| task.state.is_terminal());
-        framework.tasks = live;
-        for (task_id, task) in terminal {
-            if self.is_checkpointing(framework_id) {
-                self.checkpoint.remove(RecordKey::Task(framework_id.clone(), task_id));
-            }
-            self.complete_task(framework_id, task, out);
+        let terminal = framework.tasks.values().filter(|task| task.state.is_terminal());
+        for task_id in terminal.map(|task| task.task_id.clone()).collect::<Vec<_>>() {
+            self.remove_task(framework_id, &task_id, out);
         }
         self.persist_task_states(framework_id);
         for container_id in containers {
             self.shutdown_container(now, &container_id, out);
         }
-        self.remove_framework_if_idle(framework_id, out);
+        self.workloads.remove_framework_if_idle(framework_id, &mut self.checkpoint, out);
     }
 
     /// Asks an executor to shut down, and destroys its container after the grace period; at once if it has not
@@ -61,7 +57,7 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let default_grace = self.config.executor_shutdown_grace_period;
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let grace = executor.info.shutdown_grace_period.unwrap_or(default_grace);
         match executor.state.clone() {
             ExecutorState::Registering => {
@@ -92,7 +88,7 @@ impl Agent {
         message: String,
         out: &mut Vec<Output>,
     ) {
-        let Some(executor) = self.executor_mut(&container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(&container_id) else { return };
         executor.termination_reason = Some((reason, message));
         executor.state = ExecutorState::Terminating(executor.state.pid().cloned());
         self.timers.cancel(&Timer::ExecutorRegistration(container_id.clone()));
@@ -108,13 +104,10 @@ impl Agent {
         container_id: &ContainerId,
     ) {
         let grace = self.config.executor_shutdown_grace_period;
-        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let Some(executor) = framework.executors.get_mut(executor_id) else { return };
-        // The id of its task is also the id of the executor.
-        let task = framework.tasks.get(&TaskId::new(executor_id.as_str()));
+        let task = self.workloads.command_task(container_id);
         let has_ended =
-            task.is_none_or(|task| task.state.is_terminal()) || self.held_ends.contains_key(container_id);
+            task.is_none_or(|task| task.state.is_terminal()) || self.update_streams.holds_end(container_id);
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let finished = executor.command_executor && has_ended;
         if finished && matches!(executor.state, ExecutorState::Running(_) | ExecutorState::Disconnected) {
             executor.state = ExecutorState::Terminating(executor.state.pid().cloned());

@@ -18,20 +18,14 @@ use std::time::Duration;
 use libactor::{Pid, Time};
 use protocol::messages::{ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
-use protocol::validate::Invalid;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, StatusUpdate, TaskInfo, TaskState, TaskStatus};
+use protocol::validate;
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskInfo};
 
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
-use crate::core::state::{Agent, ExecutorState, Timer};
+use crate::core::parts::{ExecutorState, Timer, Unacknowledged};
+use crate::core::state::Agent;
 use crate::core::tasks::launch_event;
 use crate::core::{Output, Rejection};
-
-/// Tasks and updates that an executor lists when it subscribes, because the agent has not acknowledged them.
-#[derive(Clone, Debug)]
-pub(in crate::core) struct Unacknowledged {
-    pub(in crate::core) tasks: Vec<TaskInfo>,
-    pub(in crate::core) updates: Vec<StatusUpdate>,
-}
 
 /// The executor that a client claims to be, with the stream for its events if it subscribes.
 #[derive(Clone, Debug)]
@@ -50,12 +44,11 @@ impl Agent {
         from: &Pid,
         container_id: &ContainerId,
     ) -> Result<(), &'static str> {
-        if self.subscribers.get(from).is_some_and(|other| other != container_id) {
+        if self.workloads.subscribers().get(from).is_some_and(|other| other != container_id) {
             return Err("this actor is subscribed as another executor");
         }
         let both_streams = |one: &Pid, other: &Pid| one.stream_id().is_some() && other.stream_id().is_some();
-        let (framework_id, executor_id) = &self.containers[container_id];
-        let current = self.executor(framework_id, executor_id).and_then(|executor| executor.state.pid());
+        let current = self.workloads.executor_in(container_id).and_then(|executor| executor.state.pid());
         match current {
             Some(pid) if pid != from && !both_streams(pid, from) => {
                 Err("the executor is already subscribed from another address")
@@ -74,7 +67,7 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let address = self.config.pid.address();
-        let executor = self.executor_mut(container_id).expect("every container has an executor");
+        let executor = self.workloads.executor_mut(container_id).expect("every container has an executor");
         let state = match executor.state {
             ExecutorState::Terminating(_) => ExecutorState::Terminating(Some(from.clone())),
             _ => ExecutorState::Running(from.clone()),
@@ -87,13 +80,7 @@ impl Agent {
             executor.agent_address = address;
         }
         let replaced = previous.pid().filter(|replaced| **replaced != from);
-        if let Some(replaced) = replaced {
-            self.subscribers.remove(replaced);
-            out.push(Output::Unlink { pid: replaced.clone() });
-        }
-        if self.subscribers.insert(from.clone(), container_id.clone()).is_none() {
-            out.push(Output::Link { pid: from.clone() });
-        }
+        self.workloads.link(&from, container_id, replaced, out);
         self.timers.cancel(&Timer::ExecutorRegistration(container_id.clone()));
         self.timers.cancel(&Timer::ExecutorReregistration(container_id.clone()));
         if from.stream_id().is_some() {
@@ -116,8 +103,8 @@ impl Agent {
 
     /// Confirms a subscription.
     fn send_subscribed(&mut self, to: &Pid, container_id: &ContainerId, out: &mut Vec<Output>) {
-        let (framework_id, executor_id) = &self.containers[container_id];
-        let framework = &self.frameworks[framework_id];
+        let (framework_id, executor_id) = &self.workloads.containers()[container_id];
+        let framework = &self.frameworks()[framework_id];
         let executor = &framework.executors[executor_id];
         let mut agent = self.config.info.clone();
         agent.id = self.id.clone();
@@ -136,14 +123,14 @@ impl Agent {
     /// Delivers tasks again that a reconnected executor may have missed: those that it neither lists as unacknowledged
     /// nor has ever reported.
     fn redeliver_tasks(&mut self, container_id: &ContainerId, listed: &[TaskInfo], out: &mut Vec<Output>) {
-        let switches_user = self.config.switch_user;
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         let unlisted = |task: &TaskInfo| !listed.iter().any(|listed| listed.task_id == task.task_id);
         for delivered in &executor.delivered {
             if let Some(missed) = delivered.clone().filter(unlisted) {
                 tracing::info!(%container_id, "the reconnected executor has missed a task; delivering it again");
-                out.push(Output::ToExecutor { to: to.clone(), event: launch_event(missed, switches_user) });
+                let event = launch_event(missed, self.config.switch_user);
+                out.push(Output::ToExecutor { to: to.clone(), event });
             }
         }
     }
@@ -157,11 +144,11 @@ impl Agent {
         listed: &[TaskInfo],
         out: &mut Vec<Output>,
     ) {
-        let (framework_id, _) = self.containers[container_id].clone();
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let (framework_id, _) = self.workloads.containers()[container_id].clone();
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         for (task_id, kill_policy) in std::mem::take(&mut executor.pending_kills) {
-            let Some(executor) = self.executor_mut(container_id) else { return };
+            let Some(executor) = self.workloads.executor_mut(container_id) else { return };
             let known = listed.iter().any(|listed| listed.task_id == task_id);
             let delivered = executor.delivered.iter().find(|delivered| delivered.contains(&task_id)).cloned();
             if let (Some(delivered), false) = (delivered, known) {
@@ -172,7 +159,7 @@ impl Agent {
                 }
                 continue;
             }
-            let task = self.frameworks.get(&framework_id).and_then(|framework| framework.tasks.get(&task_id));
+            let task = self.workloads.task(&framework_id, &task_id);
             if task.is_some_and(|task| !task.state.is_terminal()) {
                 let event = ExecutorEvent::Kill { task_id, kill_policy };
                 out.push(Output::ToExecutor { to: to.clone(), event });
@@ -183,14 +170,11 @@ impl Agent {
 
     /// Delivers the queued tasks to an executor that has subscribed.
     fn deliver_queued_tasks(&mut self, container_id: &ContainerId, out: &mut Vec<Output>) {
-        let switches_user = self.config.switch_user;
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         for queued in executor.queued.drain(..) {
-            out.push(Output::ToExecutor {
-                to: to.clone(),
-                event: launch_event(queued.clone(), switches_user),
-            });
+            let event = launch_event(queued.clone(), self.config.switch_user);
+            out.push(Output::ToExecutor { to: to.clone(), event });
             executor.delivered.push_back(queued);
         }
     }
@@ -211,7 +195,7 @@ impl Agent {
             reconnects = true;
         }
         let grace = self.config.executor_shutdown_grace_period;
-        let Some(executor) = self.executor_mut(&container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(&container_id) else { return };
         let is_stream = pid.stream_id().is_some();
         if matches!(executor.state, ExecutorState::Running(_)) && (is_stream || reconnects) {
             tracing::info!(%container_id, timeout = %Span(timeout), "executor disconnected; waiting for it to reconnect");
@@ -230,8 +214,8 @@ impl Agent {
 
     /// How long an executor may stay disconnected, and whether it was told to reconnect.
     fn disconnect_timeout(&self, container_id: &ContainerId) -> (Duration, bool) {
-        let (framework_id, executor_id) = &self.containers[container_id];
-        let framework = &self.frameworks[framework_id];
+        let (framework_id, executor_id) = &self.workloads.containers()[container_id];
+        let framework = &self.frameworks()[framework_id];
         if framework.info.checkpoint {
             return (self.config.recovery_timeout, true);
         }
@@ -245,13 +229,11 @@ impl Agent {
         container_id: &ContainerId,
         out: &mut Vec<Output>,
     ) {
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let timeout = Span(executor.reregistration_timeout);
         tracing::warn!(%container_id, %timeout, "executor did not reconnect in time; destroying its container");
         let message = format!("Executor did not reregister within {timeout}");
-        executor.termination_reason = Some((Reason::ExecutorReregistrationTimeout, message));
-        executor.state = ExecutorState::Terminating(None);
-        out.push(Output::DestroyContainer { container_id: container_id.clone() });
+        self.destroy_executor(container_id.clone(), Reason::ExecutorReregistrationTimeout, message, out);
     }
 
     /// Keeps an idle connection to an executor open.
@@ -261,7 +243,7 @@ impl Agent {
         container_id: ContainerId,
         out: &mut Vec<Output>,
     ) {
-        let Some(executor) = self.executor_mut(&container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(&container_id) else { return };
         if let Some(to) = executor.state.pid().cloned() {
             out.push(Output::ToExecutor { to, event: ExecutorEvent::Heartbeat });
             self.timers.set(Timer::Heartbeat(container_id), now + EXECUTOR_HEARTBEAT_INTERVAL);
@@ -289,13 +271,13 @@ impl Agent {
         call: &ExecutorCallKind,
     ) -> Result<ContainerId, HttpRejection> {
         if let ExecutorCallKind::Update(status) = call {
-            validate_update(caller, status)
+            validate::executor_update(&caller.framework_id, &caller.executor_id, status)
                 .map_err(|problem| invalid(&format!("Failed to validate Executor::Call: {problem}")))?;
         }
         if self.id.is_none() || self.recovery.is_some() {
             return Err((Rejection::Unavailable, "Agent has not finished recovery".into()));
         }
-        let framework = self.frameworks.get(&caller.framework_id);
+        let framework = self.frameworks().get(&caller.framework_id);
         let framework = framework.ok_or_else(|| invalid("Framework cannot be found"))?;
         let executor = framework.executors.get(&caller.executor_id);
         let executor = executor.ok_or_else(|| invalid("Executor cannot be found"))?;
@@ -348,31 +330,4 @@ fn invalid(message: &str) -> HttpRejection {
 
 fn forbidden(message: &str) -> HttpRejection {
     (Rejection::Forbidden, message.to_owned())
-}
-
-/// Checks that need no knowledge of the executor. Source: Mesos.
-fn validate_update(caller: &Caller, status: &TaskStatus) -> Result<(), Invalid> {
-    if status.uuid.is_none() {
-        return Err("Expecting 'uuid' to be present".into());
-    }
-    let executor_id = &caller.executor_id;
-    if let Some(named) = status.executor_id.as_ref().filter(|named| *named != executor_id) {
-        return Err(Invalid(format!(
-            "ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
-        )));
-    }
-    if status.source != protocol::Source::Executor {
-        return Err(Invalid(format!(
-            "Received Call from executor {executor_id} of framework {} with invalid source, expecting \
-             'SOURCE_EXECUTOR'",
-            caller.framework_id
-        )));
-    }
-    if status.state == TaskState::Staging {
-        return Err(Invalid(format!(
-            "Received TASK_STAGING from executor {executor_id} of framework {} which is not allowed",
-            caller.framework_id
-        )));
-    }
-    Ok(())
 }

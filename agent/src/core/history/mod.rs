@@ -1,267 +1,71 @@
-//! Completed frameworks, executors and tasks, kept for the HTTP endpoints. The oldest are evicted first.
-//!
-//! A task is completed when its terminal update is acknowledged, a run of an executor when its container has exited, a
-//! framework when it has neither. A framework that returns gets its history back. Each list has Mesos's limit; since
-//! there may be many frameworks, the total is limited too. Entries are shared with snapshots, because they hardly ever
-//! change.
+//! Completed tasks for a new master, which has no other record of them.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use access::shares::position_to_evict;
-use protocol::{ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Task, TaskId};
+use protocol::messages::AgentCall;
+use protocol::recovery::Epoch;
+use protocol::validate::task_record_size;
+use protocol::{FrameworkId, FrameworkInfo, Task, UnixTime};
 
 use crate::core::Output;
-use crate::core::limits::{
-    MAX_COMPLETED_EXECUTORS, MAX_COMPLETED_FRAMEWORKS, MAX_COMPLETED_TASKS, MAX_COMPLETED_TASKS_PER_EXECUTOR,
-};
-use crate::core::state::{Agent, Executor, Framework};
-
-/// A completed run of an executor.
-#[derive(Clone, Debug)]
-pub struct CompletedExecutor {
-    /// Same as [`Executor::info`] of the run.
-    pub info: ExecutorInfo,
-    /// Same as [`Executor::command_executor`] of the run.
-    pub command_executor: bool,
-    pub container_id: ContainerId,
-    /// Relative to the agent's work directory.
-    pub sandbox: PathBuf,
-    /// Tasks whose terminal update is acknowledged, oldest first.
-    pub completed_tasks: VecDeque<Arc<Task>>,
-    /// Tasks whose terminal update is not acknowledged yet; they are still in [`Framework::tasks`].
-    pub unacknowledged: BTreeSet<TaskId>,
-}
-
-/// A framework that has neither executors nor tasks on this agent any more.
-#[derive(Clone, Debug)]
-pub struct CompletedFramework {
-    /// As last received from the master; `id` is set.
-    pub info: FrameworkInfo,
-    /// Runs of its executors, oldest first.
-    pub completed_executors: VecDeque<Arc<CompletedExecutor>>,
-}
-
-/// Completed frameworks, and the total number of completed executors and tasks of all frameworks.
-#[derive(Clone, Debug, Default)]
-pub(in crate::core) struct History {
-    pub(in crate::core) frameworks: VecDeque<Arc<CompletedFramework>>,
-    pub(in crate::core) executors: usize,
-    pub(in crate::core) tasks: usize,
-}
-
-impl Framework {
-    /// Returns the tasks of a current run: queued, running, and terminated but not acknowledged.
-    pub fn tasks_of<'a>(&'a self, executor: &'a Executor) -> impl Iterator<Item = &'a Task> {
-        let of_another_run = |task: &Task| {
-            let mut completed = self.completed_executors.iter();
-            task.state.is_terminal() && completed.any(|run| run.unacknowledged.contains(&task.task_id))
-        };
-        let own = self.tasks.values().filter(|task| task.executor_id == executor.info.executor_id);
-        own.filter(move |task| !of_another_run(task))
-    }
-
-    /// Returns the tasks of a completed run whose terminal update is not acknowledged.
-    pub fn unacknowledged_of<'a>(&'a self, run: &'a CompletedExecutor) -> impl Iterator<Item = &'a Task> {
-        run.unacknowledged.iter().filter_map(|task_id| self.tasks.get(task_id))
-    }
-}
+use crate::core::limits::{MAX_REPORTED_TASKS, REPORT_BYTES};
+use crate::core::state::Agent;
 
 impl Agent {
-    /// Completed frameworks, oldest first.
-    pub fn completed_frameworks(&self) -> &VecDeque<Arc<CompletedFramework>> {
-        &self.history.frameworks
-    }
-
-    /// Moves a task to the history: its terminal update is acknowledged, or never will be.
-    pub(in crate::core) fn complete_task(
-        &mut self,
-        framework_id: &FrameworkId,
-        mut task: Task,
-        out: &mut Vec<Output>,
-    ) {
-        self.add_to_ledger(&task);
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        shorten::task(&framework.info, &mut task);
-        let runs = framework.completed_executors.iter_mut().rev();
-        let run = runs.filter(|run| run.unacknowledged.contains(&task.task_id)).map(Arc::make_mut).next();
-        let tasks = match run {
-            Some(run) => {
-                run.unacknowledged.remove(&task.task_id);
-                &mut run.completed_tasks
-            }
-            None => match framework.executors.get_mut(&task.executor_id) {
-                Some(executor) => &mut executor.completed_tasks,
-                None => return, // Its executor was never launched.
-            },
-        };
-        tasks.push_back(Arc::new(task));
-        self.history.tasks += 1;
-        if tasks.len() > MAX_COMPLETED_TASKS_PER_EXECUTOR {
-            tasks.pop_front();
-            self.history.tasks -= 1;
-        }
-        self.trim_history(out);
-    }
-
-    /// Moves a run to the history. Its live tasks are about to get a terminal update.
-    pub(in crate::core) fn complete_executor(
-        &mut self,
-        framework_id: &FrameworkId,
-        mut executor: Executor,
-        out: &mut Vec<Output>,
-    ) {
-        let framework = self.frameworks.get_mut(framework_id).expect("every container has a framework");
-        shorten::executor(&framework.info, &mut executor.info);
-        let unacknowledged = framework.tasks_of(&executor).map(|task| task.task_id.clone()).collect();
-        framework.completed_executors.push_back(Arc::new(CompletedExecutor {
-            info: executor.info,
-            command_executor: executor.command_executor,
-            container_id: executor.container_id,
-            sandbox: executor.sandbox,
-            completed_tasks: executor.completed_tasks,
-            unacknowledged,
-        }));
-        self.history.executors += 1;
-        if framework.completed_executors.len() > self.config.max_completed_executors_per_framework {
-            self.evict_oldest_run(framework_id, out);
-        }
-        self.trim_history(out);
-    }
-
-    /// Moves a framework to the history.
-    pub(in crate::core) fn complete_framework(
-        &mut self,
-        info: FrameworkInfo,
-        completed_executors: VecDeque<Arc<CompletedExecutor>>,
-        out: &mut Vec<Output>,
-    ) {
-        if completed_executors.is_empty() {
-            return;
-        }
-        self.history.frameworks.push_back(Arc::new(CompletedFramework { info, completed_executors }));
-        if self.history.frameworks.len() > MAX_COMPLETED_FRAMEWORKS {
-            self.evict_oldest_framework(out);
-        }
-    }
-
-    /// Removes and returns the history of a framework that runs tasks on this agent again.
-    pub(in crate::core) fn take_history(
-        &mut self,
-        framework_id: &FrameworkId,
-    ) -> VecDeque<Arc<CompletedExecutor>> {
-        let frameworks = &mut self.history.frameworks;
-        let index = frameworks.iter().position(|framework| framework.info.id.as_ref() == Some(framework_id));
-        let framework = index.and_then(|index| frameworks.remove(index));
-        framework.map(|framework| Arc::unwrap_or_clone(framework).completed_executors).unwrap_or_default()
-    }
-
-    /// Enforces the limits for all frameworks together: evicts completed frameworks first, then entries of the longest
-    /// list.
-    fn trim_history(&mut self, out: &mut Vec<Output>) {
-        while self.history.executors > MAX_COMPLETED_EXECUTORS || self.history.tasks > MAX_COMPLETED_TASKS {
-            if !self.history.frameworks.is_empty() {
-                self.evict_oldest_framework(out);
-                continue;
-            }
-            let longest =
-                self.frameworks.iter().max_by_key(|(_, framework)| framework.completed_executors.len());
-            match longest.map(|(id, framework)| (id.clone(), framework.completed_executors.is_empty())) {
-                Some((framework_id, false)) => self.evict_oldest_run(&framework_id, out),
-                Some((_, true)) => {
-                    let executors =
-                        self.frameworks.values_mut().flat_map(|framework| framework.executors.values_mut());
-                    let fullest = executors.max_by_key(|executor| executor.completed_tasks.len());
-                    let evicted = fullest.and_then(|executor| executor.completed_tasks.pop_front());
-                    self.history.tasks -= usize::from(evicted.is_some());
-                }
-                None => return,
+    /// Reports the newest completed tasks to the master.
+    pub(in crate::core) fn report_history(&self, out: &mut Vec<Output>) {
+        let mut tasks = self.workloads.completed_tasks();
+        tasks.sort_by_key(|(_, task)| terminated_at(task));
+        let excess = tasks.len().saturating_sub(MAX_REPORTED_TASKS);
+        let mut part = HistoryPart::default();
+        for (framework, task) in tasks.into_iter().skip(excess) {
+            part.add(framework, task);
+            if part.bytes >= REPORT_BYTES {
+                self.registration.send(std::mem::take(&mut part).into_call(), out);
             }
         }
-    }
-
-    /// Evicts the oldest completed framework of the team with the most.
-    fn evict_oldest_framework(&mut self, out: &mut Vec<Output>) {
-        let teams = self.history.frameworks.iter().map(|framework| Owner::of_framework(&framework.info).team);
-        let Some(framework) = position_to_evict(teams).and_then(|at| self.history.frameworks.remove(at))
-        else {
-            return;
-        };
-        let framework_id = framework.info.id.clone().expect("a registered framework has an id");
-        let runs = &framework.completed_executors;
-        for (at, run) in runs.iter().enumerate() {
-            let executor_id = &run.info.executor_id;
-            let last = !runs.range(at + 1..).any(|later| later.info.executor_id == *executor_id);
-            self.evict_run(&framework_id, run, last, out);
+        if !part.tasks.is_empty() {
+            self.registration.send(part.into_call(), out);
         }
     }
 
-    /// Evicts the oldest run of the owner with the most runs, so that a team cannot displace the logs of another one in
-    /// a framework that they share.
-    fn evict_oldest_run(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let owners =
-            framework.completed_executors.iter().map(|run| Owner::of(&run.info.labels, &framework.info));
-        let Some(run) = position_to_evict(owners).and_then(|at| framework.completed_executors.remove(at))
-        else {
-            return;
-        };
-        let last = !framework.executors.contains_key(&run.info.executor_id)
-            && !framework
-                .completed_executors
-                .iter()
-                .any(|other| other.info.executor_id == run.info.executor_id);
-        self.evict_run(framework_id, &run, last, out);
-    }
-
-    fn evict_run(
-        &mut self,
-        framework_id: &FrameworkId,
-        run: &CompletedExecutor,
-        last_run: bool,
-        out: &mut Vec<Output>,
-    ) {
-        self.history.executors -= 1;
-        self.history.tasks -= run.completed_tasks.len();
-        out.push(Output::DetachSandbox {
-            framework_id: framework_id.clone(),
-            executor_id: run.info.executor_id.clone(),
-            container_id: run.container_id.clone(),
-            sandbox: run.sandbox.clone(),
-            last_run,
-        });
-    }
-
-    pub(in crate::core) fn check_history(&self) {
-        let completed = self.history.frameworks.iter().flat_map(|framework| &framework.completed_executors);
-        assert!(
-            completed.clone().all(|run| run.unacknowledged.is_empty()),
-            "completed frameworks have no unacknowledged tasks"
-        );
-        let active = self.frameworks.values();
-        let runs: Vec<_> =
-            completed.chain(active.clone().flat_map(|framework| &framework.completed_executors)).collect();
-        let tasks = active.clone().flat_map(|framework| framework.executors.values());
-        let tasks = tasks.map(|executor| &executor.completed_tasks);
-        let tasks: Vec<_> = tasks.chain(runs.iter().map(|run| &run.completed_tasks)).collect();
-        assert_eq!(self.history.executors, runs.len());
-        assert_eq!(self.history.tasks, tasks.iter().map(|list| list.len()).sum::<usize>());
-        assert!(tasks.iter().all(|list| list.len() <= MAX_COMPLETED_TASKS_PER_EXECUTOR));
-        assert!(self.history.frameworks.len() <= MAX_COMPLETED_FRAMEWORKS);
-        assert!(self.history.executors <= MAX_COMPLETED_EXECUTORS);
-        assert!(self.history.tasks <= MAX_COMPLETED_TASKS);
-        for framework in active {
-            assert!(framework.completed_executors.len() <= self.config.max_completed_executors_per_framework);
-            for run in &framework.completed_executors {
-                let terminal = framework.unacknowledged_of(run).filter(|task| task.state.is_terminal());
-                assert_eq!(terminal.count(), run.unacknowledged.len(), "unacknowledged tasks are terminal");
-            }
+    /// Adds an ended task to the ledger, if it belongs to the built-in scheduler.
+    pub(super) fn add_to_ledger(&mut self, task: &Task) {
+        if self.frameworks().get(&task.framework_id).is_some_and(|framework| framework.info.is_built_in()) {
+            self.witness.add_to_ledger(task, &mut self.checkpoint);
         }
+    }
+
+    pub(super) fn report_ledger(&self, epoch: Epoch, out: &mut Vec<Output>) {
+        let built_in = self.frameworks().values().filter(|framework| framework.info.is_built_in());
+        let present = built_in.flat_map(|framework| framework.tasks.values());
+        self.registration.send(AgentCall::Ledger(self.witness.report(epoch, present)), out);
     }
 }
 
-mod report;
-mod shorten;
+fn terminated_at(task: &Task) -> Option<UnixTime> {
+    task.statuses.last().and_then(|status| status.timestamp)
+}
+
+/// Tasks for one message.
+#[derive(Default)]
+struct HistoryPart {
+    frameworks: BTreeMap<FrameworkId, FrameworkInfo>,
+    tasks: Vec<Task>,
+    bytes: usize,
+}
+
+impl HistoryPart {
+    fn add(&mut self, framework: &FrameworkInfo, task: &Task) {
+        self.bytes += task_record_size(task);
+        self.frameworks.entry(task.framework_id.clone()).or_insert_with(|| framework.clone());
+        self.tasks.push(task.clone());
+    }
+
+    fn into_call(self) -> AgentCall {
+        AgentCall::History { frameworks: self.frameworks.into_values().collect(), tasks: self.tasks }
+    }
+}
+
 #[cfg(test)]
-pub(in crate::core) mod tests;
+pub(super) mod tests;

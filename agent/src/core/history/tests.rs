@@ -1,10 +1,16 @@
 use libactor::detect::Leader;
 use libactor::{Machine, Pid, Time};
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCallKind};
-use protocol::{AgentInfo, CommandInfo, ExecutorId, Source, TaskInfo, TaskState, TaskStatus, Uuid};
+use protocol::{
+    AgentInfo, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, Owner, Source, TaskId, TaskInfo,
+    TaskState, TaskStatus, Uuid,
+};
 
 use super::*;
-use crate::core::limits::MAX_COMPLETED_EXECUTORS_PER_FRAMEWORK;
+use crate::core::limits::{
+    MAX_COMPLETED_EXECUTORS, MAX_COMPLETED_EXECUTORS_PER_FRAMEWORK, MAX_COMPLETED_FRAMEWORKS,
+    MAX_COMPLETED_TASKS, MAX_COMPLETED_TASKS_PER_EXECUTOR,
+};
 use crate::core::{AgentConfig, Input, RequestId};
 
 /// An agent whose status updates are acknowledged at once.
@@ -145,7 +151,7 @@ fn total_history_is_bounded() {
             harness.run_and_fail(&framework_id, "e");
         }
     }
-    assert_eq!(harness.agent.history.executors, MAX_COMPLETED_EXECUTORS);
+    assert_eq!(harness.agent.workloads.completed_executor_count(), MAX_COMPLETED_EXECUTORS);
     assert!(!harness.detached.is_empty());
     harness.agent.check();
 
@@ -155,7 +161,7 @@ fn total_history_is_bounded() {
             harness.run_and_finish("F", &format!("e{executor}"));
         }
     }
-    assert_eq!(harness.agent.history.tasks, MAX_COMPLETED_TASKS);
+    assert_eq!(harness.agent.workloads.completed_tasks().len(), MAX_COMPLETED_TASKS);
     harness.agent.check();
 }
 

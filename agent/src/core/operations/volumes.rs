@@ -6,10 +6,10 @@ use protocol::resources::Value;
 use protocol::validate::Invalid;
 use protocol::{Resource, ResourceChange, Resources, Uuid};
 
-use super::is_same_volume;
+use crate::core::Output;
 use crate::core::checkpoint::{ResourcesRecord, VolumeChange, VolumeChangeKind};
-use crate::core::state::{Agent, Executor, ExecutorState};
-use crate::core::{ContainerSpec, Output};
+use crate::core::parts::{Executor, ExecutorState, has_any_of, is_same_volume};
+use crate::core::state::Agent;
 
 impl VolumeChange {
     /// Returns the work on directories that a change of resources requires, if any.
@@ -31,30 +31,13 @@ impl Agent {
     pub(in crate::core) fn restore_resources(&mut self, record: ResourcesRecord) {
         let ResourcesRecord { changed, volume_changes } = record;
         let configured = std::mem::take(&mut self.config.info.resources);
-        self.config.info.resources = self.combine_resources(configured, changed);
-        self.operations.volume_changes = volume_changes.into();
-    }
-
-    /// Starts the next work on directories, unless one is in progress or a container still has the volume.
-    pub(in crate::core) fn start_volume_change(&mut self, out: &mut Vec<Output>) {
-        let Some(next) = self.operations.volume_changes.front() else { return };
-        let erases = next.kind == VolumeChangeKind::Erase;
-        // A held launch has no container yet, and waits for this change.
-        let held = &self.operations.held_launches;
-        let is_launched =
-            |executor: &Executor| held.iter().all(|spec| spec.container_id != executor.container_id);
-        if self.operations.changing_volumes || (erases && self.executors_with(&next.volumes).any(is_launched))
-        {
-            return;
-        }
-        out.push(Output::ChangeVolumes(next.clone()));
-        self.operations.changing_volumes = true;
+        self.config.info.resources = self.offered.combine_resources(configured, changed);
+        self.volume_changes.extend(volume_changes);
     }
 
     /// Returns the executors whose containers have one of these volumes. Their tasks may have terminated already.
     fn executors_with(&self, volumes: &Resources) -> impl Iterator<Item = &Executor> {
-        let executors = self.frameworks.values().flat_map(|framework| framework.executors.values());
-        executors.filter(|executor| has_any_of(&executor.volumes, volumes))
+        self.workloads.executors().filter(|executor| has_any_of(&executor.volumes, volumes))
     }
 
     /// Returns the resources of a container, in which each volume has its size with all additions.
@@ -104,19 +87,16 @@ impl Agent {
         outcome: Result<(), String>,
         out: &mut Vec<Output>,
     ) {
-        if self.operations.volume_changes.front().is_none_or(|first| first.operation != operation) {
-            return;
-        }
-        self.operations.changing_volumes = false;
-        let Some(change) = self.operations.volume_changes.pop_front() else { return };
+        let Some(change) = self.volume_changes.finish(operation) else { return };
         let mut result = change.result.clone();
         if let Err(message) = outcome {
             tracing::error!(%operation, volumes = %change.volumes, message, "failed to change persistent volumes");
             self.revert(&change);
-            self.total_changed |= result.is_none();
             if let Some(result) = &mut result {
                 result.outcome = OperationOutcome::Failed;
                 result.message = message;
+            } else {
+                self.offered.mark_changed();
             }
         }
         self.persist_resources();
@@ -125,8 +105,8 @@ impl Agent {
             // The master counts it as finished.
             None => self.report_total_resources(out),
         }
-        self.start_volume_change(out);
-        self.release_launches(out);
+        self.volume_changes.start_next(&self.workloads, out);
+        self.volume_changes.release_launches(&self.workloads, out);
     }
 
     /// Restores the resources from before an operation that has failed.
@@ -142,47 +122,11 @@ impl Agent {
             },
             VolumeChangeKind::Erase => ResourceChange::Create { volumes: change.volumes.clone() },
         };
-        let total = inverse.apply(&self.config.info.resources);
-        let pending = self.pending_total.as_ref().map(|pending| inverse.apply(pending)).transpose();
-        match total.and_then(|total| Ok((total, pending?))) {
-            Ok((total, pending)) => self.set_total(total, pending),
+        match self.offered.apply(&inverse, &mut self.config.info.resources, Ok(())) {
+            Ok(()) => self.persist_agent(),
             Err(error) => {
                 tracing::error!(%error, volumes = %change.volumes, "cannot restore the resources of a failed operation")
             }
         }
     }
-
-    /// Whether work on the directory of one of these volumes is pending.
-    pub(super) fn waits_for_volumes(&self, resources: &Resources) -> bool {
-        self.operations.volume_changes.iter().any(|change| has_any_of(resources, &change.volumes))
-    }
-
-    /// Launches a container, as soon as its volumes exist.
-    pub(in crate::core) fn launch_container(&mut self, spec: ContainerSpec, out: &mut Vec<Output>) {
-        if self.waits_for_volumes(&spec.resources) {
-            self.operations.held_launches.push(spec)
-        } else {
-            out.push(Output::LaunchContainer(Box::new(spec)))
-        }
-    }
-
-    fn release_launches(&mut self, out: &mut Vec<Output>) {
-        let held = std::mem::take(&mut self.operations.held_launches).into_iter();
-        let (waiting, ready): (Vec<_>, Vec<_>) =
-            held.partition(|spec| self.waits_for_volumes(&spec.resources));
-        self.operations.held_launches = waiting;
-        for spec in ready {
-            let container_id = spec.container_id.clone();
-            out.push(Output::LaunchContainer(Box::new(spec)));
-            let state = self.executor_mut(&container_id).map(|executor| executor.state.clone());
-            if matches!(state, Some(ExecutorState::Terminating(_))) {
-                // Its tasks were killed while it waited. The containerizer reports the end of containers that it knows.
-                out.push(Output::DestroyContainer { container_id });
-            }
-        }
-    }
-}
-
-fn has_any_of(resources: &Resources, volumes: &Resources) -> bool {
-    resources.iter().any(|one| volumes.iter().any(|volume| is_same_volume(one, volume)))
 }

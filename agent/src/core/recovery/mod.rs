@@ -27,24 +27,13 @@ use protocol::messages::ExecutorCallKind;
 use protocol::{Capability, ContainerId, Reason, TaskState};
 
 use crate::core::checkpoint::{AgentRecord, Record, RecordKey, Records};
-use crate::core::executors::{UNKNOWN_EXIT_STATUS, Unacknowledged};
+use crate::core::executors::UNKNOWN_EXIT_STATUS;
+use crate::core::parts::{Executor, ExecutorState, Recovery, Shutdown, Timer, Unacknowledged};
 use crate::core::registration::reconfiguration;
-use crate::core::shutdown::Shutdown;
-use crate::core::state::{Agent, Executor, ExecutorState, Timer};
-use crate::core::status_updates::TaskTermination;
-use crate::core::tasks::{ExecutorLaunch, NEVER_STARTED_STATUS, dropped_state_for};
+use crate::core::state::Agent;
+use crate::core::tasks::ExecutorLaunch;
+use crate::core::termination::{NEVER_STARTED_STATUS, TaskTermination, dropped_state_for};
 use crate::core::{AgentConfig, ContainerEnd, Found, IncompatibleConfig, Output, RecoveryMode};
-
-/// State of the recovery until [`Input::ContainersRecovered`](crate::core::Input::ContainersRecovered).
-#[derive(Clone, Debug, Default)]
-pub(in crate::core) struct Recovery {
-    /// The host has rebooted since the records were written, so no container is running.
-    rebooted: bool,
-    /// Description of the previous agent process.
-    previous: Option<AgentRecord>,
-    /// Subscriptions of executors that arrived during the recovery.
-    pub(in crate::core) deferred_subscriptions: BTreeMap<ContainerId, (Pid, Unacknowledged)>,
-}
 
 impl Agent {
     /// Restores an agent from its records. Without records, this is the same as [`Agent::new`].
@@ -86,20 +75,20 @@ impl Agent {
     }
 
     /// Starts to recover the containers of the previous agent process.
-    pub(in crate::core) fn start(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn start(&mut self, out: &mut Vec<Output>) {
         let rebooted = self.recovery.as_ref().is_some_and(|recovery| recovery.rebooted);
         if rebooted {
             tracing::warn!("the host has rebooted, which ended all executors");
         }
         out.push(Output::RecoverContainers {
-            containers: self.containers.keys().cloned().collect(),
+            containers: self.workloads.containers().keys().cloned().collect(),
             rebooted,
         });
     }
 
     /// Stores the subscription of an executor whose container is not recovered yet; it is accepted afterwards. Other
     /// calls are dropped, because executors repeat them.
-    pub(in crate::core) fn defer_subscription(
+    pub(super) fn defer_subscription(
         &mut self,
         from: Pid,
         container_id: ContainerId,
@@ -111,7 +100,7 @@ impl Agent {
     }
 
     /// The state of all containers is known: continues with the executors that are running, and removes the others.
-    pub(in crate::core) fn containers_recovered(
+    pub(super) fn containers_recovered(
         &mut self,
         now: Time,
         mut containers: BTreeMap<ContainerId, Found>,
@@ -120,7 +109,7 @@ impl Agent {
         let Some(Recovery { rebooted, previous, deferred_subscriptions }) = self.recovery.take() else {
             return;
         };
-        for container_id in self.containers.keys().cloned().collect::<Vec<_>>() {
+        for container_id in self.workloads.containers().keys().cloned().collect::<Vec<_>>() {
             match containers.remove(&container_id) {
                 _ if rebooted => self.remove_after_reboot(now, &container_id, out),
                 Some(Found::Running(os_pid)) => self.recover_running(now, &container_id, os_pid, out),
@@ -139,15 +128,15 @@ impl Agent {
             self.persist_agent();
         }
         for (container_id, (from, unacknowledged)) in deferred_subscriptions {
-            if self.containers.contains_key(&container_id)
+            if self.workloads.containers().contains_key(&container_id)
                 && self.check_subscription(&from, &container_id).is_ok()
             {
                 self.subscribe(now, from, &container_id, unacknowledged, out);
             }
         }
         self.kill_tasks_to_drain(now, out);
-        self.start_volume_change(out);
-        self.recovery_finished(now, out);
+        self.volume_changes.start_next(&self.workloads, out);
+        self.start_registration(now, out);
         self.shutdown_for_cleanup(now, out);
         if self.shutdown.is_some() {
             self.shutdown_all_executors(now, out);
@@ -160,9 +149,9 @@ impl Agent {
             return;
         }
         let reason = "The agent was started with --recover=cleanup";
-        for container_id in self.containers.keys().cloned().collect::<Vec<_>>() {
+        for container_id in self.workloads.containers().keys().cloned().collect::<Vec<_>>() {
             self.shutdown_container(now, &container_id, out);
-            if let Some(executor) = self.executor_mut(&container_id) {
+            if let Some(executor) = self.workloads.executor_mut(&container_id) {
                 executor.termination_reason = Some((Reason::ExecutorTerminated, reason.to_owned()));
             }
             out.push(Output::DestroyContainer { container_id });
@@ -174,7 +163,7 @@ impl Agent {
 
     fn recover_running(&mut self, now: Time, container_id: &ContainerId, os_pid: u32, out: &mut Vec<Output>) {
         let registration = now + self.config.executor_registration_timeout;
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         executor.os_pid = Some(os_pid);
         match executor.state {
             // All its tasks were killed during the launch.
@@ -202,8 +191,8 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let reconnects = self.config.recover == RecoveryMode::Reconnect && self.shutdown.is_none();
-        let can_relaunch = reconnects && self.drain.is_none() && end == ContainerEnd::default();
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let can_relaunch = reconnects && !self.drain.is_active() && end == ContainerEnd::default();
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         if executor.subscribed || end != ContainerEnd::default() {
             return self.container_exited(now, container_id, end, out);
         }
@@ -212,8 +201,8 @@ impl Agent {
         if can_relaunch && !has_secrets && !executor.relaunched && !executor.queued.is_empty() {
             return self.relaunch(container_id, out);
         }
-        let (framework_id, _) = &self.containers[container_id];
-        let state = dropped_state_for(&self.frameworks[framework_id].info);
+        let (framework_id, _) = &self.workloads.containers()[container_id];
+        let state = dropped_state_for(&self.frameworks()[framework_id].info);
         let message = if has_secrets {
             "The agent was restarted while the executor was being launched, and agents do not store its secrets"
         } else {
@@ -225,9 +214,10 @@ impl Agent {
 
     /// Launches an executor again that never subscribed.
     fn relaunch(&mut self, container_id: &ContainerId, out: &mut Vec<Output>) {
-        let Some((framework_id, executor_id)) = self.containers.remove(container_id) else { return };
-        let Some(framework) = self.frameworks.get_mut(&framework_id) else { return };
-        let Some(executor) = framework.executors.remove(&executor_id) else { return };
+        let Some((framework_id, executor)) = self.workloads.remove_executor(container_id, out) else {
+            return;
+        };
+        let executor_id = &executor.info.executor_id;
         tracing::info!(%executor_id, %framework_id, %container_id, "launching an executor again that had not subscribed before the restart");
         let Executor { info, command_executor, queued, .. } = executor;
         self.launch_executor(
@@ -239,8 +229,8 @@ impl Agent {
 
     /// Removes an executor that ended when the host rebooted.
     fn remove_after_reboot(&mut self, now: Time, container_id: &ContainerId, out: &mut Vec<Output>) {
-        let (framework_id, _) = &self.containers[container_id];
-        let state = if self.frameworks[framework_id].info.can(Capability::PartitionAware) {
+        let (framework_id, _) = &self.workloads.containers()[container_id];
+        let state = if self.frameworks()[framework_id].info.can(Capability::PartitionAware) {
             TaskState::Gone
         } else {
             TaskState::Lost
@@ -250,9 +240,9 @@ impl Agent {
         self.remove_executor(now, container_id, UNKNOWN_EXIT_STATUS, termination, out);
     }
 
-    pub(in crate::core) fn check_recovery(&self) {
+    pub(super) fn check_recovery(&self) {
         let Some(recovery) = &self.recovery else { return };
-        let known: BTreeSet<&ContainerId> = self.containers.keys().collect();
+        let known: BTreeSet<&ContainerId> = self.workloads.containers().keys().collect();
         assert!(
             recovery.deferred_subscriptions.keys().all(|id| known.contains(id)),
             "deferred subscriptions belong to recorded containers"
@@ -263,7 +253,7 @@ impl Agent {
 #[cfg(test)]
 impl Agent {
     /// Creates an agent that has nothing to recover and may contact masters.
-    pub(in crate::core) fn new_recovered(config: AgentConfig, seed: u64) -> Self {
+    pub(super) fn new_recovered(config: AgentConfig, seed: u64) -> Self {
         let mut agent = Self::new(config, seed, Time::default());
         agent.containers_recovered(Time::default(), BTreeMap::new(), &mut Vec::new());
         agent

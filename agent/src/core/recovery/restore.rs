@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use libactor::Time;
 use protocol::{FrameworkId, Reason, TaskId, TaskInfo, TaskSpec, TaskState};
 
-use crate::core::checkpoint::{ExecutorRecord, Record, RecordKey, Records, TaskRecord, UpdateRecord};
-use crate::core::state::{Agent, Executor, ExecutorState, Framework};
-use crate::core::status_updates::{TaskTermination, UpdateStream, record_status};
+use crate::core::checkpoint::{Record, RecordKey, Records, TaskRecord, UpdateRecord};
+use crate::core::parts::Executor;
+use crate::core::state::Agent;
+use crate::core::status_updates::record_status;
+use crate::core::termination::TaskTermination;
 
 impl Agent {
     /// Restores the state from the records, and removes records that refer to missing ones.
@@ -27,26 +29,24 @@ impl Agent {
                 | RecordKey::Operation(_) => true,
                 RecordKey::Executor(framework_id, _)
                 | RecordKey::Task(framework_id, _)
-                | RecordKey::Update(framework_id, ..) => self.frameworks.contains_key(framework_id),
+                | RecordKey::Update(framework_id, ..) => self.frameworks().contains_key(framework_id),
             };
             match record {
                 _ if !has_framework => self.checkpoint.remove(key),
                 // Restored before, because an agent without an ID has it too.
                 Record::Agent(_) | Record::Resources(_) => {}
-                Record::Operation(result) => self.restore_operation(result),
+                Record::Operation(result) => self.operation_results.restore(result),
                 Record::Witness(record) => self.witness.restore(record),
-                Record::LedgerPage(number, page) => {
-                    self.witness.ledger.pages.insert(number, page);
-                }
-                Record::Drain(drain) => self.drain = Some(drain),
+                Record::LedgerPage(number, page) => self.witness.restore_page(number, page),
+                Record::Drain(drain) => self.drain.restore(drain),
                 Record::Framework(info) => {
                     let Some(framework_id) = info.id.clone() else { continue };
-                    let (executors, tasks) = Default::default();
-                    let (completed_executors, removed) = Default::default();
-                    let framework = Framework { info, executors, tasks, completed_executors, removed };
-                    self.frameworks.insert(framework_id, framework);
+                    self.workloads.add_framework(&framework_id, info);
                 }
-                Record::Executor(record) => self.restore_executor(record),
+                Record::Executor(record) => {
+                    let timeout = self.config.executor_reregistration_timeout;
+                    self.workloads.add_executor(&record.framework_id.clone(), Executor::new(record, timeout));
+                }
                 Record::Task(record) => tasks.push(record),
                 Record::Update(record) => {
                     let key = (record.framework_id.clone(), record.status.task_id.clone());
@@ -55,50 +55,17 @@ impl Agent {
             }
         }
         tasks.sort_by_key(|record| (record.order, record.group_position));
-        self.next_task_order = tasks.last().map_or(0, |record| record.order + 1);
         let mut last_group = None;
         for record in tasks {
+            self.checkpoint.restore_task_order(record.order);
             let key = (record.task.framework_id.clone(), record.task.task_id.clone());
             self.restore_task(now, record, updates.remove(&key).unwrap_or_default(), &mut last_group);
         }
         for update in updates.into_values().flatten() {
             self.checkpoint.remove(Record::Update(update).key());
         }
-        for framework_id in self.frameworks.keys().cloned().collect::<Vec<_>>() {
-            self.remove_framework_if_idle(&framework_id, &mut Vec::new());
-        }
-    }
-
-    fn restore_executor(&mut self, record: ExecutorRecord) {
-        let executor_id = record.info.executor_id.clone();
-        self.containers
-            .insert(record.container_id.clone(), (record.framework_id.clone(), executor_id.clone()));
-        let executor = Executor {
-            info: record.info,
-            command_executor: record.command_executor,
-            container_id: record.container_id,
-            sandbox: record.sandbox,
-            state: if record.subscribed { ExecutorState::Disconnected } else { ExecutorState::Registering },
-            os_pid: None,
-            networks: Vec::new(),
-            images: Vec::new(),
-            queued: Default::default(),
-            completed_tasks: Default::default(),
-            termination_reason: None,
-            kill_deadline: None,
-            subscribed: record.subscribed,
-            relaunched: record.relaunched,
-            agent_address: record.agent_address,
-            delivered: Default::default(),
-            pending_kills: BTreeMap::new(),
-            reregistration_timeout: self.config.executor_reregistration_timeout,
-            task_resources: Default::default(),
-            volumes: record.volumes,
-            borrowed: record.borrowed,
-            container_resources: Default::default(),
-        };
-        if let Some(framework) = self.frameworks.get_mut(&record.framework_id) {
-            framework.executors.insert(executor_id, executor);
+        for framework_id in self.frameworks().keys().cloned().collect::<Vec<_>>() {
+            self.workloads.remove_framework_if_idle(&framework_id, &mut self.checkpoint, &mut Vec::new());
         }
     }
 
@@ -133,10 +100,9 @@ impl Agent {
                 .for_each(|update| self.checkpoint.remove(Record::Update(update).key()));
         }
         if !updates.is_empty() {
-            let stream = UpdateStream::recovered(task.state, updates);
-            self.update_streams.insert((framework_id.clone(), task_id.clone()), stream);
+            self.update_streams.restore(&task, updates);
         }
-        let Some(framework) = self.frameworks.get_mut(&framework_id) else { return };
+        let Some(framework) = self.workloads.framework_mut(&framework_id) else { return };
         let state = task.state;
         let executor_id = task.executor_id.clone();
         framework.insert_task(task);

@@ -22,23 +22,17 @@ impl Agent {
         max_grace_period: Option<Duration>,
         out: &mut Vec<Output>,
     ) {
-        let drain = Some(DrainRecord { max_grace_period });
-        if self.drain != drain {
-            tracing::info!("draining: killing all tasks and accepting no new ones");
-            self.drain = drain;
-            self.persist_drain();
-        }
+        self.drain.request(DrainRecord { max_grace_period }, &mut self.checkpoint);
         self.kill_tasks_to_drain(now, out);
     }
 
     /// Kills all tasks besides the [resident](is_resident) ones, once per drain request.
     pub(in crate::core) fn kill_tasks_to_drain(&mut self, now: Time, out: &mut Vec<Output>) {
-        if self.drain.is_none() || self.enforced_drain == self.drain {
+        if !self.drain.enforce() {
             return;
         }
-        self.enforced_drain = self.drain;
         let is_sidecar = |task: &Task| task.supervision.member.purpose == Purpose::Sidecar;
-        let frameworks = self.frameworks.iter().filter(|(_, framework)| !framework.removed);
+        let frameworks = self.frameworks().iter().filter(|(_, framework)| !framework.removed);
         let mut live: Vec<(bool, FrameworkId, TaskId)> = frameworks
             .flat_map(|(framework_id, framework)| {
                 let live = framework
@@ -52,7 +46,7 @@ impl Agent {
         live.sort();
         for (_, framework_id, task_id) in live {
             // Killing one task of a group kills the whole group.
-            let task = self.frameworks.get(&framework_id).and_then(|framework| framework.tasks.get(&task_id));
+            let task = self.workloads.task(&framework_id, &task_id);
             if task.is_some_and(|task| !task.state.is_terminal()) {
                 self.kill_task(now, framework_id, task_id, None, out);
             }
@@ -62,27 +56,21 @@ impl Agent {
     /// Schedules the kills of a disconnected executor's tasks for when it reconnects, because it may not have received
     /// the earlier ones.
     pub(in crate::core) fn queue_drain_kills(&mut self, container_id: &ContainerId) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() else { return };
-        if self.drain.is_none() {
+        let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id).cloned() else {
+            return;
+        };
+        if !self.drain.is_active() {
             return;
         }
-        let framework = &self.frameworks[&framework_id];
+        let framework = &self.frameworks()[&framework_id];
         let tasks = framework.tasks.values().filter(|task| !is_resident(&framework.info, task));
         let live = tasks.filter(|task| task.executor_id == executor_id && !task.state.is_terminal());
-        let kills = live
-            .filter(|task| !self.frameworks[&framework_id].executors[&executor_id].has_queued(&task.task_id));
-        let kills: Vec<_> =
-            kills.map(|task| (task.task_id.clone(), self.kill_policy(task.kill_policy, None))).collect();
-        if let Some(executor) = self.executor_mut(container_id) {
+        let kills = live.filter(|task| !framework.executors[&executor_id].has_queued(&task.task_id));
+        let kills: Vec<_> = kills
+            .map(|task| (task.task_id.clone(), self.drain.kill_policy(task.kill_policy, None)))
+            .collect();
+        if let Some(executor) = self.workloads.executor_mut(container_id) {
             executor.pending_kills.extend(kills);
-        }
-    }
-
-    /// The drain has ended: the agent may run tasks again.
-    pub(in crate::core) fn reactivate(&mut self) {
-        if self.drain.take().is_some() {
-            tracing::info!("no longer draining");
-            self.persist_drain();
         }
     }
 }

@@ -5,9 +5,9 @@ use protocol::messages::ExecutorEvent;
 use protocol::{ContainerId, FrameworkId, KillPolicy, Reason, TaskId, TaskSpec, TaskState};
 
 use crate::core::Output;
-use crate::core::checkpoint::DrainRecord;
-use crate::core::state::{Agent, ExecutorState, Timer};
-use crate::core::status_updates::TaskTermination;
+use crate::core::parts::{ExecutorState, Timer};
+use crate::core::state::Agent;
+use crate::core::termination::TaskTermination;
 
 impl Agent {
     pub(in crate::core) fn kill_task(
@@ -18,10 +18,10 @@ impl Agent {
         kill_policy: Option<KillPolicy>,
         out: &mut Vec<Output>,
     ) {
-        let task = self.frameworks.get(&framework_id).and_then(|framework| framework.tasks.get(&task_id));
+        let task = self.workloads.task(&framework_id, &task_id);
         let Some(task) = task else {
             let registered = self.id.is_some();
-            if registered && !self.update_streams.contains_key(&(framework_id.clone(), task_id.clone())) {
+            if registered && !self.knows_task(&framework_id, &task_id) {
                 let message = "Cannot find executor: the task is unknown to the agent";
                 self.report_unknown_task(
                     now,
@@ -38,8 +38,8 @@ impl Agent {
             return;
         }
         let executor_id = task.executor_id.clone();
-        let kill_policy = self.kill_policy(task.kill_policy, kill_policy);
-        let framework = self.frameworks.get_mut(&framework_id).expect("the framework has the task");
+        let kill_policy = self.drain.kill_policy(task.kill_policy, kill_policy);
+        let framework = self.workloads.framework_mut(&framework_id).expect("the framework has the task");
         let Some(executor) = framework.executors.get_mut(&executor_id) else { return };
         if let Some(queued) = executor.dequeue(&task_id) {
             // Without queued tasks, an executor that has not subscribed has nothing to do: none was delivered to it.
@@ -80,13 +80,11 @@ impl Agent {
         container_id: &ContainerId,
         policy: Option<KillPolicy>,
     ) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let Some(executor) = framework.executors.get_mut(executor_id).filter(|one| one.command_executor)
+        let own = self.workloads.command_task(container_id).and_then(|task| task.kill_policy);
+        let Some(executor) = self.workloads.executor_mut(container_id).filter(|one| one.command_executor)
         else {
             return;
         };
-        let own = framework.tasks.get(&TaskId::new(executor_id.as_str())).and_then(|task| task.kill_policy);
         let grace = policy.and_then(|policy| policy.grace_period).unwrap_or(own.unwrap_or_default().grace());
         let deadline = now + grace + self.config.executor_shutdown_grace_period;
         if executor.kill_deadline.is_none_or(|earlier| deadline < earlier) {
@@ -97,7 +95,7 @@ impl Agent {
 
     /// Destroys the container of a command executor that has not ended its killed task in time.
     pub(in crate::core) fn enforce_kill(&mut self, container_id: ContainerId, out: &mut Vec<Output>) {
-        let Some(executor) = self.executor_mut(&container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(&container_id) else { return };
         // Another timer ends such an executor.
         if matches!(executor.state, ExecutorState::Terminating(_)) {
             return;
@@ -120,26 +118,11 @@ impl Agent {
         } else {
             "Killed before delivery to the executor"
         };
-        let reason = match self.drain {
-            Some(_) => Reason::AgentDraining,
-            None => Reason::TaskKilledDuringLaunch,
-        };
+        let reason =
+            if self.drain.is_active() { Reason::AgentDraining } else { Reason::TaskKilledDuringLaunch };
         for task in work.containers() {
             let termination = TaskTermination::new(TaskState::Killed, reason, message);
             self.report_termination(now, framework_id, &task.task_id, termination, out);
         }
-    }
-
-    /// Returns the kill policy for a task. While the agent is draining, no grace period exceeds the operator's limit.
-    pub(in crate::core) fn kill_policy(
-        &self,
-        task_policy: Option<KillPolicy>,
-        requested: Option<KillPolicy>,
-    ) -> Option<KillPolicy> {
-        let Some(DrainRecord { max_grace_period: Some(limit) }) = self.drain else {
-            return requested;
-        };
-        let grace_period = requested.or(task_policy).and_then(|policy| policy.grace_period);
-        Some(KillPolicy { grace_period: Some(grace_period.map_or(limit, |grace| grace.min(limit))) })
     }
 }

@@ -14,28 +14,18 @@ use protocol::pod::users_of_checks;
 use protocol::validate;
 use protocol::volumes::BorrowedVolume;
 use protocol::{
-    Capability, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Reason, Resources, Source,
-    StatusUpdate, Task, TaskId, TaskInfo, TaskSpec, TaskState, TaskStatus, UnixTime, Uuid,
+    ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Reason, Resources, Source, StatusUpdate,
+    Task, TaskId, TaskInfo, TaskSpec, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
-use crate::core::executors::{ResourceSum, command_executor_info};
+use crate::core::checkpoint::ExecutorRecord;
+use crate::core::executors::command_executor_info;
 use crate::core::limits::MAX_TASKS;
-use crate::core::state::{Agent, Executor, ExecutorState, Framework};
-use crate::core::status_updates::TaskTermination;
+use crate::core::parts::{Executor, ExecutorState, Framework, ResourceSum};
+use crate::core::state::Agent;
 use crate::core::tasks::launch_event;
+use crate::core::termination::{NEVER_STARTED_STATUS, TaskRejection, TaskTermination, dropped_state_for};
 use crate::core::{ContainerSpec, Output};
-
-/// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries for an executor that
-/// never started. Source: Mesos.
-pub(in crate::core) const NEVER_STARTED_STATUS: i32 = -1;
-
-/// Terminal update for tasks that cannot run on this agent.
-#[derive(Debug)]
-pub(in crate::core) struct TaskRejection {
-    pub(in crate::core) state: TaskState,
-    pub(in crate::core) reason: Reason,
-    pub(in crate::core) message: String,
-}
 
 impl Agent {
     /// Runs a task, or a task group.
@@ -52,7 +42,7 @@ impl Agent {
             tracing::warn!("launch ignored: the framework has no id, or the task group is empty");
             return;
         };
-        let removed = self.frameworks.get(&framework_id).is_some_and(|framework| framework.removed);
+        let removed = self.frameworks().get(&framework_id).is_some_and(|framework| framework.removed);
         if self.id.is_none() || self.shutdown.is_some() || removed {
             tracing::warn!(task_id = %first.task_id, "launch ignored: the agent is not registered or shutting down, or the framework is removed");
             return;
@@ -64,7 +54,7 @@ impl Agent {
             return;
         }
         let executor = first.executor.clone().filter(|_| launch_executor);
-        if self.frameworks.values().map(|framework| framework.tasks.len()).sum::<usize>() + new_tasks.len()
+        if self.frameworks().values().map(|framework| framework.tasks.len()).sum::<usize>() + new_tasks.len()
             > MAX_TASKS
         {
             for task in new_tasks {
@@ -86,8 +76,10 @@ impl Agent {
             framework.insert_task(record);
         }
         self.persist_tasks(&framework_id, &work);
-        self.enforced_drain = None;
-        match self.executor(&framework_id, &executor_id).map(|executor| executor.container_id.clone()) {
+        // A suspended drain has not killed these tasks.
+        self.drain.end(&mut self.checkpoint);
+        let existing = self.workloads.executor(&framework_id, &executor_id);
+        match existing.map(|executor| executor.container_id.clone()) {
             Some(container_id) => self.deliver(&container_id, work, out),
             None => self.launch_executor_for(&framework_id, work, out),
         }
@@ -109,12 +101,12 @@ impl Agent {
 
     /// Sends tasks to an existing executor, or queues them if it is not connected.
     fn deliver(&mut self, container_id: &ContainerId, work: TaskSpec, out: &mut Vec<Output>) {
-        let switches_user = self.config.switch_user;
         self.update_container_resources(container_id, out);
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         match executor.state.pid().cloned() {
             Some(to) => {
-                out.push(Output::ToExecutor { to, event: launch_event(work.clone(), switches_user) });
+                let event = launch_event(work.clone(), self.config.switch_user);
+                out.push(Output::ToExecutor { to, event });
                 executor.delivered.push_back(work);
             }
             None => executor.queued.push_back(work),
@@ -122,10 +114,9 @@ impl Agent {
     }
 
     /// Whether the agent has this task, or an unacknowledged update of it.
-    fn knows_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
-        let framework = self.frameworks.get(framework_id);
-        framework.is_some_and(|framework| framework.tasks.contains_key(task_id))
-            || self.update_streams.contains_key(&(framework_id.clone(), task_id.clone()))
+    pub(in crate::core) fn knows_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
+        self.workloads.task(framework_id, task_id).is_some()
+            || self.update_streams.get(framework_id, task_id).is_some()
     }
 
     /// Checks whether tasks can run on this agent. `new_tasks` is the number of tasks that the agent does not have yet.
@@ -141,7 +132,7 @@ impl Agent {
         work.containers().iter().try_for_each(check_users_of_checks)?;
         self.authorize_tasks(framework, work)?;
         self.check_borrowed_volumes(work)?;
-        if self.drain.is_some() {
+        if self.drain.is_active() {
             let message = "the agent is draining and accepts no new tasks".to_owned();
             let state = dropped_state_for(framework);
             return Err(TaskRejection { state, reason: Reason::AgentDraining, message });
@@ -153,8 +144,8 @@ impl Agent {
         }
         let first = &work.containers()[0];
         let executor_id = first.executor_id();
-        check_mounts(self.executor(framework_id, &executor_id), work)?;
-        match self.executor(framework_id, &executor_id) {
+        check_mounts(self.workloads.executor(framework_id, &executor_id), work)?;
+        match self.workloads.executor(framework_id, &executor_id) {
             Some(Executor { state: ExecutorState::Terminating(_), .. }) => {
                 let message = "the executor is terminating".to_string();
                 let state = dropped_state_for(framework);
@@ -259,10 +250,8 @@ impl Agent {
         status.agent_id = self.id.clone();
         status.timestamp = Some(UnixTime(now.as_nanos()));
         self.count_terminal_state(state);
-        if let Some(to) = self.master().cloned() {
-            let update = StatusUpdate { framework_id: framework_id.clone(), status, latest_state: state };
-            out.push(Output::ToMaster { to, call: AgentCall::Update(update) });
-        }
+        let update = StatusUpdate { framework_id: framework_id.clone(), status, latest_state: state };
+        self.registration.send(AgentCall::Update(update), out);
     }
 
     /// Reports the exit of a custom executor that was not launched because its task was rejected: the master has
@@ -274,26 +263,24 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let Some(requested) = requested else { return };
-        let existing = self.executor(framework_id, &requested.executor_id);
+        let existing = self.workloads.executor(framework_id, &requested.executor_id);
         if existing.is_none_or(|existing| existing.command_executor) {
-            self.report_executor_exit(framework_id, &requested.executor_id, NEVER_STARTED_STATUS, out);
+            self.registration.report_executor_exit(
+                framework_id,
+                &requested.executor_id,
+                NEVER_STARTED_STATUS,
+                out,
+            );
         }
     }
 
     fn ensure_framework(&mut self, info: FrameworkInfo, framework_id: &FrameworkId) -> &mut Framework {
-        if !self.frameworks.contains_key(framework_id) {
-            let framework = Framework {
-                info: info.clone(),
-                executors: BTreeMap::new(),
-                tasks: BTreeMap::new(),
-                completed_executors: self.take_history(framework_id),
-                removed: false,
-            };
-            self.frameworks.insert(framework_id.clone(), framework);
+        if !self.frameworks().contains_key(framework_id) {
+            self.workloads.add_framework(framework_id, info.clone());
             self.persist_framework(framework_id);
         }
         self.update_framework_info(framework_id, info);
-        self.frameworks.get_mut(framework_id).expect("the framework was inserted above")
+        self.workloads.framework_mut(framework_id).expect("the framework was inserted above")
     }
 
     /// Launches the executor that these tasks need.
@@ -331,35 +318,24 @@ impl Agent {
         let resources = self.with_grown_volumes(spec.resources.clone());
         let volumes = spec.resources.filtered(|one| one.volume().is_some());
         let borrowed = volumes.clone() - live.total().clone() - info.resources.clone();
-        let executor = Executor {
+        let record = ExecutorRecord {
+            framework_id: framework_id.clone(),
             info,
             command_executor,
             container_id: container_id.clone(),
             sandbox: spec.sandbox.clone(),
-            state: ExecutorState::Registering,
-            os_pid: None,
-            networks: Vec::new(),
-            images: Vec::new(),
-            queued,
-            completed_tasks: VecDeque::new(),
-            termination_reason: None,
-            kill_deadline: None,
             subscribed: false,
             relaunched,
             agent_address: self.config.pid.address(),
-            delivered: VecDeque::new(),
-            pending_kills: BTreeMap::new(),
-            reregistration_timeout: Duration::ZERO,
-            task_resources: live,
             volumes,
             borrowed,
-            container_resources: resources.clone(),
         };
-        let framework = self.frameworks.get_mut(framework_id).expect("ensure_framework was called before");
-        framework.executors.insert(executor_id.clone(), executor);
-        self.containers.insert(container_id.clone(), (framework_id.clone(), executor_id));
+        let empty = Executor::new(record, Duration::ZERO);
+        let executor =
+            Executor { queued, task_resources: live, container_resources: resources.clone(), ..empty };
+        self.workloads.add_executor(framework_id, executor);
         self.persist_executor(&container_id);
-        self.launch_container(ContainerSpec { resources, ..spec }, out);
+        self.volume_changes.launch_container(ContainerSpec { resources, ..spec }, out);
     }
 }
 
@@ -446,11 +422,6 @@ fn validate_tasks(
     Ok(())
 }
 
-/// Terminal state of a task that never started, as this framework understands it.
-pub(in crate::core) fn dropped_state_for(framework: &FrameworkInfo) -> TaskState {
-    if framework.can(Capability::PartitionAware) { TaskState::Dropped } else { TaskState::Lost }
-}
-
 #[cfg(test)]
 mod tests {
     use libactor::detect::Leader;
@@ -506,8 +477,8 @@ mod tests {
             panic!("expected an update and the executor's exit: {out:?}")
         };
         assert_eq!((update.status.state, update.status.uuid), (TaskState::Lost, None));
-        assert_eq!(agent.frameworks[&FrameworkId::from("F")].tasks.len(), MAX_TASKS);
-        assert!(agent.update_streams.is_empty() && agent.containers.is_empty());
+        assert_eq!(agent.frameworks()[&FrameworkId::from("F")].tasks.len(), MAX_TASKS);
+        assert!(agent.update_streams.all().is_empty() && agent.workloads.containers().is_empty());
     }
 
     /// Returns a group of one task that borrows a volume.
@@ -549,7 +520,7 @@ mod tests {
     #[test]
     fn later_group_can_borrow_only_the_volumes_of_its_pod() {
         let agent = agent_with_pod();
-        let executor = agent.executor(&"F".into(), &"E".into()).unwrap();
+        let executor = agent.workloads.executor(&"F".into(), &"E".into()).unwrap();
         assert!(!needs_other_volumes(executor, &borrower("u", "cpus:1", "lent")));
         assert!(needs_other_volumes(executor, &borrower("u", "cpus:1", "other")));
     }
@@ -557,11 +528,11 @@ mod tests {
     #[test]
     fn pod_retains_borrowed_volumes_but_not_the_shared_ones_of_ended_tasks() {
         let mut agent = agent_with_pod();
-        let container_id = agent.containers.keys().next().unwrap().clone();
-        agent.executor_mut(&container_id).unwrap().os_pid = Some(7);
-        agent.frameworks.values_mut().next().unwrap().set_task_state(&"t".into(), TaskState::Finished);
+        let container_id = agent.workloads.containers().keys().next().unwrap().clone();
+        agent.workloads.executor_mut(&container_id).unwrap().os_pid = Some(7);
+        agent.workloads.framework_mut(&"F".into()).unwrap().set_task_state(&"t".into(), TaskState::Finished);
         agent.update_container_resources(&container_id, &mut Vec::new());
-        let resources = &agent.executor_mut(&container_id).unwrap().container_resources;
+        let resources = &agent.workloads.executor_mut(&container_id).unwrap().container_resources;
         let volumes = resources.iter().filter_map(|one| Some(one.volume()?.id.as_str()));
         assert_eq!(Vec::from_iter(volumes), ["lent"]);
     }

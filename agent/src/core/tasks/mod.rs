@@ -6,4 +6,4 @@ mod kill;
 mod launch;
 
 pub(in crate::core) use delivery::launch_event;
-pub(in crate::core) use launch::{ExecutorLaunch, NEVER_STARTED_STATUS, TaskRejection, dropped_state_for};
+pub(in crate::core) use launch::ExecutorLaunch;

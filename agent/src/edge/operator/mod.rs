@@ -200,18 +200,9 @@ async fn list_files(
 ) -> Result<Response, ErrorResponse> {
     let path = call.map(|call| call.path).unwrap_or_default();
     let infos = ClientFiles::at(api, subject, &path)?.files.browse(&path).await?;
-    let info = |info: files::FileInfo| v1::FileInfo {
-        path: info.path,
-        nlink: i32::try_from(info.nlink).ok(),
-        size: Some(info.size),
-        mtime: Some(v1::TimeInfo { nanoseconds: info.mtime }),
-        mode: Some(info.mode),
-        uid: Some(info.uid),
-        gid: Some(info.gid),
-    };
     Ok(Response {
         r#type: Some(response::Type::ListFiles.into()),
-        list_files: Some(response::ListFiles { file_infos: infos.into_iter().map(info).collect() }),
+        list_files: Some(response::ListFiles { file_infos: infos.iter().map(v1::FileInfo::from).collect() }),
         ..Default::default()
     })
 }

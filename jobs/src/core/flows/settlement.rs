@@ -6,11 +6,12 @@ use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
 use libactor::Time;
 use protocol::TaskState;
+use protocol::notation::counted;
 use protocol::recovery::{HoldCause, WorkResult};
 
 use crate::core::alarms::Alarm;
 use crate::core::recovery::{
-    AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, counted, submitted_at, suffix_of,
+    AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at, suffix_of,
 };
 use crate::core::store::{ClusterFault, JobResult, Mandate, StopCause, TaskKey, VolumeClaim, VolumeKey};
 use crate::core::{JobEvent, Jobs, Output};

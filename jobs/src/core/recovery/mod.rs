@@ -30,7 +30,6 @@ use protocol::recovery::RecoveryHold;
 pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray, suffix_of};
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
-pub(super) use report::counted;
 
 use super::answers::Refusal;
 use super::fleet::Fleet;

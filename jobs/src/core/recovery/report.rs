@@ -6,6 +6,7 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::WaitReason;
 use api::recovery::{DifferenceKind, RecoveryReport, StateDifference};
 use libactor::Time;
+use protocol::notation::counted;
 use protocol::recovery::{HoldCause, WorkResult};
 
 use super::RecoveryView;
@@ -19,10 +20,6 @@ const ON_HOLD: &str = "starts and stops no tasks until an administrator confirms
 const SUBMIT_AGAIN: &str = "left alone; submit the job again to adopt";
 /// Number of hosts that a sentence names.
 const NAMED_HOSTS: usize = 3;
-
-pub(in crate::core) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
 
 impl JobFate {
     pub(crate) fn finding(self) -> Option<&'static str> {

@@ -14,10 +14,9 @@ use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-use super::VaultFailure;
-use crate::delivery::SecretReader;
 use crate::ingress::limits::{AUTHORITY_LIFETIME, SITE_LIFETIME};
 use crate::launch::stable_hash;
+use crate::secrets::{SecretReader, VaultFailure};
 use crate::time::format_briefly;
 
 /// Time by which a new certificate is backdated, for clients whose clocks are behind.

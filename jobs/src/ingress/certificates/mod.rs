@@ -17,12 +17,11 @@ use libactor::Time;
 use tokio::task::{JoinSet, yield_now};
 
 pub(crate) use material::SiteCertificate;
-pub use vault::{SecretVault, VaultEntry, VaultFailure};
 
 use super::limits::{MAX_TEAM_ORDERS, STORE_PAUSE, SWEEP_INTERVAL};
 use crate::core::{CertificateCondition, CertificateNeed, CertificateNeeds};
-use crate::delivery::SecretReader;
 use crate::limits::MAX_MESSAGE_CHARS;
+use crate::secrets::{SecretReader, VaultEntry};
 use crate::time::format_briefly;
 use acme::{AcmeAccount, OrderFailure};
 use material::{SiteAuthority, SiteCertificateError, read_secret};

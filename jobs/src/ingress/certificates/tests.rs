@@ -5,6 +5,7 @@ use futures_util::future::LocalBoxFuture;
 use protocol::{Owner, TeamName};
 
 use super::*;
+use crate::secrets::{SecretReader, SecretVault, VaultEntry, VaultFailure};
 
 const NOW: Time = Time::from_nanos(1_800_000_000_000_000_000);
 const DAY: Duration = Duration::from_secs(86_400);

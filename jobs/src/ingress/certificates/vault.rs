@@ -2,38 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::LocalBoxFuture;
 use libactor::Time;
 use protocol::{Owner, TeamName};
 
 use super::material::{SiteCertificate, SiteCertificateError, read_secret};
-use crate::delivery::SecretReader;
 use crate::launch::stable_hash;
+use crate::secrets::{SecretReader, SecretVault, VaultEntry, VaultFailure};
 
 /// The start of the names of certificates from ACME.
 const ORDERED_PREFIX: &str = "ingress/certificates/";
-
-/// The reason why a secret cannot be read or changed.
-pub type VaultFailure = Box<dyn std::error::Error + Send + Sync>;
-
-/// A secret of a team.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct VaultEntry {
-    /// The team that owns the secret.
-    pub team: TeamName,
-    /// The name within that team.
-    pub name: String,
-}
-
-/// The changes of secrets that the leader makes by itself.
-pub trait SecretVault {
-    /// Returns the secrets of all teams whose names start with a text.
-    fn list(&self, prefix: &str) -> Vec<VaultEntry>;
-
-    /// Stores a value durably, or removes the secret.
-    fn write(&self, entry: VaultEntry, value: Option<String>)
-    -> LocalBoxFuture<'_, Result<(), VaultFailure>>;
-}
 
 impl VaultEntry {
     /// Returns the place of a certificate from ACME. One from a staging server must not survive a change of the server.

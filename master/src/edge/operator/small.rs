@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use access::Subject;
-use files::FileInfo;
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::UnixTime;
@@ -94,23 +93,12 @@ pub(super) async fn list_files(api: &Api, call: &Call, format: Format) -> HttpRe
     let path = call.list_files.as_ref().map(|list| list.path.as_str()).unwrap_or_default();
     match api.files.browse(path).await {
         Ok(files) => {
-            let list_files = response::ListFiles { file_infos: files.iter().map(file_info).collect() };
+            let list_files =
+                response::ListFiles { file_infos: files.iter().map(v1::FileInfo::from).collect() };
             let r#type = Some(response::Type::ListFiles.into());
             ok(&Response { r#type, list_files: Some(list_files), ..Response::default() }, format)
         }
         Err(error) => error.response(),
-    }
-}
-
-fn file_info(file: &FileInfo) -> v1::FileInfo {
-    v1::FileInfo {
-        path: file.path.clone(),
-        nlink: Some(i32::try_from(file.nlink).unwrap_or(i32::MAX)),
-        size: Some(file.size),
-        mtime: Some(v1::TimeInfo { nanoseconds: file.mtime }),
-        mode: Some(file.mode),
-        uid: Some(file.uid.clone()),
-        gid: Some(file.gid.clone()),
     }
 }
 

@@ -22,6 +22,7 @@ use std::ffi::OsString;
 use clap::{ArgMatches, Command, FromArgMatches};
 
 use self::grammar::Selection;
+pub use self::spelling::read_value;
 use crate::exit::usage;
 
 /// Name of the program in messages and manual pages.

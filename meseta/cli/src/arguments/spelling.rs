@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::path::Path;
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Command, ValueHint};
@@ -112,13 +113,16 @@ fn read_if_file(flag: &Arg, value: String) -> anyhow::Result<String> {
             ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath | ValueHint::Url
         );
     let Some(path) = value.strip_prefix("file://").filter(|_| !names_a_file) else { return Ok(value) };
-    read_value(path).map_err(|error| {
+    read_value(Path::new(path)).map_err(|error| {
         usage(format!("cannot read {path} (value of --{name}): {error}; make it readable or remove it"))
     })
 }
 
 /// Reads a value from a file, without the line breaks at its end.
-fn read_value(path: &str) -> io::Result<String> {
+///
+/// # Errors
+/// The file is unreadable or too large.
+pub fn read_value(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
     if text.len() as u64 > MAX_FILE_BYTES {

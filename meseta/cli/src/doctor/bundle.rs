@@ -13,11 +13,12 @@ use api::tasks::TaskQuery;
 use client::{ClientError, Request};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use protocol::notation::counted;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::cluster::ExaminedCluster;
-use super::findings::{Diagnosis, Severity, counted};
+use super::findings::{Diagnosis, Severity};
 use super::host::HostDaemon;
 use super::logs::{RemoteDaemon, last_lines, select_agent};
 use super::redact;

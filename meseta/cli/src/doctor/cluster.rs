@@ -5,8 +5,9 @@ use std::time::Duration;
 use api::diagnosis::{self, ClockOffset, DaemonSurvey, SurveyQuery, SurveyedDaemon};
 use api::masters::{MasterStatus, MemberRole};
 use client::{Client, ClientError, ClusterStatus, Request};
+use protocol::notation::counted;
 
-use super::findings::{Diagnosis, Topic, counted};
+use super::findings::{Diagnosis, Topic};
 use super::rules::{self, ExaminedDaemon};
 use crate::commands::{AgentConnection, Inventory, InventoryScope, in_parallel};
 use crate::output::units::{now, short_agent_id};

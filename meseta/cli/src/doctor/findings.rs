@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use protocol::notation::counted;
 use ratatui::crossterm::style::Stylize as _;
 use serde::Serialize;
 
@@ -177,11 +178,6 @@ impl Finding {
         let separator = if self.subject.is_empty() { "" } else { ": " };
         single_line(&format!("{}{separator}{}", self.subject, self.message))
     }
-}
-
-/// Returns a number with a noun, such as `1 agent` or `2 agents`.
-pub fn counted(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Breaks advice into lines, but not within a quoted command, which the reader may copy.

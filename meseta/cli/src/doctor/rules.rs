@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::diagnosis::{ClockOffset, DaemonReport, Headroom};
+use protocol::notation::counted;
 use serde::Serialize;
 
-use super::findings::{Diagnosis, FindingWriter, Severity, Topic, counted};
+use super::findings::{Diagnosis, FindingWriter, Severity, Topic};
 use crate::output::units::{date, duration, size};
 
 const DAY_SECS: f64 = 86_400.0;

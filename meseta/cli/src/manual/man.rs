@@ -10,25 +10,13 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
 use super::help::{description, summary};
-use super::pages::{self, GRAMMAR, SECTIONS};
+use super::pages::{self, ENVIRONMENT, FILES, GRAMMAR, SECTIONS};
 use crate::arguments::PROGRAM;
 use crate::arguments::grammar::{descend, locate};
 use crate::arguments::scan::find_flag;
 use crate::arguments::spelling::for_display;
 use crate::exit;
 use crate::output::print;
-
-pub(super) const ENVIRONMENT: &[(&str, &str)] = &[
-    ("MESETA_CONTEXT", "Context to use in place of the current one"),
-    ("MESETA_TOKEN", "Token to use instead of the context's login"),
-    ("MESOS_NAME", "Value of the flag --name, such as MESOS_MASTER"),
-    ("NO_COLOR", "Turns colors off"),
-];
-
-pub(super) const FILES: &[(&str, &str)] = &[
-    ("~/.config/meseta/contexts.toml", "Clusters and their logins"),
-    ("/etc/meseta/master.toml, /etc/meseta/agent.toml", "Flags of the daemons"),
-];
 
 /// Arguments of `meseta man`.
 #[derive(Clone, Debug, Args)]

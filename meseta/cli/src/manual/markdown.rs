@@ -3,8 +3,7 @@
 use clap::{Arg, Command};
 
 use super::help::{description, summary};
-use super::man::{ENVIRONMENT, FILES};
-use super::pages::{self, GRAMMAR, SECTIONS};
+use super::pages::{self, ENVIRONMENT, FILES, GRAMMAR, SECTIONS};
 use crate::arguments::grammar::descend;
 use crate::arguments::spelling::for_display;
 use crate::exit;

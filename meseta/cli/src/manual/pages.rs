@@ -4,6 +4,17 @@ use clap::Command;
 
 use crate::arguments::grammar::locate;
 
+pub(super) const ENVIRONMENT: &[(&str, &str)] = &[
+    ("MESETA_CONTEXT", "Context to use in place of the current one"),
+    ("MESETA_TOKEN", "Token to use instead of the context's login"),
+    ("MESOS_NAME", "Value of the flag --name, such as MESOS_MASTER"),
+    ("NO_COLOR", "Turns colors off"),
+];
+pub(super) const FILES: &[(&str, &str)] = &[
+    ("~/.config/meseta/contexts.toml", "Clusters and their logins"),
+    ("/etc/meseta/master.toml, /etc/meseta/agent.toml", "Flags of the daemons"),
+];
+
 /// Rules that hold for all commands, in lines that fit a terminal.
 pub const GRAMMAR: &str = "\
 Commands have the form NOUN VERB, such as 'meseta agent list' or 'meseta task

@@ -141,7 +141,7 @@ impl ComposeService<'_> {
                 .get("working_dir")
                 .text()
                 .is_some_and(|path| Path::new(path).starts_with(&volume.path));
-        !(is_code || volume.read_only || self.is_replicated() || self.job.every_agent)
+        !(is_code || volume.read_only || self.is_replicated() || self.job.is_on_every_agent())
     }
 
     pub(super) fn bind_project_path(
@@ -152,7 +152,7 @@ impl ComposeService<'_> {
         written: &WrittenPaths,
     ) {
         let name = relative(path, self.project.directory()).display().to_string();
-        let is_data = !written.is_copied(path) && written.overlaps(path) && !self.job.every_agent;
+        let is_data = !written.is_copied(path) && written.overlaps(path) && !self.job.is_on_every_agent();
         let exists = path.exists();
         if exists {
             volume.local = Some(name.clone());
@@ -189,13 +189,16 @@ impl ComposeService<'_> {
                 .map(Path::new)
                 .is_some_and(|path| !is_system_path(path) && written.overlaps(path))
         };
-        let access = self.job.volumes.iter().filter(has_data).map(|volume| volume.read_only);
+        let access = self.job.task.volumes.iter().filter(has_data).map(|volume| volume.read_only);
         let Some(read_only) = access.reduce(|left, right| left && right) else { return };
-        if self.job.every_agent || !self.job.constraints.is_empty() || self.overrides("constraints") {
-            self.job.single = self.is_service() && !self.is_replicated() && !read_only;
+        if self.job.is_on_every_agent()
+            || !self.job.placement.constraints.is_empty()
+            || self.overrides("constraints")
+        {
+            self.job.lifecycle.single = self.is_service() && !self.is_replicated() && !read_only;
             return;
         }
-        self.job.volumes.push(VolumeSpec {
+        self.job.task.volumes.push(VolumeSpec {
             path: format!(".{ANCHOR_VOLUME}"),
             name: Some(ANCHOR_VOLUME.to_owned()),
             no_copy: true,

@@ -41,10 +41,10 @@ fn device(key: &ComposeKey<'_>) -> Option<String> {
 impl ComposeService<'_> {
     pub(super) fn read_container(&mut self) {
         let key = self.key.clone();
-        self.job.read_only = key.get("read_only").is_true();
-        self.job.runtime.host_pid = self.shares_with_host("pid");
-        self.job.runtime.host_ipc = self.shares_with_host("ipc");
-        let runtime = &mut self.job.runtime;
+        self.job.task.read_only = key.get("read_only").is_true();
+        self.job.task.runtime.host_pid = self.shares_with_host("pid");
+        self.job.task.runtime.host_ipc = self.shares_with_host("ipc");
+        let runtime = &mut self.job.task.runtime;
         runtime.privileged = key.get("privileged").is_true();
         runtime.group_add = key.get("group_add").strings();
         runtime.ulimits = ulimits(&key.get("ulimits"));
@@ -65,7 +65,7 @@ impl ComposeService<'_> {
         }
         self.read_capabilities();
         self.read_security_options();
-        self.job.runtime.init = key.get("init").is_true();
+        self.job.task.runtime.init = key.get("init").is_true();
         key.without_effect(
             &["cgroup", "cgroup_parent", "userns_mode", "uts"],
             "the agent chooses the cgroups and these namespaces",
@@ -83,15 +83,15 @@ impl ComposeService<'_> {
     }
 
     fn read_capabilities(&mut self) {
-        self.job.runtime.cap_drop = self.key.get("cap_drop").strings();
+        self.job.task.runtime.cap_drop = self.key.get("cap_drop").strings();
         for item in self.key.get("cap_add").items() {
             let Some(name) = item.string() else { continue };
-            if is_host_capability(&name) && !self.job.runtime.privileged {
+            if is_host_capability(&name) && !self.job.task.runtime.privileged {
                 item.warn(&format!(
                     "has no effect for {name}, which concerns the whole host: it needs 'privileged: true'"
                 ));
             } else {
-                self.job.runtime.cap_add.push(name);
+                self.job.task.runtime.cap_add.push(name);
             }
         }
     }
@@ -100,7 +100,7 @@ impl ComposeService<'_> {
         for item in self.key.get("security_opt").items() {
             let Some(text) = item.text() else { continue };
             match text.split_once([':', '=']).unwrap_or((text, "true")) {
-                ("seccomp", "unconfined") => self.job.runtime.unconfined = true,
+                ("seccomp", "unconfined") => self.job.task.runtime.unconfined = true,
                 // Every container runs like this.
                 ("no-new-privileges", "true") | ("apparmor", "unconfined") | ("label", "disable") => {}
                 _ => item.warn(&format!("has no effect for '{text}': the agent's own restrictions apply")),

@@ -46,11 +46,8 @@ impl ComposeService<'_> {
     }
 
     fn runs_database_server(&self) -> bool {
-        let is_server = self
-            .job
-            .args
-            .first()
-            .is_none_or(|word| word.starts_with('-') || SERVERS.contains(&word.as_str()));
+        let first = self.job.task.args.first();
+        let is_server = first.is_none_or(|word| word.starts_with('-') || SERVERS.contains(&word.as_str()));
         is_server && self.is_service() && !self.key.get("entrypoint").is_used()
     }
 }

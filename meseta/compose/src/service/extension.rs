@@ -53,7 +53,10 @@ fn route(key: &ComposeKey<'_>) -> Option<RouteSpec> {
 }
 
 impl ComposeService<'_> {
-    pub(super) fn read_extension(&mut self) {
+    /// Applies `x-meseta` to the file of the translated job, because the key has the syntax of that file.
+    pub(super) fn read_extension(&self, file: &mut JobFile) {
+        // Until now, a scheduled job had only a placeholder.
+        file.schedule = None;
         let extension = self.key.get("x-meseta");
         let mut fields = extension.entries();
         let routes = fields.remove("routes");
@@ -61,19 +64,19 @@ impl ComposeService<'_> {
             return extension.refuse("has more fields than a job file: remove the unknown ones");
         }
         for (name, key) in fields {
-            self.set_field(name, &key);
+            self.set_field(file, name, &key);
         }
         for (number, key) in routes.iter().flat_map(ComposeKey::entries) {
-            self.add_route(number, &key);
+            self.add_route(file, number, &key);
         }
         // With these, one file can serve Docker on a laptop, and the cluster.
         if self.overrides("command") && !self.overrides("args") {
-            self.job.args.clear();
+            file.args.clear();
         }
-        self.job.env.retain(|name, _| !self.job.secrets.contains_key(name));
+        file.env.retain(|name, _| !file.secrets.contains_key(name));
     }
 
-    fn set_field(&mut self, name: &str, key: &ComposeKey<'_>) {
+    fn set_field(&self, file: &mut JobFile, name: &str, key: &ComposeKey<'_>) {
         if ["name", "application", "image"].contains(&name) {
             return key.refuse("comes from the service: remove it");
         }
@@ -81,10 +84,10 @@ impl ComposeService<'_> {
         if name == "schedule" && value.is_string() {
             value = Value::from_iter([("cron", value)]);
         }
-        let mut job = self.job.to_json();
-        merge_tables(&mut job, Value::from_iter([(name, value)]), &GROWING_LISTS);
-        match JobFile::parse_incomplete(&job.to_string()) {
-            Ok(job) => self.job = job,
+        let mut merged = file.to_json();
+        merge_tables(&mut merged, Value::from_iter([(name, value)]), &GROWING_LISTS);
+        match JobFile::parse_incomplete(&merged.to_string()) {
+            Ok(changed) => *file = changed,
             Err(error) => {
                 for problem in error.problems {
                     let remedy = problem.remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
@@ -94,22 +97,21 @@ impl ComposeService<'_> {
         }
     }
 
-    fn add_route(&mut self, number: &str, key: &ComposeKey<'_>) {
+    fn add_route(&self, file: &mut JobFile, number: &str, key: &ComposeKey<'_>) {
         let Ok(container_port) = number.parse::<u16>().map(Some) else {
             return key.refuse(
                 "does not name a port of the container: write a line such as '8000: shop.example.com'",
             );
         };
         let route = route(key).map(Box::new);
-        if let Some(port) = self.job.ports.iter_mut().find(|port| port.container_port == container_port) {
+        if let Some(port) = file.ports.iter_mut().find(|port| port.container_port == container_port) {
             port.route = route;
         } else {
-            self.job.ports.push(PortSpec { container_port, route, ..PortSpec::default() });
+            file.ports.push(PortSpec { container_port, route, ..PortSpec::default() });
         }
         // Without a check, the ingress would send requests to an instance that does not listen yet.
-        if self.job.readiness.is_none() && self.is_service() {
-            self.job.readiness =
-                Some(Box::new(CheckSpec { port: key.convert(number), ..CheckSpec::default() }));
+        if file.readiness.is_none() && self.is_service() {
+            file.readiness = Some(Box::new(CheckSpec { port: key.convert(number), ..CheckSpec::default() }));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use api::application::SecretOrigin;
-use api::job_file::{JobFileEntry, VolumeSpec};
+use api::job_file::{JobFileEntry, TaskTemplate, VolumeSpec};
 
 use super::ComposeService;
 use super::binds::relative;
@@ -36,7 +36,7 @@ impl<'a> ComposeService<'a> {
             let file = self.grant("configs", "/", &item).and_then(|granted| self.config(granted, &item));
             files.extend(file.map(|file| (file.path.clone(), file)));
         }
-        self.job.files.extend(files.into_values());
+        self.job.task.files.extend(files.into_values());
     }
 
     fn grant(
@@ -58,11 +58,14 @@ impl<'a> ComposeService<'a> {
     }
 
     /// Adds the secrets of the project that only `x-meseta` uses, such as a certificate.
-    pub(super) fn read_further_secrets(&self, secrets: &mut BTreeMap<String, SecretOrigin>) {
-        let task = self.job.draft().task;
+    pub(super) fn read_further_secrets(
+        &self,
+        task: &TaskTemplate,
+        secrets: &mut BTreeMap<String, SecretOrigin>,
+    ) {
         let mut names = task.file_needs().secrets;
         names.extend(task.certificate_secrets());
-        names.extend(task.startup_secrets().chain(&self.job.pull_secret).cloned());
+        names.extend(task.startup_secrets().chain(&task.pull_secret).cloned());
         names.retain(|name| !secrets.contains_key(name));
         let defined = self.project.root.get("secrets");
         for name in names.iter().filter(|name| defined.entry(name).is_some()) {
@@ -139,8 +142,8 @@ impl<'a> ComposeService<'a> {
             item.without_effect(&["uid", "gid", "mode"], "a large or binary file is uploaded as it is");
         }
         let local = Some(relative(&path, self.project.directory()).display().to_string());
-        self.job.volumes.retain(|volume| volume.path != file.path);
-        self.job.volumes.push(VolumeSpec {
+        self.job.task.volumes.retain(|volume| volume.path != file.path);
+        self.job.task.volumes.push(VolumeSpec {
             path: file.path,
             local,
             read_only: true,

@@ -6,10 +6,10 @@ use super::ComposeService;
 
 impl ComposeService<'_> {
     pub(super) fn hint_at_grants(&self) {
-        let runtime = &self.job.runtime;
+        let runtime = &self.job.task.runtime;
         let needs =
             |name: &'static str, flags: &str| self.key.get(name).needs_grant(flags, "remove that setting");
-        if let Some(image) = &self.job.image {
+        if let Some(image) = &self.job.task.image {
             self.key.get("image").hint(
                 &format!("use the image '{image}'"),
                 "is not allowed: choose an image that your team may use",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::job_file::{CheckSpec, JobKind, RestartCondition, Written};
+use api::job_file::{CheckSpec, JobKind, RestartCondition, Scale, UpdatePolicy, Workload, Written};
 use protocol::notation::Span;
 
 use super::ComposeService;
@@ -20,6 +20,8 @@ const CHECK_RETRIES: u32 = 3;
 const UNREADY_INTERVAL: &str = "2s";
 /// Number of retries of a one-shot service that Docker would restart without a limit.
 const ONE_SHOT_RETRIES: u32 = 10;
+const GLOBAL_BATCH_JOB: &str =
+    "cannot run, because the job's 'every_agent' is only for services: remove it, or change the type";
 
 fn span(constant: &str) -> Written<Span> {
     constant.parse().expect("the default must be a duration")
@@ -77,30 +79,38 @@ impl ComposeService<'_> {
         self.read_restart();
         self.read_healthcheck();
         self.read_dependencies();
-        self.job.kill_grace =
+        self.job.task.kill_grace =
             Some(self.key.get("stop_grace_period").parse().unwrap_or_else(|| span(STOP_GRACE)));
-        self.job.runtime.stop_signal = self.key.get("stop_signal").string();
+        self.job.task.runtime.stop_signal = self.key.get("stop_signal").string();
     }
 
     fn read_replicas(&mut self) {
         let mode = self.key.get("deploy").get("mode");
-        match mode.text() {
-            None | Some("replicated" | "replicated-job") => {
-                self.job.every_agent = self.overrides("every_agent")
-            }
-            Some("global") => self.job.every_agent = true,
+        let is_global = match mode.text() {
+            None | Some("replicated" | "replicated-job") => self.overrides("every_agent"),
+            Some("global") => true,
             Some(other) => {
-                mode.refuse(&format!("cannot be '{other}': choose replicated, global or replicated-job"))
+                mode.refuse(&format!("cannot be '{other}': choose replicated, global or replicated-job"));
+                false
             }
-        }
+        };
         let replicas = self.key.get("deploy").get("replicas").or(self.key.get("scale"));
-        let Some(count) = replicas.number::<u32>() else { return };
-        if self.job.every_agent || self.overrides("autoscale") {
+        let mut count = replicas.number::<u32>();
+        if count.is_some() && (is_global || self.overrides("autoscale")) {
             replicas.warn("has no effect: the cluster chooses the number of instances of this service");
-        } else if self.is_service() {
-            self.job.instances = Some(count);
-        } else if count != 1 {
-            self.job.array = replicas.convert(&format!("1-{count}"));
+            count = None;
+        }
+        match &mut self.job.workload {
+            Workload::Service(service) if is_global => service.scale = Scale::EveryAgent,
+            Workload::Service(service) => service.scale = Scale::Fixed(count),
+            _ if is_global && self.key.get("x-meseta").entry("every_agent").is_none() => {
+                self.key.refuse(GLOBAL_BATCH_JOB)
+            }
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => {
+                batch.array = count
+                    .filter(|count| *count != 1)
+                    .and_then(|count| replicas.convert(&format!("1-{count}")));
+            }
         }
     }
 
@@ -120,22 +130,25 @@ impl ComposeService<'_> {
                 key.refuse(&format!("cannot be '{other}': choose no, on-failure, always or unless-stopped"))
             }
         }
-        if self.is_service() {
-            self.job.restart.on = on;
-            self.job.restart.attempts = attempts;
-        } else if key.is_set() || attempts.is_some() {
-            self.job.retries = attempts.unwrap_or(ONE_SHOT_RETRIES);
+        match &mut self.job.workload {
+            Workload::Service(_) => {
+                self.job.lifecycle.restart.on = on;
+                self.job.lifecycle.restart.attempts = attempts;
+            }
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => {
+                batch.retry.retries = attempts.unwrap_or(if key.is_set() { ONE_SHOT_RETRIES } else { 0 });
+            }
         }
-        if self.job.restart.attempts > Some(0) {
-            self.job.restart.window = policy.get("window").period();
+        if self.job.lifecycle.restart.attempts > Some(0) {
+            self.job.lifecycle.restart.window = policy.get("window").period();
         } else {
             policy.without_effect(&["window"], "it needs a long-running service with 'max_attempts'");
         }
-        if !self.is_service() && self.job.retries == 0 {
+        if self.job.batch().is_some_and(|batch| batch.retry.retries == 0) {
             policy.without_effect(&["delay"], "the service is not restarted");
         } else if let Some(delay) = policy.get("delay").period() {
-            self.job.restart.max_delay = delay.clone();
-            self.job.restart.delay = delay;
+            self.job.lifecycle.restart.max_delay = delay.clone();
+            self.job.lifecycle.restart.delay = delay;
         }
     }
 
@@ -148,34 +161,25 @@ impl ComposeService<'_> {
         let retries = key.get("retries").number().filter(|count: &u32| *count > 0).unwrap_or(CHECK_RETRIES);
         let start_period = key.get("start_period").period().map_or(Duration::ZERO, |period| period.0);
         let Some(mut check) = probe(&key) else { return };
+        let is_replaced = self.overrides("readiness");
         // Whether an image has a HEALTHCHECK is unknown here. Docker requires one only if a service waits for it.
-        let needs_check = self.project.awaited_healthy.contains(self.name) && !self.overrides("readiness");
+        let needs_check = self.project.awaited_healthy.contains(self.name) && !is_replaced;
         if check.from_image && !needs_check {
             if key.is_used() {
                 key.warn("has no effect without 'test': copy the image's HEALTHCHECK there");
             }
             return;
         }
-        if !self.is_service() {
+        let Workload::Service(service) = &mut self.job.workload else {
             return key.warn("has no effect: the service runs to completion");
-        }
-        if self.overrides("readiness") {
+        };
+        if is_replaced {
             return key.warn("has no effect: 'x-meseta.readiness' replaces it");
         }
-        self.allow_update_time(&key, start_period);
+        allow_update_time(&mut service.update, &key, start_period);
         check.unready_interval = Some(unready).filter(|unready| unready.0 < interval.0);
         check.tolerated_failures = retries - 1;
-        self.job.readiness = Some(Box::new(CheckSpec { interval, timeout, ..check }));
-    }
-
-    /// Extends the deadline of updates if an instance needs a large part of it.
-    fn allow_update_time(&mut self, key: &ComposeKey<'_>, needed: Duration) {
-        let deadline = self.job.update.deadline.0;
-        if needed > deadline / 2
-            && let Some(longer) = key.convert(&Span(deadline + needed).to_string())
-        {
-            self.job.update.deadline = longer;
-        }
+        service.readiness = Some(Box::new(CheckSpec { interval, timeout, ..check }));
     }
 
     fn read_dependencies(&mut self) {
@@ -186,7 +190,7 @@ impl ComposeService<'_> {
         awaited.extend(self.key.get("depends_on").entries());
         for (name, key) in awaited {
             if let Some(condition) = self.condition(name, &key) {
-                self.job.after.extend(key.convert(&format!("{condition}:{name}")));
+                self.job.lifecycle.after.extend(key.convert(&format!("{condition}:{name}")));
             }
         }
     }
@@ -223,22 +227,14 @@ impl ComposeService<'_> {
         }
     }
 
-    /// Lets an update stop this many old instances before it starts their replacements.
-    pub(super) fn stop_first(&mut self, at_once: u32) {
-        if !self.is_service() || self.job.every_agent {
-            return;
-        }
-        self.job.update.max_surge = "0".parse().expect("zero must be a portion");
-        self.job.update.min_healthy =
-            self.key.convert(&self.job.draft().size().saturating_sub(at_once).to_string());
-    }
-
     pub(super) fn read_update(&mut self) {
         let deploy = self.key.get("deploy");
         deploy.without_effect(&["rollback_config"], "a rollback follows 'update_config'");
-        if !self.is_service() {
+        let size = self.job.size();
+        let is_exclusive = self.job.is_exclusive();
+        let Workload::Service(service) = &mut self.job.workload else {
             return deploy.without_effect(&["update_config"], "the service runs to completion");
-        }
+        };
         let key = deploy.get("update_config");
         key.without_effect(
             &["max_failure_ratio"],
@@ -246,36 +242,54 @@ impl ComposeService<'_> {
         );
         let periods = ["delay", "monitor"].map(|name| key.get(name).period());
         if let Some(longest) = periods.into_iter().flatten().max_by_key(|period| period.0) {
-            self.allow_update_time(&key, longest.0);
-            self.job.update.min_healthy_time = longest;
+            allow_update_time(&mut service.update, &key, longest.0);
+            service.update.min_healthy_time = longest;
         }
         match key.get("failure_action").text() {
             None | Some("rollback") => {}
-            Some("pause") => self.job.update.auto_rollback = false,
+            Some("pause") => service.update.auto_rollback = false,
             Some(_) => key.without_effect(
                 &["failure_action"],
                 "a failed update is rolled back, or paused with 'pause'",
             ),
         }
-        if self.job.draft().is_exclusive() || self.job.every_agent {
+        if is_exclusive || service.scale == Scale::EveryAgent {
             return key.without_effect(
                 &["order", "parallelism"],
                 "the instances of this service stop first, one at a time",
             );
         }
         let parallelism = key.get("parallelism");
-        let at_once =
-            parallelism.number::<u32>().map(|count| if count == 0 { self.job.draft().size() } else { count });
+        let at_once = parallelism.number::<u32>().map(|count| if count == 0 { size } else { count });
+        let remaining = size.saturating_sub(at_once.unwrap_or(1));
         match key.get("order").text() {
-            Some("stop-first") => self.stop_first(at_once.unwrap_or(1)),
-            None if self.job.update.min_healthy.is_some() => self.stop_first(at_once.unwrap_or(1)),
+            Some("stop-first") => stop_first(&mut service.update, &self.key, remaining),
+            None if service.update.min_healthy.is_some() => {
+                stop_first(&mut service.update, &self.key, remaining)
+            }
             None | Some("start-first") => {
-                self.job.update.min_healthy = None;
+                service.update.min_healthy = None;
                 if let Some(surge) = at_once.and_then(|count| parallelism.convert(&count.to_string())) {
-                    self.job.update.max_surge = surge;
+                    service.update.max_surge = surge;
                 }
             }
             Some(_) => key.get("order").refuse("is unknown: choose start-first or stop-first"),
         }
     }
+}
+
+/// Extends the deadline of updates if an instance needs a large part of it.
+fn allow_update_time(update: &mut UpdatePolicy, key: &ComposeKey<'_>, needed: Duration) {
+    let deadline = update.deadline.0;
+    if needed > deadline / 2
+        && let Some(longer) = key.convert(&Span(deadline + needed).to_string())
+    {
+        update.deadline = longer;
+    }
+}
+
+/// Lets an update stop old instances before it starts their replacements, as long as this many remain.
+pub(super) fn stop_first(update: &mut UpdatePolicy, key: &ComposeKey<'_>, remaining: u32) {
+    update.max_surge = "0".parse().expect("zero must be a portion");
+    update.min_healthy = key.convert(&remaining.to_string());
 }

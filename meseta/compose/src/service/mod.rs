@@ -16,7 +16,7 @@ mod resources;
 use std::collections::BTreeMap;
 
 use api::application::SecretOrigin;
-use api::job_file::{JobFile, JobKind};
+use api::job_file::{BatchSpec, JobFile, JobKind, JobSpec, ServiceSpec, Workload};
 
 pub(crate) use binds::WrittenPaths;
 pub(crate) use container::ulimits;
@@ -34,17 +34,18 @@ pub(crate) struct ComposeService<'a> {
     project: &'a ComposeProject<'a>,
     name: &'a str,
     key: ComposeKey<'a>,
-    job: JobFile,
+    job: JobSpec,
 }
 
 impl<'a> ComposeService<'a> {
     pub(crate) fn new(project: &'a ComposeProject<'a>, name: &'a str, key: ComposeKey<'a>) -> Self {
-        let mut job = JobFile {
-            name: name.into(),
-            kind: Some(lifecycle::kind(project, name, &key)),
-            ..JobFile::default()
+        let workload = match lifecycle::kind(project, name, &key) {
+            JobKind::Service => Workload::Service(ServiceSpec::default()),
+            JobKind::Batch => Workload::Batch(BatchSpec::default()),
+            JobKind::Scheduled => Workload::Scheduled { schedule: Box::default(), run: BatchSpec::default() },
         };
-        job.runtime.docker_defaults = true;
+        let mut job = JobSpec { name: name.into(), workload, ..JobSpec::default() };
+        job.task.runtime.docker_defaults = true;
         Self { project, name, key, job }
     }
 
@@ -65,15 +66,16 @@ impl<'a> ComposeService<'a> {
         self.read_mounts(written);
         self.read_files(secrets);
         self.read_update();
-        self.read_extension();
-        self.read_further_secrets(secrets);
+        let mut file = self.job.to_file();
+        self.read_extension(&mut file);
+        self.read_further_secrets(&file.draft().task, secrets);
         self.check_other_keys();
-        self.job.network.take_if(|name| name == HOST_NETWORK);
+        file.network.take_if(|name| name == HOST_NETWORK);
         if self.key.log.problem_count() == earlier_problems {
-            self.validate();
+            self.validate(&file);
         }
-        self.job.network.get_or_insert_with(|| HOST_NETWORK.to_owned());
-        self.job
+        file.network.get_or_insert_with(|| HOST_NETWORK.to_owned());
+        file
     }
 
     fn is_service(&self) -> bool {
@@ -85,8 +87,12 @@ impl<'a> ComposeService<'a> {
         self.key.get("x-meseta").entry(field).is_some_and(|key| key.is_used())
     }
 
+    fn has_several_instances(&self) -> bool {
+        self.is_service() && self.job.size() > 1
+    }
+
     fn is_replicated(&self) -> bool {
-        self.job.instances > Some(1) || self.job.every_agent || self.overrides("autoscale")
+        self.has_several_instances() || self.job.is_on_every_agent() || self.overrides("autoscale")
     }
 
     fn check_other_keys(&self) {
@@ -105,15 +111,15 @@ impl<'a> ComposeService<'a> {
     }
 
     /// Applies the rules of job files, and reports a violation at the key of the same name if there is one.
-    fn validate(&self) {
-        let Err(error) = self.job.validate_new() else { return };
+    fn validate(&self, file: &JobFile) {
+        let Err(error) = file.validate_new() else { return };
         let extension = self.key.get("x-meseta");
         let capabilities = self.key.get("cap_add");
         let administers_network = capabilities
             .strings()
             .iter()
             .any(|name| name.ends_with("NET_ADMIN") || name.ends_with("NET_RAW"));
-        if administers_network && self.job.network.is_none() && !self.job.runtime.privileged {
+        if administers_network && file.network.is_none() && !file.runtime.privileged {
             return capabilities.refuse("cannot have NET_ADMIN or NET_RAW with 'network_mode: host': remove them, or add 'privileged: true'");
         }
         let key =

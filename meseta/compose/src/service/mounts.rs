@@ -214,7 +214,7 @@ impl ComposeService<'_> {
         // The order of the paths mounts each directory before those within it.
         let by_path: BTreeMap<_, _> =
             volumes.into_iter().map(|volume| (volume.path.clone(), volume)).collect();
-        self.job.volumes = by_path.into_values().collect();
+        self.job.task.volumes = by_path.into_values().collect();
         self.stay_with_host_paths(written);
     }
 

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use api::job_file::{Scale, Workload};
 use protocol::container::{CLUSTER_NETWORK, NO_NETWORK};
 
 use super::ComposeService;
+use super::lifecycle::stop_first;
 use crate::key::ComposeKey;
 
 const MANAGED: &str = "the cluster manages its network";
@@ -55,25 +57,29 @@ pub(crate) fn extra_hosts(key: &ComposeKey<'_>) -> BTreeMap<String, String> {
 
 impl ComposeService<'_> {
     pub(super) fn read_network(&mut self) {
-        self.job.network = Some(CLUSTER_NETWORK.to_owned());
+        self.job.task.network = Some(CLUSTER_NETWORK.to_owned());
         let mode = self.key.get("network_mode");
         match mode.text() {
             None | Some("bridge" | "default") => {}
             Some("host") => {
-                self.job.network = None;
+                self.job.task.network = None;
                 // A second copy on the same agent could not open the ports of the first one.
-                self.stop_first(1);
-                if self.job.instances > Some(1) {
-                    self.job.constraints.extend(mode.convert("hostname UNIQUE"));
+                if let Workload::Service(service) = &mut self.job.workload
+                    && let Scale::Fixed(count) = service.scale
+                {
+                    stop_first(&mut service.update, &self.key, count.unwrap_or(1).saturating_sub(1));
+                }
+                if self.has_several_instances() {
+                    self.job.placement.constraints.extend(mode.convert("hostname UNIQUE"));
                 }
             }
-            Some("none") => self.job.network = Some(NO_NETWORK.to_owned()),
+            Some("none") => self.job.task.network = Some(NO_NETWORK.to_owned()),
             Some(other) => mode.refuse(&format!("cannot be '{other}': remove it, and connect to other services by their names instead of localhost")),
         }
-        self.job.runtime.extra_hosts = extra_hosts(&self.key.get("extra_hosts"));
-        self.job.runtime.dns = self.key.get("dns").strings();
-        self.job.runtime.dns_search = self.key.get("dns_search").strings();
-        self.job.runtime.dns_search.retain(|domain| domain != ".");
+        self.job.task.runtime.extra_hosts = extra_hosts(&self.key.get("extra_hosts"));
+        self.job.task.runtime.dns = self.key.get("dns").strings();
+        self.job.task.runtime.dns_search = self.key.get("dns_search").strings();
+        self.job.task.runtime.dns_search.retain(|domain| domain != ".");
         self.key.without_effect(&["dns_opt", "mac_address"], MANAGED);
         self.key.unsupported(
             &["external_links"],
@@ -95,14 +101,14 @@ impl ComposeService<'_> {
             Some(name) if name.contains("{{") => {
                 key.warn("has no effect: the templates of Docker Swarm are not expanded")
             }
-            Some(name) => self.job.hostname = Some(format!("{name}{}", domain.unwrap_or_default())),
+            Some(name) => self.job.task.hostname = Some(format!("{name}{}", domain.unwrap_or_default())),
         }
     }
 
     fn read_aliases(&mut self) {
         let mut aliases = self.project.linked_names.get(self.name).cloned().unwrap_or_default();
         aliases.extend(self.key.get("container_name").string());
-        if let Some(full) = &self.job.hostname {
+        if let Some(full) = &self.job.task.hostname {
             aliases.insert(full.clone());
             aliases.extend(self.key.get("hostname").string());
         }
@@ -128,8 +134,11 @@ impl ComposeService<'_> {
             );
         }
         aliases.remove(self.name);
-        if self.is_service() && self.job.draft().task.joins_cluster_network() && !self.overrides("network") {
-            self.job.discovery.aliases = aliases.into_iter().collect();
+        if self.job.task.joins_cluster_network()
+            && !self.overrides("network")
+            && let Workload::Service(service) = &mut self.job.workload
+        {
+            service.discovery.aliases = aliases.into_iter().collect();
         } else {
             self.key.without_effect(
                 &["container_name"],

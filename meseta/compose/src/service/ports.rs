@@ -80,10 +80,10 @@ impl ComposeService<'_> {
     pub(super) fn read_ports(&mut self) {
         // The other services reach all ports, which includes these.
         self.key.get("expose");
-        if self.job.network.is_none() {
+        if self.job.task.network.is_none() {
             return self.key.without_effect(&["ports"], "the service opens its ports directly on its agent");
         }
-        if !self.job.draft().task.joins_cluster_network() {
+        if !self.job.task.joins_cluster_network() {
             return self.key.without_effect(&["ports"], "the service has no network");
         }
         if !self.is_service() {
@@ -131,7 +131,7 @@ impl ComposeService<'_> {
 
     /// Adds a port. A job has one entry for TCP and UDP with the same numbers.
     fn add_port(&mut self, port: PortSpec) {
-        let ports = &mut self.job.ports;
+        let ports = &mut self.job.task.ports;
         let is_same =
             |other: &PortSpec| *other == PortSpec { protocol: other.protocol.clone(), ..port.clone() };
         if let Some(other) = ports.iter_mut().find(|other| is_same(other)) {

@@ -59,34 +59,34 @@ impl ComposeService<'_> {
             if words.is_empty() {
                 entrypoint.refuse("is empty, which also removes the command of the image: add 'command'");
             }
-            self.job.command = Some(CommandLine::Words(words));
+            self.job.task.command = Some(CommandLine::Words(words));
         } else {
-            self.job.args = arguments;
+            self.job.task.args = arguments;
         }
-        self.job.cwd = self.key.get("working_dir").string();
+        self.job.task.cwd = self.key.get("working_dir").string();
         // Unset variables turn "${UID}:${GID}" into ":", which Docker takes for the default.
         let user = self.key.get("user").text().map(|user| user.trim_end_matches(':'));
-        self.job.runtime.image_user = user.filter(|user| !user.is_empty()).map(str::to_owned);
-        self.job.tty = self.key.get("tty").is_true();
-        if self.key.get("stdin_open").is_true() && !self.job.tty {
+        self.job.task.runtime.image_user = user.filter(|user| !user.is_empty()).map(str::to_owned);
+        self.job.task.tty = self.key.get("tty").is_true();
+        if self.key.get("stdin_open").is_true() && !self.job.task.tty {
             self.key.without_effect(&["stdin_open"], "add 'tty: true' to use 'meseta attach'");
         }
-        self.job.env = read_env_files(&self.key.get("env_file"));
+        self.job.task.env = read_env_files(&self.key.get("env_file"));
         for (name, value) in passed_variables(&self.key.get("environment")) {
-            self.job.env.remove(&name);
-            self.job.env.extend(value.map(|value| (name, value)));
+            self.job.task.env.remove(&name);
+            self.job.task.env.extend(value.map(|value| (name, value)));
         }
     }
 
     fn read_image(&mut self) {
         let image = self.key.get("image");
-        self.job.image = image.string();
+        self.job.task.image = image.string();
         if self.key.get("build").is_set() {
-            self.job.image.get_or_insert_with(|| format!("localhost/{}", self.name.to_lowercase()));
+            self.job.task.image.get_or_insert_with(|| format!("localhost/{}", self.name.to_lowercase()));
         } else {
             self.key.without_effect(&["platform"], "each agent pulls the image for its own processor");
         }
-        if self.job.image.is_none() {
+        if self.job.task.image.is_none() {
             image.refuse("is missing: name an image, or add 'build'");
         }
         let name = image.text().unwrap_or_default();
@@ -96,14 +96,14 @@ impl ComposeService<'_> {
         let policy = self.key.get("pull_policy");
         match policy.text() {
             None | Some("missing" | "if_not_present" | "build") => {}
-            Some("always") => self.job.force_pull = image.is_used(),
+            Some("always") => self.job.task.force_pull = image.is_used(),
             Some(_) => policy.warn("has no effect: agents pull an image if they lack it, or with 'always'"),
         }
         self.key.without_effect(&["pull_refresh_after"], "use 'pull_policy: always'");
     }
 
     fn read_labels(&mut self) {
-        self.job.labels = read_env_files(&self.key.get("label_file"));
+        self.job.task.labels = read_env_files(&self.key.get("label_file"));
         for labels in
             [self.key.get("annotations"), self.key.get("deploy").get("labels"), self.key.get("labels")]
         {
@@ -111,7 +111,7 @@ impl ComposeService<'_> {
                 if name.starts_with("traefik.http.") {
                     labels.warn("has no effect on Traefik, which asks Docker: use 'routes' in 'x-meseta'");
                 }
-                self.job.labels.insert(name.to_owned(), value.raw().unwrap_or_default().to_owned());
+                self.job.task.labels.insert(name.to_owned(), value.raw().unwrap_or_default().to_owned());
             }
         }
     }

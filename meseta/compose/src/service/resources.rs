@@ -49,19 +49,19 @@ impl ComposeService<'_> {
         let limits = resources.get("limits");
         let reserved = resources.get("reservations");
         let quota = self.cpu_quota();
-        let job = &mut self.job;
-        job.limits.cpus = cpus(&limits.get("cpus").or(self.key.get("cpus"))).or(quota);
-        job.limits.mem = limits.get("memory").or(self.key.get("mem_limit")).size();
+        let task = &mut self.job.task;
+        task.limits.cpus = cpus(&limits.get("cpus").or(self.key.get("cpus"))).or(quota);
+        task.limits.mem = limits.get("memory").or(self.key.get("mem_limit")).size();
         let pids = limits.get("pids").or(self.key.get("pids_limit")).number::<i32>();
-        job.runtime.pids_limit = pids.filter(|count| *count > 0).map(i32::unsigned_abs);
+        task.runtime.pids_limit = pids.filter(|count| *count > 0).map(i32::unsigned_abs);
         // Without a reservation, a task requests the default of job files, but never more than its limit.
-        let low_limit = job.limits.cpus.clone().filter(|limit| **limit < *job.resources.cpus);
+        let low_limit = task.limits.cpus.clone().filter(|limit| **limit < *task.resources.cpus);
         if let Some(amount) = cpus(&reserved.get("cpus")).or(low_limit) {
-            job.resources.cpus = amount;
+            task.resources.cpus = amount;
         }
-        let low_limit = job.limits.mem.clone().filter(|limit| limit.0 < job.resources.mem.0);
+        let low_limit = task.limits.mem.clone().filter(|limit| limit.0 < task.resources.mem.0);
         if let Some(size) = reserved.get("memory").or(self.key.get("mem_reservation")).size().or(low_limit) {
-            job.resources.mem = size;
+            task.resources.mem = size;
         }
         self.read_devices(&reserved);
         self.read_placement();
@@ -101,7 +101,7 @@ impl ComposeService<'_> {
             if kind.to_lowercase().contains("gpu") {
                 gpus = gpus.max(value.number().unwrap_or(1));
             } else if let Some(amount) = value.parse() {
-                self.job.resources.custom.insert(kind.to_owned(), amount);
+                self.job.task.resources.custom.insert(kind.to_owned(), amount);
             }
         }
         match self.key.get("runtime").text() {
@@ -111,7 +111,7 @@ impl ComposeService<'_> {
                 self.key.unsupported(&["runtime"], "remove it to use the agent's own container runtime")
             }
         }
-        self.job.resources.gpus = gpus.into();
+        self.job.task.resources.gpus = gpus.into();
     }
 
     fn read_placement(&mut self) {
@@ -121,7 +121,10 @@ impl ComposeService<'_> {
             let operator = if text.contains("!=") { "!=" } else { "==" };
             let (property, value) = text.split_once(operator).unwrap_or_default();
             if let Some(field) = agent_field(property.trim()) {
-                self.job.constraints.extend(item.convert(&format!("{field} {operator} {}", value.trim())));
+                self.job
+                    .placement
+                    .constraints
+                    .extend(item.convert(&format!("{field} {operator} {}", value.trim())));
             } else if property.trim() == "node.role" {
                 item.warn("has no effect for node.role: all agents are workers");
             } else if text.replace(' ', "") != "node.platform.os==linux" {
@@ -135,8 +138,10 @@ impl ComposeService<'_> {
             "to spread the instances, set 'constraints: [ATTRIBUTE GROUP_BY]' in 'x-meseta'",
         );
         let maximum = placement.get("max_replicas_per_node");
-        if let Some(count) = maximum.number::<u32>().filter(|count| *count > 0 && !self.job.every_agent) {
-            self.job.constraints.extend(maximum.convert(&format!("hostname MAX_PER {count}")));
+        if let Some(count) =
+            maximum.number::<u32>().filter(|count| *count > 0 && !self.job.is_on_every_agent())
+        {
+            self.job.placement.constraints.extend(maximum.convert(&format!("hostname MAX_PER {count}")));
         }
     }
 }

@@ -169,3 +169,8 @@ fn a_high_limit_of_processes_needs_no_grant() {
     assert_warned(&with_keys("ulimits: {nproc: -1}"), "--cgroups_pids_limit");
     assert_eq!(job("ulimits: {nproc: 100}").runtime.ulimits["nproc"].hard, 100);
 }
+
+#[test]
+fn global_mode_of_a_batch_job_is_refused() {
+    assert_refused(&with_keys("deploy: {mode: global}, x-meseta: {type: batch}"), "is only for services");
+}

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use cli::arguments::read_value;
 use toml::{Spanned, Value};
 
 use super::declaration::FlagKind;
 use super::error::FlagError;
 use super::origin::Origin;
-use super::values::{FlagValues, read_value};
+use super::values::FlagValues;
 
 impl FlagValues {
     pub(super) fn read_config_file(&mut self, path: &Path, is_required: bool) -> Result<(), FlagError> {

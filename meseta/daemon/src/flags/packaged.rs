@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use cli::arguments::read_value;
+
 use super::error::FlagError;
 use super::origin::Origin;
-use super::values::{FlagValues, read_value};
+use super::values::FlagValues;
 
 /// Variables of the script, with their flags.
 const VARIABLES: [(&str, &str); 7] = [

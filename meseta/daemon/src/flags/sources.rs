@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cli::arguments::read_value;
+
 use super::error::FlagError;
 use super::origin::Origin;
-use super::values::{FlagValues, read_value};
+use super::values::FlagValues;
 
 /// Prefix of environment variables that set flags. The rest of the name may be in upper or lower case, as in
 /// Mesos.

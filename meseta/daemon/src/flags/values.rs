@@ -1,19 +1,17 @@
 //! Values of a daemon's flags with their origins, and their conversion to the daemon's struct.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
 use clap::Args;
+use cli::arguments::read_value;
 
 use super::declaration::{DaemonFlags, Definition, Flag, FlagKind, parser};
 use super::error::{FlagError, InvalidFlag, similar_flag};
 use super::mesos::NO_MODULES;
 use super::origin::Origin;
-
-/// Maximum size of a flag's value that is read from a file, in bytes.
-const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The values that the sources give to the flags of a daemon. Code reads them through [`FlagValues::parse`].
 #[derive(Debug)]
@@ -305,14 +303,4 @@ fn value_file<'a>(flag: &Flag, value: &'a str) -> Option<&'a Path> {
         FlagKind::Resources | FlagKind::Json if value.starts_with('/') => Some(Path::new(value)),
         _ => value.strip_prefix("file://").map(Path::new),
     }
-}
-
-/// Reads a value from a file, without the line breaks at its end.
-pub(super) fn read_value(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    std::fs::File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_FILE_BYTES {
-        return Err(io::Error::other(format!("longer than {MAX_FILE_BYTES} bytes")));
-    }
-    Ok(text.trim_end_matches(['\n', '\r']).to_owned())
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
+use libactor::security::write_private;
 use nix::unistd::geteuid;
 
 use super::directory::FLAGS_FILE;
@@ -53,18 +54,10 @@ impl RememberedFlags {
             self.values.insert(value.name().to_owned(), value.with_absolute_path()?);
         }
         let text = serde_json::to_string_pretty(&self.values)? + "\n";
-        write_private_file(&self.path, &text).map_err(|error| {
+        write_private(&self.path, text.as_bytes()).map_err(|error| {
             anyhow!("the cluster is running, but {} cannot be written: {error}", self.path.display())
         })
     }
-}
-
-fn write_private_file(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
 }
 
 fn read_own_file(path: &Path) -> io::Result<BTreeMap<String, String>> {

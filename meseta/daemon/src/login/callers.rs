@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use libactor::security::RemoteClient;
 use libactor::sync::lock;
+use linux::procfs::socket_inodes;
 use nix::unistd::{Uid, User};
 
 /// Lowest ID of a person. Source: `UID_MIN` of login.defs.
@@ -65,12 +66,9 @@ fn owner(process: &Path) -> Option<u32> {
 }
 
 fn has_socket(process: &Path, inode: u32) -> io::Result<bool> {
-    let socket = PathBuf::from(format!("socket:[{inode}]"));
-    for file in fs::read_dir(process.join("fd"))? {
-        match fs::read_link(file?.path()) {
-            Ok(target) if target == socket => return Ok(true),
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
+    for found in socket_inodes(process)? {
+        if found? == Some(inode.into()) {
+            return Ok(true);
         }
     }
     Ok(false)

@@ -24,8 +24,8 @@ use registry::{AccessChange, AgentNode, HostChange, HostKey};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::authority::{catch_up, resolve};
 use super::membership::Membership;
+use super::missed_rotation::{catch_up, resolve};
 use super::names::{self, MasterHosts};
 use crate::node::policy::DaemonPolicy;
 

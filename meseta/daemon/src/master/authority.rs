@@ -1,7 +1,6 @@
 //! The certificate authority in the work directory of a master.
 
 use std::io::{self, IsTerminal};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +15,6 @@ use clap::Args;
 use libactor::login::Token;
 use libactor::security::{Authority, NodeRole, SecurityError, join, read_authority};
 use libactor::{Node, detect};
-use master::GroupHandle;
-use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
 use tokio::time::timeout;
 
 use super::MasterFlags;
@@ -27,8 +24,6 @@ use crate::flags::{InvalidFlag, invalid};
 use crate::node::policy::DaemonPolicy;
 use crate::node::security_directory;
 
-/// Interval at which a master without a leader checks whether it has missed a rotation.
-const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between attempts to get the authority from another master.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a master to send the authority.
@@ -220,66 +215,6 @@ async fn find_authority(
         node.clock().sleep(RETRY_INTERVAL).await;
     }
     Ok(None)
-}
-
-/// Fetches the new authority whenever this master has missed a rotation, until the master stops. The others no longer accept
-/// such a master, so it has no leader. `configured` are the other masters in its flags.
-pub async fn catch_up(
-    node: Node,
-    master: GroupHandle,
-    keys: Arc<MasterKeys>,
-    configured: Vec<String>,
-    token: Option<Token>,
-) {
-    let mut leadership = master.leadership();
-    let mut is_logged = false;
-    while leadership.wait_for(|leadership| *leadership == Leadership::Leaderless).await.is_ok() {
-        node.clock().sleep(CATCH_UP_INTERVAL).await;
-        let mut others = configured.clone();
-        if let ReplicaResponse::Status(status) = master.request(MembersRequest::Status).await {
-            others.extend(
-                status.masters.iter().filter(|one| one.id != status.id).map(|one| one.address.clone()),
-            );
-        }
-        others.sort();
-        others.dedup();
-        for other in others {
-            if let Err(error) = fetch_successor(&node, &keys, &other, token.as_ref()).await
-                && !std::mem::replace(&mut is_logged, true)
-            {
-                tracing::error!(%error, "this master has missed a rotation of the authority; if this lasts, restart it with a current --join_token");
-            }
-        }
-        is_logged &= *leadership.borrow() == Leadership::Leaderless;
-    }
-}
-
-async fn fetch_successor(node: &Node, keys: &MasterKeys, master: &str, token: Option<&Token>) -> Result<()> {
-    let (Some(address), Some(own)) = (resolve(master).await, node.security().certificate()) else {
-        return Ok(());
-    };
-    let known = keys.keyring().authority;
-    let presented = join::authority_of(address, &known.fingerprint()).await;
-    if !presented.is_ok_and(|authority| authority != known.certificate()) {
-        return Ok(());
-    }
-    // The token itself may name a retired authority.
-    let token = token.map(|token| token.clone().with_fingerprint(known.fingerprint()));
-    let role = NodeRole { role: MASTER.to_owned(), token, names: Vec::new(), directory: None };
-    let joined = match join::replace(address, &role, &own).await {
-        Err(_) if role.token.is_some() => join::request(address, &role).await?,
-        joined => joined?,
-    };
-    // If only the certificate of the authority is new, this master is still accepted, and the registry brings it.
-    if let Some(authority) = joined.authority {
-        keys.catch_up(&known, authority)?;
-    }
-    Ok(())
-}
-
-/// Returns the address of the master at `host:port`.
-pub(super) async fn resolve(master: &str) -> Option<SocketAddr> {
-    detect::resolve(&master.parse().ok()?).await.ok()?.into_iter().next()
 }
 
 /// Why no other master has sent the authority.

@@ -10,7 +10,7 @@
 //! | [`log_entries`] | `meseta masters log` |
 //! | `hooks`, `authorizer`, [`web`] | programs as plug-ins, and the web interface |
 //! | `storage` | opens or creates the registry in the work directory |
-//! | `authority` | the certificate authority of the cluster |
+//! | `authority`, `missed_rotation` | the certificate authority of the cluster |
 //! | `admission`, `names` | decide which nodes get a certificate, and for which names |
 //! | `cluster_check` | compares the flags with the cluster that the master belongs to |
 //! | [`repair`] | `meseta masters repair` |
@@ -26,6 +26,7 @@ mod flags;
 mod hooks;
 pub mod log_entries;
 mod membership;
+mod missed_rotation;
 mod names;
 pub mod recover;
 pub(crate) mod rejoin;

@@ -5,8 +5,10 @@
 //! file, and the version numbers within their records have other meanings.
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
+
+use libactor::security::write_private;
 
 /// The format that this program reads and writes. Raise it only for a change that makes all existing state unusable;
 /// compatible additions raise the protocol version instead.
@@ -143,11 +145,7 @@ impl StateKind {
         if path.try_exists()? {
             return Ok(());
         }
-        let mut file = tempfile::NamedTempFile::new_in(directory)?;
-        writeln!(file, "{STATE_FORMAT}")?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        journal::sync_directory(directory)
+        write_private(&path, format!("{STATE_FORMAT}\n").as_bytes())
     }
 }
 

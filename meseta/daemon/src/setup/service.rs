@@ -14,6 +14,7 @@ use client::ReadinessProbe;
 use libactor::Clock;
 use libactor::login::{Fingerprint, Token};
 use libactor::security::{read_authority, read_certificate, write_private};
+use linux::if_present;
 use tempfile::NamedTempFile;
 use toml::Value;
 
@@ -53,10 +54,8 @@ impl<'a> HostService<'a> {
     /// The configuration is invalid or turns security off, or the work directory has state in another format.
     pub fn load(kind: DaemonKind, program: &'a Program) -> Result<Self> {
         let path = config_file(kind);
-        let original = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            read => Some(read.with_context(|| format!("cannot read {}", path.display()))?),
-        };
+        let original = if_present(fs::read_to_string(&path))
+            .with_context(|| format!("cannot read {}", path.display()))?;
         let packaged = match kind {
             DaemonKind::Master => include_str!("../../../../packaging/config/master.toml"),
             DaemonKind::Agent => include_str!("../../../../packaging/config/agent.toml"),
@@ -324,10 +323,7 @@ fn write_config(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn remove_if_present(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot remove {}", path.display())),
-    }
+    if_present(fs::remove_file(path)).map(drop).with_context(|| format!("cannot remove {}", path.display()))
 }
 
 /// Returns the message of a log line, if it is a warning or an error. Incidents only repeat and count other warnings.

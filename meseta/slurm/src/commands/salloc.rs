@@ -24,8 +24,8 @@ const HOLDER: [&str; 2] = ["sleep", "2000000000"];
 pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let options = &call.options;
     let mut job = SlurmJob::of(options, "interactive")?;
-    job.spec.command = Some(CommandLine::Words(HOLDER.map(str::to_owned).into()));
-    job.spec.queue.no_requeue = true;
+    job.task.command = Some(CommandLine::Words(HOLDER.map(str::to_owned).into()));
+    job.placement.queue.no_requeue = true;
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if options.has(OptionKey::NoShell) {

@@ -52,8 +52,8 @@ pub(crate) fn run(given: &Invocation<'_>) -> Result<ExitCode> {
 
 fn submit(call: &Invocation<'_>, script: &BatchScript<'_>) -> Result<ExitCode> {
     let mut job = script.job(&call.options)?;
-    let default_output = if job.spec.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
-    job.spec.streams.get_or_insert_default().stdout.get_or_insert(default_output.parse()?);
+    let default_output = if job.batch.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
+    job.batch.streams.get_or_insert_default().stdout.get_or_insert(default_output.parse()?);
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if call.options.has(OptionKey::TestOnly) {

@@ -56,7 +56,7 @@ fn run_in_new_job(call: &Invocation<'_>) -> Result<ExitCode> {
     words.extend(options.to_words(|key| OF_STEP_ONLY.contains(&key)));
     words.push("--".to_owned());
     words.extend_from_slice(&options.operands);
-    job.spec.command = Some(CommandLine::Words(words));
+    job.task.command = Some(CommandLine::Words(words));
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if options.has(OptionKey::TestOnly) {

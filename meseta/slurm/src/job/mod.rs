@@ -12,9 +12,13 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::ErrorCode;
-use api::job_file::{JobFile, JobKind, VolumeSpec, Written};
+use api::job_file::{
+    BatchSpec, Gang, JobSpec, LifecycleSpec, PlacementSpec, TaskTemplate, VolumeSpec, Workload, Written,
+};
 use api::jobs::{Export, SubmitRequest, TaskSignal, TaskSpread};
+use api::notifications::NotifyRule;
 use client::{Client, ClientError};
+use protocol::TeamName;
 use protocol::time_limit::WarningSignal;
 
 pub(crate) use self::gres::{GpuScope, requested_gpus};
@@ -29,8 +33,13 @@ use crate::values::duration;
 /// A job as Slurm's options describe it.
 #[derive(Clone, Debug, Default)]
 pub struct SlurmJob {
-    /// The job, without the submitter's directory.
-    pub spec: JobFile,
+    title: Option<String>,
+    team: Option<TeamName>,
+    notify: Vec<NotifyRule>,
+    pub(crate) task: TaskTemplate,
+    pub(crate) placement: PlacementSpec,
+    lifecycle: LifecycleSpec,
+    pub(crate) batch: BatchSpec,
     /// The tasks for which the scheduler chooses a number of nodes.
     pub spread: Option<TaskSpread>,
     /// Whether the job waits until it is released.
@@ -51,31 +60,45 @@ impl SlurmJob {
             ..Self::default()
         };
         let text = |key| options.text(key).map(str::to_owned);
-        let spec = &mut job.spec;
-        spec.kind = Some(JobKind::Batch);
-        spec.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
-        spec.cwd = text(OptionKey::Directory);
-        spec.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
-        spec.queue.comment = text(OptionKey::Comment);
-        spec.queue.submit_host = Some(nix::unistd::gethostname()?.to_string_lossy().into_owned());
-        spec.queue.submit_dir = Some(current_directory()?);
-        spec.image = options.read(OptionKey::Image, parse_image)?;
-        spec.volumes = options.list(OptionKey::Mounts, parse_mount)?;
-        spec.read_only = options.has(OptionKey::ReadOnly);
+        job.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
+        job.task.cwd = text(OptionKey::Directory);
+        job.task.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
+        job.placement.queue.comment = text(OptionKey::Comment);
+        job.placement.queue.submit_host = Some(nix::unistd::gethostname()?.to_string_lossy().into_owned());
+        job.placement.queue.submit_dir = Some(current_directory()?);
+        job.task.image = options.read(OptionKey::Image, parse_image)?;
+        job.task.volumes = options.list(OptionKey::Mounts, parse_mount)?;
+        job.task.read_only = options.has(OptionKey::ReadOnly);
         job.set_size(options)?;
-        let has_one_node = job.spec.draft().members() == 1 && job.spread.is_none();
-        queueing::apply(&mut job.spec, options, has_one_node)?;
+        let has_one_node = job.batch.gang.as_ref().is_none_or(|gang| gang.nodes <= 1) && job.spread.is_none();
+        queueing::apply(&mut job, options, has_one_node)?;
         job.set_class(options);
         job.set_time_limit(options)?;
         job.set_mail(options)?;
         Ok(job)
     }
 
+    /// Returns the job, without the submitter's directory.
+    pub fn to_spec(&self) -> JobSpec {
+        let Self { title, team, notify, task, placement, lifecycle, batch, .. } = self.clone();
+        let workload = Workload::Batch(batch);
+        JobSpec {
+            title,
+            team,
+            notify: notify.into(),
+            task,
+            placement,
+            lifecycle,
+            workload,
+            ..JobSpec::default()
+        }
+    }
+
     /// Tolerates the QOS names of other sites. Unlike partitions and accounts, no operator can create them here.
     fn set_class(&mut self, options: &GivenOptions) {
         let Some(name) = options.text(OptionKey::Qos) else { return };
         match name.to_ascii_lowercase().parse() {
-            Ok(class) => self.spec.class = Some(class),
+            Ok(class) => self.placement.class = Some(class),
             Err(_) => {
                 self.warnings.push(format!("--qos={name} has no effect: choose normal, urgent or scavenger"))
             }
@@ -84,19 +107,20 @@ impl SlurmJob {
 
     fn set_time_limit(&mut self, options: &GivenOptions) -> Result<()> {
         if let Some(seconds) = options.read(OptionKey::Time, duration::parse_limit)?.flatten() {
-            self.spec.time_limit = Some(format!("{}m", seconds / 60).parse()?);
+            self.batch.time_limit = Some(format!("{}m", seconds / 60).parse()?);
         }
-        self.spec.signal = options.read(OptionKey::Signal, parse_signal)?;
+        self.batch.signal = options.read(OptionKey::Signal, parse_signal)?;
         let flags = options.text(OptionKey::Signal).and_then(|text| text.rsplit_once(':'));
-        self.spec.steps.get_or_insert_default().signal_script =
-            flags.is_some_and(|(flags, _)| flags.contains(['B', 'b']));
+        if let Some(Gang { steps: Some(steps), .. }) = &mut self.batch.gang {
+            steps.signal_script = flags.is_some_and(|(flags, _)| flags.contains(['B', 'b']));
+        }
         Ok(())
     }
 
     /// Prints the warnings, and returns the request that runs the job in the directory of this process.
     pub(crate) fn into_request(self, call: &Invocation<'_>, client: &Client) -> Result<SubmitRequest> {
         call.warn_all(&self.warnings);
-        let mut request = call.frontend.submission(self.spec, &self.export.unwrap_or_default())?;
+        let mut request = call.frontend.submission(&self.to_spec(), &self.export.unwrap_or_default())?;
         request.hold = self.hold;
         request.spread = self.spread;
         request.require_fit = true;

@@ -42,18 +42,17 @@ impl BatchScript<'_> {
         if self.text.lines().any(is_foreign) && !options.has(OptionKey::IgnorePbs) {
             job.warnings.push("#PBS and #BSUB lines have no effect: translate them to #SBATCH".to_owned());
         }
-        let spec = &mut job.spec;
         let mut command = vec![format!("./{COPY_NAME}")];
         if let Some((path, arguments)) = self.words.split_first() {
-            spec.labels.insert(SCRIPT_LABEL.to_owned(), std::path::absolute(path)?.display().to_string());
+            job.task.labels.insert(SCRIPT_LABEL.to_owned(), std::path::absolute(path)?.display().to_string());
             command.extend_from_slice(arguments);
         }
-        spec.scripts.insert(COPY_NAME.to_owned(), self.text.to_owned());
-        spec.command = Some(CommandLine::Words(command));
-        spec.array = options.read(OptionKey::Array, parse_array)?;
+        job.task.scripts.insert(COPY_NAME.to_owned(), self.text.to_owned());
+        job.task.command = Some(CommandLine::Words(command));
+        job.batch.array = options.read(OptionKey::Array, parse_array)?;
         let file =
             |key| options.read(key, |name| if name == "none" { "/dev/null".parse() } else { name.parse() });
-        spec.streams = Some(Box::new(StreamFiles {
+        job.batch.streams = Some(Box::new(StreamFiles {
             stdin: file(OptionKey::Input)?,
             stdout: file(OptionKey::Output)?,
             stderr: file(OptionKey::ErrorOutput)?,

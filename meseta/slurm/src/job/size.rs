@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::{Result, ensure};
-use api::job_file::{GpuRequest, StepsSpec};
+use api::job_file::{Gang, GpuRequest, StepsSpec};
 use api::jobs::TaskSpread;
 
 use super::gres::{GpuScope, ScopedGpus, add_other_resources, requested_gpus};
@@ -90,18 +90,18 @@ impl SlurmJob {
         );
         // If the scheduler spreads the tasks, it multiplies the resources of one task.
         let tasks_per_node = if self.spread.is_some() { 1 } else { steps.tasks_on(0, nodes.min) };
-        self.spec.nodes = Some(nodes.min);
-        self.spec.steps = Some(Box::new(steps));
+        self.batch.gang =
+            Some(Gang { nodes: nodes.min, end_with_rank_0: false, steps: Some(Box::new(steps)) });
         if let Some(gpus) = gpus {
             self.set_gpus(gpus, nodes.min, tasks_per_node);
         }
         self.warn_of_missing_gpus(options, scope, nodes.min)?;
-        self.spec.queue.exclusive = options.has(OptionKey::Exclusive);
+        self.placement.queue.exclusive = options.has(OptionKey::Exclusive);
         let cpus = self.set_cpus(options, tasks_per_node)?;
         self.set_memory(options, cpus)?;
-        options.read(OptionKey::Gres, |text| add_other_resources(&mut self.spec.resources, text))?;
+        options.read(OptionKey::Gres, |text| add_other_resources(&mut self.task.resources, text))?;
         if let Some(megabytes) = options.read(OptionKey::Disk, parse_megabytes)? {
-            self.spec.resources.disk = format!("{megabytes}MB").parse()?;
+            self.task.resources.disk = format!("{megabytes}MB").parse()?;
         }
         Ok(())
     }
@@ -113,12 +113,12 @@ impl SlurmJob {
         scope: Option<GpuScope>,
         nodes: u32,
     ) -> Result<()> {
-        let gpus = self.spec.resources.gpus.devices();
+        let gpus = self.task.resources.gpus.devices();
         let total = options.parse::<GpuRequest>(OptionKey::Gpus)?.map_or(0, |all| all.count.devices());
         if scope == Some(GpuScope::Node) && total > gpus.saturating_mul(nodes) {
             self.warnings.push(format!("--gpus has no effect: another option requests {gpus} on each node"));
         }
-        let Some(steps) = self.spec.steps.as_deref() else { return Ok(()) };
+        let Some(Gang { steps: Some(steps), .. }) = &self.batch.gang else { return Ok(()) };
         let is_of_one_task = self.spread.is_some_and(|spread| spread.gpus_per_task);
         let tasks = if is_of_one_task { 1 } else { steps.tasks_on(0, nodes) };
         if steps.gpus_per_task.unwrap_or(0).saturating_mul(tasks) > gpus {
@@ -131,7 +131,7 @@ impl SlurmJob {
     fn bind_gpus(&mut self, options: &GivenOptions, steps: &mut StepsSpec) -> Result<()> {
         let tasks_per_gpu = options.count(OptionKey::TasksPerGpu)?;
         if options.has(OptionKey::GpuBind) {
-            self.spec.env.insert("SLURM_GPU_BIND".to_owned(), "none".to_owned());
+            self.task.env.insert("SLURM_GPU_BIND".to_owned(), "none".to_owned());
         } else if tasks_per_gpu == Some(1) {
             steps.gpus_per_task.get_or_insert(1);
         } else if tasks_per_gpu.is_some() {
@@ -182,16 +182,16 @@ impl SlurmJob {
             }
             GpuScope::Job | GpuScope::Node => {}
         }
-        self.spec.resources.request_gpus(request);
+        self.task.resources.request_gpus(request);
     }
 
     /// Returns the CPUs that the options request. A job with GPUs that names none gets a fair part of its node.
     fn set_cpus(&mut self, options: &GivenOptions, tasks: u32) -> Result<u32> {
-        let gpus = self.spec.resources.gpus.devices();
+        let gpus = self.task.resources.gpus.devices();
         let tasks = if options.has(OptionKey::Overcommit) { 1 } else { tasks };
         let of_tasks = options.count(OptionKey::CpusPerTask)?.map(|each| each.saturating_mul(tasks));
         let per_gpu = options.count(OptionKey::CpusPerGpu)?;
-        self.spec.env.extend(per_gpu.map(|each| ("SLURM_CPUS_PER_GPU".to_owned(), each.to_string())));
+        self.task.env.extend(per_gpu.map(|each| ("SLURM_CPUS_PER_GPU".to_owned(), each.to_string())));
         let of_gpus = per_gpu.map(|each| each.saturating_mul(gpus));
         if of_gpus == Some(0) {
             self.warnings.push("--cpus-per-gpu has no effect without GPUs".to_owned());
@@ -199,7 +199,7 @@ impl SlurmJob {
         let named = of_tasks.max(of_gpus).max(options.count(OptionKey::MinCpus)?);
         let cpus = named.unwrap_or(0).max(tasks);
         if named.is_some() || tasks > gpus || self.spread.is_some() || options.has(OptionKey::MemoryPerCpu) {
-            self.spec.resources.cpus = cpus.to_string().parse()?;
+            self.task.resources.cpus = cpus.to_string().parse()?;
         }
         Ok(cpus)
     }
@@ -210,19 +210,19 @@ impl SlurmJob {
         let Some(megabytes) = options.read(key, parse_megabytes)? else { return Ok(()) };
         let factor = match key {
             OptionKey::MemoryPerCpu => cpus,
-            OptionKey::MemoryPerGpu => self.spec.resources.gpus.devices(),
+            OptionKey::MemoryPerGpu => self.task.resources.gpus.devices(),
             _ => 1,
         };
         if megabytes == 0 {
-            self.spec.queue.exclusive = true;
+            self.placement.queue.exclusive = true;
         } else if factor == 0 {
             self.warnings.push("--mem-per-gpu has no effect without GPUs".to_owned());
         } else {
-            self.spec.resources.mem = format!("{}MB", megabytes.saturating_mul(factor.into())).parse()?;
+            self.task.resources.mem = format!("{}MB", megabytes.saturating_mul(factor.into())).parse()?;
             // Scripts compute their heap sizes from these variables. The scheduler knows only the product.
             if key != OptionKey::Memory {
                 let unit = if key == OptionKey::MemoryPerCpu { "CPU" } else { "GPU" };
-                self.spec.env.insert(format!("SLURM_MEM_PER_{unit}"), megabytes.to_string());
+                self.task.env.insert(format!("SLURM_MEM_PER_{unit}"), megabytes.to_string());
             }
             if let Some(spread) = &mut self.spread {
                 spread.mem_per_task = key == OptionKey::MemoryPerCpu

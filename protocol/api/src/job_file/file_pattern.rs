@@ -122,6 +122,19 @@ impl FilePattern {
     pub fn contains(&self, wanted: PatternField) -> bool {
         self.0.iter().any(|piece| matches!(piece, Piece::Field { field, .. } if *field == wanted))
     }
+
+    /// Returns the glob for the paths of all tasks. `escape` protects the literal text.
+    pub fn to_glob(&self, escape: fn(&str) -> String) -> String {
+        let mut glob = String::new();
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(text) => glob += &escape(text),
+                Piece::Field { .. } if glob.ends_with('*') => {}
+                Piece::Field { .. } => glob.push('*'),
+            }
+        }
+        glob
+    }
 }
 
 impl Notation for FilePattern {

@@ -4,7 +4,7 @@ use super::error::expect;
 use super::{CallError, task_info, task_status};
 use crate::messages::ExecutorCallKind;
 use crate::wire::v1;
-use crate::{ExecutorId, FrameworkId, Source, StatusUpdate, TaskState};
+use crate::{ExecutorId, FrameworkId, StatusUpdate, validate};
 use v1::executor::call::{self, Type};
 
 /// Converts a call. Also returns the IDs of its executor and framework.
@@ -46,22 +46,7 @@ fn update(
 ) -> Result<ExecutorCallKind, CallError> {
     expect(wire.status.uuid.as_ref(), "uuid")?;
     let status = task_status(wire.status).map_err(|invalid| CallError::Invalid(invalid.0))?;
-    let reject = |why: String| Err(CallError::Invalid(why));
-    if let Some(other) = status.executor_id.as_ref().filter(|other| *other != executor_id) {
-        return reject(format!(
-            "ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {other}"
-        ));
-    }
-    if status.source != Source::Executor {
-        return reject(format!(
-            "Received Call from executor {executor_id} of framework {framework_id} with invalid source, expecting \
-             'SOURCE_EXECUTOR'"
-        ));
-    }
-    if status.state == TaskState::Staging {
-        return reject(format!(
-            "Received TASK_STAGING from executor {executor_id} of framework {framework_id} which is not allowed"
-        ));
-    }
+    validate::executor_update(framework_id, executor_id, &status)
+        .map_err(|invalid| CallError::Invalid(invalid.0))?;
     Ok(ExecutorCallKind::Update(status))
 }

@@ -4,10 +4,12 @@
 //! [`Search`] uses it to stop or kill every process of a kind, even if those keep forking.
 
 mod matches;
+mod mounts;
 mod stat;
 mod table;
 
 pub use matches::{Matches, Search, signal_descendants};
+pub use mounts::{MountEntry, mountinfo};
 pub use stat::Stat;
 pub use table::{ProcessTable, descendants, processes};
 
@@ -118,6 +120,18 @@ pub fn children(pid: i32) -> Vec<i32> {
     lists
         .flat_map(|list| list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>())
         .collect()
+}
+
+/// Returns an item for each descriptor of the process with this directory in `/proc`: the inode if it is an open socket.
+///
+/// # Errors
+/// The process has exited, or this user may not inspect it.
+pub fn socket_inodes(process: &Path) -> io::Result<impl Iterator<Item = io::Result<Option<u64>>> + use<>> {
+    Ok(fs::read_dir(process.join("fd"))?.map(|file| {
+        let target = crate::if_present(fs::read_link(file?.path()))?;
+        Ok(target
+            .and_then(|target| target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()))
+    }))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use rustix::fs;
 use rustix::io::Errno;
 
 use super::TaskDir;
+use crate::if_present;
 
 /// Maximum depth of the recursion; deeper directories are moved up. Each level needs two descriptors.
 const MAX_DEPTH: usize = 24;
@@ -32,7 +33,7 @@ pub fn remove_tree(path: &Path, should_continue: &mut dyn FnMut() -> bool) -> io
             .and_then(|()| Ok(fs::rmdir(path)?)),
         unlinked => unlinked.map_err(io::Error::from),
     };
-    unless_missing(removed)
+    if_present(removed).map(drop)
 }
 
 impl TaskDir {
@@ -51,7 +52,7 @@ impl TaskDir {
             above.enter(parent.name)?.clear()?;
             above.remove_directory(parent.name)
         };
-        unless_missing(remove())
+        if_present(remove()).map(drop)
     }
 
     /// Removes the contents of this directory. Enters no mounts.
@@ -60,13 +61,6 @@ impl TaskDir {
     /// The first error, after everything else has been removed.
     pub fn clear(&self) -> io::Result<()> {
         clear(self, &mut || true)
-    }
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
     }
 }
 
@@ -170,7 +164,7 @@ impl Remover<'_> {
 
     /// Keeps the first error. Later ones are mostly its consequences: directories that are not empty.
     fn record(&mut self, result: io::Result<()>) {
-        if let Err(error) = unless_missing(result) {
+        if let Err(error) = if_present(result) {
             self.failed.get_or_insert(error);
         }
     }

@@ -20,7 +20,7 @@ use super::{directories, lifecycle};
 use crate::containers::control::Control;
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
-use crate::containers::shared::{Inner, run_blocking};
+use crate::containers::shared::{ContainerParts, run_blocking};
 use crate::plan::ContainerSpec;
 use crate::provisioner::state::STANDALONE_FRAMEWORK;
 
@@ -29,37 +29,37 @@ const MAX_LIVE_CONTAINERS: usize = 2048;
 
 /// Launches, signals and attaches to containers. Does not keep the containerizer alive.
 #[derive(Clone)]
-pub struct ContainerApi(pub(in crate::containers) Weak<Inner>);
+pub struct ContainerApi(pub(in crate::containers) Weak<ContainerParts>);
 
 use ContainerCallError::{Conflict, Exists, Failed, Invalid, NotFound, Unavailable};
 
 impl ContainerApi {
-    fn inner(&self) -> Result<Arc<Inner>, ContainerCallError> {
-        self.0.upgrade().filter(|inner| inner.family.recovered.load(Ordering::Acquire)).ok_or(Unavailable)
+    fn parts(&self) -> Result<Arc<ContainerParts>, ContainerCallError> {
+        self.0.upgrade().filter(|parts| parts.family.recovered.load(Ordering::Acquire)).ok_or(Unavailable)
     }
 
     pub fn find(&self, id: &ContainerId) -> Result<Arc<Relative>, ContainerCallError> {
-        self.inner()?.family.find(id).ok_or_else(|| NotFound(id.clone()))
+        self.parts()?.family.find(id).ok_or_else(|| NotFound(id.clone()))
     }
 
     /// Returns `--user_namespace_first_id`, once the containers of the previous agent process are recovered.
     pub fn first_image_id(&self) -> Result<u32, ContainerCallError> {
-        Ok(self.inner()?.config.provisioner.first_id)
+        Ok(self.parts()?.config.provisioner.first_id)
     }
 
     /// Returns all containers, parents before their children.
     pub fn list(&self) -> Vec<Arc<Relative>> {
-        self.inner()
-            .map(|inner| lock(&inner.family.relatives).values().cloned().collect())
+        self.parts()
+            .map(|parts| lock(&parts.family.relatives).values().cloned().collect())
             .unwrap_or_default()
     }
 
     /// Returns the container whose default executor is this process.
     pub fn default_executor(&self, pid: i32) -> Option<Arc<Relative>> {
-        let inner = self.inner().ok()?;
+        let parts = self.parts().ok()?;
         let with_first_process = |first| {
-            let id = lock(&inner.family.default_executors).get(&first).cloned()?;
-            inner.family.find(&id)
+            let id = lock(&parts.family.default_executors).get(&first).cloned()?;
+            parts.family.find(&id)
         };
         let below_init = || with_first_process(linux::procfs::Stat::read(pid)?.parent);
         let container = with_first_process(pid).or_else(below_init)?;
@@ -72,25 +72,25 @@ impl ContainerApi {
         &self,
         request: ContainerRequest,
     ) -> Result<Option<mpsc::Receiver<OutputChunk>>, ContainerCallError> {
-        let inner = self.inner()?;
+        let parts = self.parts()?;
         let parent = request.id.parent().map(|parent| self.find(&parent)).transpose()?;
         let mut neighbor = None;
         if let Some(parent) = &parent {
-            neighbor = Some(check_parent(&inner, &*running(parent).await?, &request)?);
+            neighbor = Some(check_parent(&parts, &*running(parent).await?, &request)?);
         }
         let terminal = request.info.as_ref().and_then(|info| info.tty_info).map(Into::into);
-        let (relative, spec) = describe(&inner, request, parent.as_deref())?;
+        let (relative, spec) = describe(&parts, request, parent.as_deref())?;
         let is_session = relative.origin.kind == ContainerKind::Session;
         let ports = is_session.then(|| console::open_session(&relative, terminal, neighbor)).transpose();
         let ports =
             ports.map_err(|error| Failed(format!("Failed to create the streams of the session: {error}")))?;
         let control = Arc::new(Control::default());
         {
-            let mut all = lock(&inner.family.relatives);
+            let mut all = lock(&parts.family.relatives);
             admit(&all, &relative, parent.as_deref())?;
             all.insert(relative.id.clone(), relative.clone());
             // A client that finds the container in the family can request its end. That request must arrive later.
-            inner
+            parts
                 .actor
                 .tell(ContainerMessage::LaunchForClient { spec: Box::new(spec), control: control.clone() });
         }
@@ -113,7 +113,7 @@ impl ContainerApi {
         let signal = signal.map_or(Ok(Signal::SIGKILL), Signal::try_from);
         let signal = signal.map_err(|_| Invalid("Expecting 'signal' to be between 1 and 31".into()))?;
         let gone = || NotFound(relative.id.clone());
-        let inner = self.inner()?;
+        let parts = self.parts()?;
         if relative.has_ended() {
             return Err(gone());
         }
@@ -122,7 +122,7 @@ impl ContainerApi {
                 let group = command_group(&record).ok_or_else(gone)?;
                 killpg(Pid::from_raw(group), signal).map_err(|_| gone())?;
             }
-            None => inner.actor.tell(ContainerMessage::Destroy(relative.id.clone())),
+            None => parts.actor.tell(ContainerMessage::Destroy(relative.id.clone())),
         }
         Ok(())
     }
@@ -133,9 +133,9 @@ impl ContainerApi {
             // Source: Mesos.
             return Err(Failed("Nested container has not terminated yet".into()));
         }
-        let inner = self.inner()?;
+        let parts = self.parts()?;
         let removed = run_blocking(move || {
-            directories::remove(&relative).map(|()| lifecycle::forget(&inner, &relative))
+            directories::remove(&relative).map(|()| lifecycle::forget(&parts, &relative))
         });
         removed.await.map_err(|error| Failed(format!("Failed to remove the sandbox: {error}")))
     }
@@ -149,7 +149,7 @@ impl ContainerApi {
         if relative.origin.kind == ContainerKind::Session {
             return console::watch_session(&relative).map(Some);
         }
-        let link = lifecycle::terminal_link(&*self.inner()?, &record);
+        let link = lifecycle::terminal_link(&*self.parts()?, &record);
         link.map(|link| console::watch_terminal(relative, link)).transpose()
     }
 
@@ -162,7 +162,7 @@ impl ContainerApi {
         if relative.origin.kind == ContainerKind::Session {
             return console::attach_input(relative, None).await;
         }
-        let link = lifecycle::terminal_link(&*self.inner()?, &record);
+        let link = lifecycle::terminal_link(&*self.parts()?, &record);
         let link =
             link.ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
         console::attach_input(relative, Some(&link)).await
@@ -179,7 +179,7 @@ async fn running(relative: &Relative) -> Result<Arc<ContainerRecord>, ContainerC
 
 /// Describes a requested container like that of a custom executor, or of a lone command if it runs a task.
 fn describe(
-    inner: &Inner,
+    parts: &ContainerParts,
     request: ContainerRequest,
     parent: Option<&Relative>,
 ) -> Result<(Arc<Relative>, ContainerSpec), ContainerCallError> {
@@ -197,7 +197,7 @@ fn describe(
     if command.uris.is_empty() {
         command.remove_secret_values();
     }
-    let work_dir = &inner.config.work_dir;
+    let work_dir = &parts.config.work_dir;
     let sandbox = directories::path(parent.map_or(work_dir, |parent| &parent.sandbox), &id, kind);
     let executor = parent.and_then(|parent| parent.origin.executor.clone());
     let is_elevated = is_elevated || parent.is_some_and(|parent| parent.origin.is_elevated);

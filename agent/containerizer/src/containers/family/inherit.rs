@@ -15,7 +15,7 @@ use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind, SharedMount};
 use super::origin::{ContainerKind, ContainerRequest};
 use super::session;
 use crate::containers::records::ContainerRecord;
-use crate::containers::shared::Inner;
+use crate::containers::shared::ContainerParts;
 use crate::host::context::During;
 use crate::host::volumes::volume_paths;
 use crate::isolation::links;
@@ -50,8 +50,8 @@ pub(super) fn command_group(record: &ContainerRecord) -> Option<i32> {
 /// Returns the process whose namespaces the children of a container join. The command may have moved into namespaces of its
 /// own, but the first process of a PID namespace is Meseta's, and stays in those that the agent has created. If the
 /// command is process 1, only it has the right `/proc`, and the launcher's check of the mounts' owner is the protection.
-pub(super) fn namespace_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
-    let entry = entry_process(inner, record)?;
+pub(super) fn namespace_process(parts: &ContainerParts, record: &ContainerRecord) -> Option<i32> {
+    let entry = entry_process(parts, record)?;
     if record.heritage.plan.tuning.command_is_init
         && let Some(command) = inner_init(entry)
     {
@@ -61,9 +61,9 @@ pub(super) fn namespace_process(inner: &Inner, record: &ContainerRecord) -> Opti
 }
 
 /// Returns the process whose user and variables the sessions of a container get.
-fn entry_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
+fn entry_process(parts: &ContainerParts, record: &ContainerRecord) -> Option<i32> {
     match record.heritage.root {
-        RootKind::Docker => inner.provisioner.docker_pid(&record.container_id),
+        RootKind::Docker => parts.provisioner.docker_pid(&record.container_id),
         RootKind::Host | RootKind::Image { .. } => command_process(record),
     }
 }
@@ -76,7 +76,7 @@ pub(super) fn shares_ipc(info: &ContainerInfo) -> bool {
 
 /// Checks that a container can be the parent of a new one. Returns one of its processes.
 pub(super) fn check_parent(
-    inner: &Inner,
+    parts: &ContainerParts,
     parent: &ContainerRecord,
     request: &ContainerRequest,
 ) -> Result<i32, ContainerCallError> {
@@ -95,14 +95,14 @@ pub(super) fn check_parent(
         }
         _ => {}
     }
-    namespace_process(inner, parent).ok_or_else(|| NotFound(parent.container_id.clone()))
+    namespace_process(parts, parent).ok_or_else(|| NotFound(parent.container_id.clone()))
 }
 
 /// Plans that a container joins the cgroups of its parent, if it shares them.
-pub(crate) fn share_cgroups(inner: &Inner, spec: &ContainerSpec, plan: &mut LaunchPlan) {
+pub(crate) fn share_cgroups(parts: &ContainerParts, spec: &ContainerSpec, plan: &mut LaunchPlan) {
     let parent =
-        spec.container_id.parent().filter(|_| inner.family.kind(&spec.container_id).shares_cgroups());
-    let parent = parent.and_then(|parent| inner.family.find(&parent)?.record());
+        spec.container_id.parent().filter(|_| parts.family.kind(&spec.container_id).shares_cgroups());
+    let parent = parent.and_then(|parent| parts.family.find(&parent)?.record());
     if let Some(Heritage { plan: parent, .. }) = parent.as_ref().map(|parent| &parent.heritage) {
         plan.cgroups = parent.cgroups.clone();
         plan.oom_score_adjustment = parent.oom_score_adjustment;
@@ -111,11 +111,11 @@ pub(crate) fn share_cgroups(inner: &Inner, spec: &ContainerSpec, plan: &mut Laun
 
 /// Adds what a container inherits to its launch. Returns what it passes on itself. May block.
 pub(crate) fn inherit(
-    inner: &Inner,
+    parts: &ContainerParts,
     spec: &ContainerSpec,
     launch: &mut LaunchSpec,
 ) -> Result<Heritage, InheritError> {
-    let origin = inner.family.find(&spec.container_id).ok_or(InheritError::Ended)?.origin.clone();
+    let origin = parts.family.find(&spec.container_id).ok_or(InheritError::Ended)?.origin.clone();
     let command = &spec.executor.command;
     let info = spec.container.as_ref().map(|info| info.read()).unwrap_or_default();
     let mut secrets: Vec<String> = command.secrets.iter().map(|secret| secret.name.clone()).collect();
@@ -128,16 +128,16 @@ pub(crate) fn inherit(
     };
     let inside = match root {
         RootKind::Host => launch.sandbox.clone(),
-        _ => inner.config.provisioner.sandbox_directory.clone(),
+        _ => parts.config.provisioner.sandbox_directory.clone(),
     };
     if let Some(parent) = spec.container_id.parent() {
         let parent =
-            inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(InheritError::Ended)?;
+            parts.family.find(&parent).and_then(|parent| parent.record()).ok_or(InheritError::Ended)?;
         let heritage = &parent.heritage;
         if origin.kind == ContainerKind::Session {
             root = session::plan(
                 heritage,
-                entry_process(inner, &parent).ok_or(InheritError::Ended)?,
+                entry_process(parts, &parent).ok_or(InheritError::Ended)?,
                 spec,
                 launch,
             )?;

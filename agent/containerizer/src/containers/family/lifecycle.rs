@@ -23,7 +23,7 @@ use super::table::descendants;
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::sandbox::{self, SandboxError};
-use crate::containers::shared::Inner;
+use crate::containers::shared::ContainerParts;
 use crate::host::process_tree::identity;
 use crate::host::syscalls::CLONE_PARENT;
 use crate::host::terminal;
@@ -44,21 +44,26 @@ pub(crate) fn create_runtime_directory(runtime_dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(runtime_dir.join(MONITORS))
 }
 
-pub(super) fn status_link(inner: &Inner, record: &ContainerRecord) -> PathBuf {
-    inner.config.runtime_dir.join(MONITORS).join(format!("{}-{}", record.pid, record.start_time))
+pub(super) fn status_link(parts: &ContainerParts, record: &ContainerRecord) -> PathBuf {
+    parts.config.runtime_dir.join(MONITORS).join(format!("{}-{}", record.pid, record.start_time))
 }
 
 /// Returns the status link of a container whose monitor serves a terminal.
-pub(super) fn terminal_link(inner: &Inner, record: &ContainerRecord) -> Option<PathBuf> {
-    record.heritage.terminal.map(|_| status_link(inner, record))
+pub(super) fn terminal_link(parts: &ContainerParts, record: &ContainerRecord) -> Option<PathBuf> {
+    record.heritage.terminal.map(|_| status_link(parts, record))
 }
 
-fn parent_of(inner: &Inner, id: &ContainerId) -> Option<Arc<Relative>> {
-    inner.family.find(&id.parent()?)
+fn parent_of(parts: &ContainerParts, id: &ContainerId) -> Option<Arc<Relative>> {
+    parts.family.find(&id.parent()?)
 }
 
 /// Exempts a container from the isolators that apply to it through its parent.
-pub(crate) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKind, info: &ContainerInfo) {
+pub(crate) fn share_isolation(
+    parts: &ContainerParts,
+    id: &ContainerId,
+    kind: ContainerKind,
+    info: &ContainerInfo,
+) {
     let Some(parent) = id.parent() else { return };
     let linux = info.linux_info.clone().unwrap_or_default();
     let shared: [(bool, &[&str]); 4] = [
@@ -67,23 +72,23 @@ pub(crate) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKi
         (shares_ipc(info), &["namespaces/ipc"]),
         (linux.share_pid_namespace(), &["namespaces/pid"]),
     ];
-    inner.isolators.exempt(
+    parts.isolators.exempt(
         id,
         shared.iter().filter(|(applies, _)| *applies).flat_map(|(_, names)| *names).copied().collect(),
     );
     if kind.shares_cgroups() {
-        inner.tree.nest(id, &parent);
+        parts.tree.nest(id, &parent);
     }
 }
 
 /// Creates the sandbox of a container of any kind, and returns its absolute path. May block.
-pub(crate) fn create_sandbox(inner: &Inner, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
+pub(crate) fn create_sandbox(parts: &ContainerParts, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
     let id = &spec.container_id;
-    let Some(new) = inner.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
-        return inner.reclaimer.while_creating(|| sandbox::create(&inner.config.work_dir, &spec.sandbox));
+    let Some(new) = parts.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
+        return parts.reclaimer.while_creating(|| sandbox::create(&parts.config.work_dir, &spec.sandbox));
     };
     if new.origin.kind != ContainerKind::Session {
-        let ancestors = std::iter::successors(parent_of(inner, id), |child| parent_of(inner, &child.id));
+        let ancestors = std::iter::successors(parent_of(parts, id), |child| parent_of(parts, &child.id));
         directories::create(&new, spec.user.as_deref(), &Vec::from_iter(ancestors))
             .map_err(|source| SandboxError::Create { path: new.sandbox.clone(), source })?;
     }
@@ -91,24 +96,24 @@ pub(crate) fn create_sandbox(inner: &Inner, spec: &ContainerSpec) -> Result<Path
 }
 
 /// Takes the resources of a container with its own cgroups away from its parent. May block.
-pub(crate) fn take_share(inner: &Inner, id: &ContainerId) -> Result<(), IsolationError> {
-    let parent = parent_of(inner, id).filter(|_| inner.family.kind(id) == ContainerKind::Limited);
+pub(crate) fn take_share(parts: &ContainerParts, id: &ContainerId) -> Result<(), IsolationError> {
+    let parent = parent_of(parts, id).filter(|_| parts.family.kind(id) == ContainerKind::Limited);
     let Some(parent) = parent else { return Ok(()) };
-    inner
+    parts
         .family
-        .with_own_share(&parent.id, &parent.resources(), |share| inner.isolators.update(&parent.id, share))
+        .with_own_share(&parent.id, &parent.resources(), |share| parts.isolators.update(&parent.id, share))
 }
 
 /// Returns the CPUs and the memory of a container with its own cgroups to its parent, once it has no processes. May block.
-pub(crate) fn return_share(inner: &Inner, id: &ContainerId) {
-    let Some(child) = inner.family.find(id).filter(|child| child.origin.kind == ContainerKind::Limited)
+pub(crate) fn return_share(parts: &ContainerParts, id: &ContainerId) {
+    let Some(child) = parts.family.find(id).filter(|child| child.origin.kind == ContainerKind::Limited)
     else {
         return;
     };
     // GPUs stay free: the master may offer those of a task before its executor has shrunk.
-    inner.family.set_resources(id, &child.resources().filtered(|one| &*one.name == "gpus"));
-    if parent_of(inner, id).is_some_and(|parent| parent.pid().is_some())
-        && let Err(error) = take_share(inner, id)
+    parts.family.set_resources(id, &child.resources().filtered(|one| &*one.name == "gpus"));
+    if parent_of(parts, id).is_some_and(|parent| parent.pid().is_some())
+        && let Err(error) = take_share(parts, id)
     {
         tracing::warn!(container_id = %id, %error, "cannot return the resources of a container to its parent");
     }
@@ -116,7 +121,7 @@ pub(crate) fn return_share(inner: &Inner, id: &ContainerId) {
 
 /// Lets a new monitor fork the first process of its container, if the container has a monitor. May block.
 pub(crate) fn instruct_monitor(
-    inner: &Inner,
+    parts: &ContainerParts,
     record: &mut ContainerRecord,
     launch: &LaunchSpec,
     mut stream: &UnixStream,
@@ -126,7 +131,7 @@ pub(crate) fn instruct_monitor(
     }
     let id = &record.container_id;
     let neighbor = || {
-        let pid = namespace_process(inner, &*parent_of(inner, id)?.record()?)?;
+        let pid = namespace_process(parts, &*parent_of(parts, id)?.record()?)?;
         Some((pid, identity::start_time(pid)?))
     };
     let parent = id
@@ -134,7 +139,7 @@ pub(crate) fn instruct_monitor(
         .map(|_| neighbor().ok_or_else(|| io::Error::other("its parent has ended")))
         .transpose()?;
     let streams =
-        inner.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
+        parts.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
     let size = record.heritage.terminal.filter(|_| record.heritage.origin.kind != ContainerKind::Session);
     let awaits_client = size.is_some()
         && record
@@ -145,9 +150,9 @@ pub(crate) fn instruct_monitor(
     let spec = MonitorSpec {
         flags: clone_flags(&launch.plan) & !CLONE_PARENT,
         parent,
-        status_link: status_link(inner, record),
+        status_link: status_link(parts, record),
         // The executor of a pod stops its tasks in order, also without the agent.
-        stops_with_agent: !record.heritage.is_pod_member && stops_with_agent(inner, id),
+        stops_with_agent: !record.heritage.is_pod_member && stops_with_agent(parts, id),
         has_init: record.heritage.has_init,
         has_pod_link: record.heritage.is_pod_member,
         terminal: size,
@@ -172,44 +177,44 @@ pub(crate) fn instruct_monitor(
 }
 
 /// Returns whether a container is nested in that of an executor which shuts down when the agent exits.
-fn stops_with_agent(inner: &Inner, id: &ContainerId) -> bool {
-    let outermost = id.parent().and_then(|_| inner.family.find(&id.root())?.record());
+fn stops_with_agent(parts: &ContainerParts, id: &ContainerId) -> bool {
+    let outermost = id.parent().and_then(|_| parts.family.find(&id.root())?.record());
     outermost.as_ref().map(|record| &record.heritage).is_some_and(|heritage| {
         heritage.origin.kind == ContainerKind::Executor && !outlives_agent(&heritage.environment)
     })
 }
 
 /// Ends all containers within a container, and accepts no further ones.
-pub(crate) async fn end_children(inner: &Inner, id: &ContainerId) {
+pub(crate) async fn end_children(parts: &ContainerParts, id: &ContainerId) {
     let children: Vec<_> = {
-        let all = lock(&inner.family.relatives);
+        let all = lock(&parts.family.relatives);
         if let Some(parent) = all.get(id).filter(|parent| parent.pid().is_some()) {
             parent.stage.send_replace(Stage::Stopping);
         }
         descendants(&all, id).cloned().collect()
     };
     // During the recovery, no task supervises them yet. Their monitors end them.
-    if !inner.family.recovered.load(Ordering::Acquire) {
+    if !parts.family.recovered.load(Ordering::Acquire) {
         return;
     }
     for child in children.iter().filter(|child| !child.has_ended()) {
-        inner.actor.tell(ContainerMessage::Destroy(child.id.clone()));
+        parts.actor.tell(ContainerMessage::Destroy(child.id.clone()));
     }
     for child in children {
         child.ended().await;
-        forget(inner, &child);
+        forget(parts, &child);
     }
 }
 
 /// Removes the record and the result of a container.
-pub(super) fn forget(inner: &Inner, relative: &Relative) {
-    let mut all = lock(&inner.family.relatives);
+pub(super) fn forget(parts: &ContainerParts, relative: &Relative) {
+    let mut all = lock(&parts.family.relatives);
     // A new container may have its ID by now.
     if all.get(&relative.id).is_some_and(|known| std::ptr::eq(&**known, relative)) {
-        inner.records.remove(&relative.id);
+        parts.records.remove(&relative.id);
         all.remove(&relative.id);
         if relative.origin.kind != ContainerKind::Executor {
-            let mut results = lock(results_like(inner, relative));
+            let mut results = lock(results_like(parts, relative));
             // Most results are removed soon.
             if let Some(index) = results.iter().rposition(|id| *id == relative.id) {
                 results.remove(index);
@@ -219,28 +224,28 @@ pub(super) fn forget(inner: &Inner, relative: &Relative) {
 }
 
 fn results_like<'a>(
-    inner: &'a Inner,
+    parts: &'a ContainerParts,
     relative: &Relative,
 ) -> &'a std::sync::Mutex<std::collections::VecDeque<ContainerId>> {
     match relative.origin.kind {
-        ContainerKind::Session => &inner.family.ended_sessions,
-        _ => &inner.family.ended,
+        ContainerKind::Session => &parts.family.ended_sessions,
+        _ => &parts.family.ended,
     }
 }
 
 /// Reports a failed launch to the clients that wait for the container.
-pub(crate) fn not_started(inner: &Inner, id: &ContainerId, error: PreparationError) {
-    if let Some(relative) = inner.family.find(id) {
+pub(crate) fn not_started(parts: &ContainerParts, id: &ContainerId, error: PreparationError) {
+    if let Some(relative) = parts.family.find(id) {
         lock(&relative.streams).clear();
-        forget(inner, &relative);
+        forget(parts, &relative);
         relative.stage.send_replace(Stage::NotStarted(error));
     }
 }
 
 /// Removes the files of a container's monitor.
-pub(crate) fn remove_monitor_files(inner: &Inner, record: &ContainerRecord) {
-    let link = record.has_monitor().then(|| status_link(inner, record));
-    let socket = terminal_link(inner, record).map(|link| link.with_extension("sock"));
+pub(crate) fn remove_monitor_files(parts: &ContainerParts, record: &ContainerRecord) {
+    let link = record.has_monitor().then(|| status_link(parts, record));
+    let socket = terminal_link(parts, record).map(|link| link.with_extension("sock"));
     // A killed monitor has left none, and the next start of the agent removes all others.
     for path in link.into_iter().chain(socket) {
         let _ = fs::remove_file(path);
@@ -248,15 +253,15 @@ pub(crate) fn remove_monitor_files(inner: &Inner, record: &ContainerRecord) {
 }
 
 /// Publishes the result of a container that has been torn down.
-pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &ContainerEnd) {
-    let Some(relative) = inner.family.find(&record.container_id) else { return };
-    lock(&inner.family.default_executors).remove(&record.first_process());
-    let stored = record.has_monitor().then(|| fs::read_link(status_link(inner, &record)).ok()).flatten();
+pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &ContainerEnd) {
+    let Some(relative) = parts.family.find(&record.container_id) else { return };
+    lock(&parts.family.default_executors).remove(&record.first_process());
+    let stored = record.has_monitor().then(|| fs::read_link(status_link(parts, &record)).ok()).flatten();
     let stored = stored.as_deref().and_then(Path::to_str);
     // The exit status of a process that a signal has ended is 128 + that signal.
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
     let wait_status = stored.and_then(|text| text.parse().ok()).or(end.status.map(to_wait_status));
-    let shared = || (wait_status != Some(0)).then(|| shared_limitation(inner, &relative)).flatten();
+    let shared = || (wait_status != Some(0)).then(|| shared_limitation(parts, &relative)).flatten();
     let result = match end.limitation.clone().or_else(shared) {
         Some(Limitation { reason, message, resources }) => {
             ContainerResult { wait_status, message: Some(message), limitation: Some((reason, resources)) }
@@ -267,36 +272,36 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
         },
         None => ContainerResult { wait_status, message: end.message.clone(), limitation: None },
     };
-    let is_orphan = relative.id.parent().is_some_and(|parent| inner.family.find(&parent).is_none());
+    let is_orphan = relative.id.parent().is_some_and(|parent| parts.family.find(&parent).is_none());
     if relative.origin.kind == ContainerKind::Executor || is_orphan || stored == Some(NEVER_STARTED) {
-        forget(inner, &relative);
+        forget(parts, &relative);
     } else {
         record.result = Some(result.clone());
         record.heritage.environment.clear();
         if relative.origin.kind == ContainerKind::Session {
-            inner.records.remove(&relative.id);
-        } else if let Err(error) = inner.records.write(&record) {
+            parts.records.remove(&relative.id);
+        } else if let Err(error) = parts.records.write(&record) {
             tracing::error!(container_id = %relative.id, %error, "failed to record the result of a container");
         }
-        retain_result(inner, &relative);
+        retain_result(parts, &relative);
     }
-    remove_monitor_files(inner, &record);
+    remove_monitor_files(parts, &record);
     relative.stage.send_replace(Stage::Ended(result));
 }
 
 /// Returns the limit that the container has exceeded whose cgroups this one shares.
-fn shared_limitation(inner: &Inner, relative: &Relative) -> Option<Limitation> {
-    let parent = parent_of(inner, &relative.id).filter(|_| relative.origin.kind.shares_cgroups())?;
-    inner.isolators.limitation(&parent.id).or_else(|| shared_limitation(inner, &parent))
+fn shared_limitation(parts: &ContainerParts, relative: &Relative) -> Option<Limitation> {
+    let parent = parent_of(parts, &relative.id).filter(|_| relative.origin.kind.shares_cgroups())?;
+    parts.isolators.limitation(&parent.id).or_else(|| shared_limitation(parts, &parent))
 }
 
-pub(super) fn retain_result(inner: &Inner, relative: &Relative) {
+pub(super) fn retain_result(parts: &ContainerParts, relative: &Relative) {
     let oldest = {
-        let mut ended = lock(results_like(inner, relative));
+        let mut ended = lock(results_like(parts, relative));
         ended.push_back(relative.id.clone());
         if ended.len() > MAX_RESULTS { ended.pop_front() } else { None }
     };
-    if let Some(oldest) = oldest.and_then(|id| inner.family.find(&id)) {
-        forget(inner, &oldest);
+    if let Some(oldest) = oldest.and_then(|id| parts.family.find(&id)) {
+        forget(parts, &oldest);
     }
 }

@@ -14,7 +14,7 @@ use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use crate::containers::leftover::tear_down_leftover;
 use crate::containers::records::ContainerRecord;
-use crate::containers::shared::{Inner, run_blocking};
+use crate::containers::shared::{ContainerParts, run_blocking};
 use crate::host::process_tree::identity;
 use crate::plan::Found;
 
@@ -29,19 +29,19 @@ struct EndedContainer<'a> {
 /// Restores the containers of the previous agent process, and ends its sessions and orphaned containers. Adds those
 /// that continue to `requested`. Returns all records.
 pub(crate) async fn restore(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     requested: &mut BTreeSet<ContainerId>,
     rebooted: bool,
     deadline: tokio::time::Instant,
 ) -> Vec<ContainerRecord> {
-    let records = inner.records.all();
+    let records = parts.records.all();
     let mut running = BTreeSet::new();
     let mut ended = Vec::new();
     for record in &records {
         let id = &record.container_id;
         let origin = record.heritage.origin.clone();
         let kind = origin.kind;
-        let same_boot = record.boot_id == inner.records.boot_id;
+        let same_boot = record.boot_id == parts.records.boot_id;
         let is_wanted = match kind {
             ContainerKind::Executor => requested.contains(id),
             ContainerKind::Session => false,
@@ -49,16 +49,16 @@ pub(crate) async fn restore(
         };
         let relative = Relative::new(id.clone(), origin, record.sandbox.clone(), record.resources.clone());
         if is_wanted {
-            lock(&inner.family.relatives).insert(id.clone(), relative.clone());
+            lock(&parts.family.relatives).insert(id.clone(), relative.clone());
         }
         match &record.result {
             Some(result) if is_wanted => {
                 relative.stage.send_replace(Stage::Ended(result.clone()));
-                retain_result(inner, &relative);
+                retain_result(parts, &relative);
             }
-            Some(_) => inner.records.remove(id),
+            Some(_) => parts.records.remove(id),
             None => {
-                share_isolation(inner, id, kind, &ContainerInfo::default());
+                share_isolation(parts, id, kind, &ContainerInfo::default());
                 if is_wanted && same_boot && !rebooted && identity::is_running(record.pid, record.start_time)
                 {
                     running.insert(id.clone());
@@ -70,14 +70,14 @@ pub(crate) async fn restore(
     }
     for EndedContainer { record, same_boot, is_wanted } in ended.into_iter().rev() {
         let end = tear_down_leftover(
-            inner,
+            parts,
             &record.container_id,
             same_boot.then(|| record.clone()),
             is_wanted,
             deadline,
         )
         .await;
-        finish(inner, record.clone(), &end);
+        finish(parts, record.clone(), &end);
     }
     requested.extend(running);
     records
@@ -86,7 +86,7 @@ pub(crate) async fn restore(
 /// Accepts calls from now on. Removes the containers from `found` that the agent machine does not know.
 #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(crate) async fn recovered(
-    inner: &Arc<Inner>,
+    parts: &Arc<ContainerParts>,
     records: Vec<ContainerRecord>,
     found: &mut BTreeMap<ContainerId, Found>,
 ) {
@@ -94,16 +94,16 @@ pub(crate) async fn recovered(
     let mut ended = Vec::new();
     for record in records {
         let id = record.container_id.clone();
-        let is_executor = inner.family.kind(&id) == ContainerKind::Executor;
+        let is_executor = parts.family.kind(&id) == ContainerKind::Executor;
         if record.result.is_none() && !matches!(found.get(&id), Some(Found::Running(_))) {
             ended.push(id.clone());
         }
         match found.get(&id) {
-            Some(Found::Ended(end)) => finish(inner, record, end),
+            Some(Found::Ended(end)) => finish(parts, record, end),
             Some(Found::Running(_)) => {
-                inner.family.set_running(&record);
-                inner.count_consumption(&record.container_id);
-                in_use.insert(status_link(inner, &record));
+                parts.family.set_running(&record);
+                parts.count_consumption(&record.container_id);
+                in_use.insert(status_link(parts, &record));
             }
             None => {}
         }
@@ -111,8 +111,8 @@ pub(crate) async fn recovered(
             found.remove(&id);
         }
     }
-    let directory = inner.config.runtime_dir.join(MONITORS);
-    let of_thread = inner.clone();
+    let directory = parts.config.runtime_dir.join(MONITORS);
+    let of_thread = parts.clone();
     let removed = run_blocking(move || {
         for id in &ended {
             return_share(&of_thread, id);
@@ -123,5 +123,5 @@ pub(crate) async fn recovered(
     if let Err(error) = removed.await {
         tracing::warn!(%error, "cannot remove the files of terminated containers from --runtime_dir");
     }
-    inner.family.recovered.store(true, Ordering::Release);
+    parts.family.recovered.store(true, Ordering::Release);
 }

@@ -13,7 +13,7 @@ use protocol::ContainerId;
 use super::directories::{self, open_containers};
 use super::origin::ContainerKind;
 use super::relative::Relative;
-use crate::containers::shared::Inner;
+use crate::containers::shared::ContainerParts;
 use crate::host::sandbox_end;
 use crate::host::sandbox_mounts::CONTAINERS;
 
@@ -21,9 +21,9 @@ use crate::host::sandbox_mounts::CONTAINERS;
 const REMOVED: &str = ".removed";
 
 /// Starts the age of a container's sandbox, if it is a nested one. May block.
-pub(crate) fn record_end(inner: &Inner, id: &ContainerId) {
+pub(crate) fn record_end(parts: &ContainerParts, id: &ContainerId) {
     let is_nested = |kind| matches!(kind, ContainerKind::Nested | ContainerKind::Limited);
-    let Some(ended) = inner.family.find(id).filter(|one| is_nested(one.origin.kind)) else { return };
+    let Some(ended) = parts.family.find(id).filter(|one| is_nested(one.origin.kind)) else { return };
     match directories::open(&ended.sandbox)
         .and_then(|sandbox| sandbox_end::record(&sandbox, Some(Clock::real().now())))
     {
@@ -36,14 +36,14 @@ pub(crate) fn record_end(inner: &Inner, id: &ContainerId) {
 }
 
 /// Removes the nested sandboxes that exceed the maximum age for the current disk usage. May take long.
-pub(crate) fn collect(inner: &Inner) {
-    let settings = &inner.config.sandbox_gc;
+pub(crate) fn collect(parts: &ContainerParts) {
+    let settings = &parts.config.sandbox_gc;
     if !settings.includes_nested {
         return;
     }
-    let max_age = settings.max_age(&inner.config.work_dir);
+    let max_age = settings.max_age(&parts.config.work_dir);
     let can_nest = |one: &Relative| one.origin.kind != ContainerKind::Session && one.pid().is_some();
-    let parents = Vec::from_iter(lock(&inner.family.relatives).values().filter(|one| can_nest(one)).cloned());
+    let parents = Vec::from_iter(lock(&parts.family.relatives).values().filter(|one| can_nest(one)).cloned());
     for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent)) {
         if let Err(error) = collect_in(parent, max_age) {
             tracing::warn!(container_id = %parent.id, %error, "cannot remove the sandbox of a nested container");

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libactor::sync::lock;
-use linux::procfs::Stat;
+use linux::procfs::{MountEntry, Stat, mountinfo};
 use protocol::ContainerId;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -44,7 +44,7 @@ impl ContainerCgroups {
     /// Creates the directory `name` in the first `cgroup2` mount that permits it. The kernel must have
     /// `cgroup.kill` (Linux 5.14).
     pub(crate) fn find(name: &str) -> io::Result<Self> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo")?;
+        let mounts = mountinfo()?;
         let mut last = io::Error::new(io::ErrorKind::NotFound, "no cgroup2 file system is mounted");
         for mount in cgroup2_mounts(&mounts) {
             let root = Path::new(mount).join(name);
@@ -239,11 +239,8 @@ fn remove_tree(path: &Path) -> io::Result<()> {
 }
 
 fn cgroup2_mounts(mountinfo: &str) -> impl Iterator<Item = &str> {
-    mountinfo.lines().filter_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let kind = file_system.split(' ').next()?;
-        (kind == "cgroup2").then(|| mount.split(' ').nth(4)).flatten()
-    })
+    let mounts = mountinfo.lines().filter_map(MountEntry::parse);
+    mounts.filter(|mount| mount.file_system == "cgroup2").map(|mount| mount.point)
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Processes that version 1 of cgroups has frozen. SIGKILL has no effect on them until they are thawed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use linux::procfs::Stat;
+use linux::procfs::{MountEntry, Stat, mountinfo};
 
 /// Thaws a process that was killed but has not exited. Moves it to the root of the hierarchy, so that other processes
 /// in its cgroup stay frozen.
@@ -17,7 +17,7 @@ pub(crate) fn thaw(pid: i32) {
     if freezer_cgroup(&cgroups).is_none_or(|cgroup| cgroup == "/") {
         return;
     }
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = mountinfo().unwrap_or_default();
     let Some(hierarchy) = freezer_hierarchy(&mounts) else { return };
     match fs::write(hierarchy.join("cgroup.procs"), pid.to_string()) {
         Ok(()) => tracing::info!(pid, "thawed a frozen process of a container, to kill it"),
@@ -36,13 +36,8 @@ fn freezer_cgroup(cgroups: &str) -> Option<&str> {
 
 /// Returns the mount point of the hierarchy in `/proc/self/mountinfo`.
 fn freezer_hierarchy(mounts: &str) -> Option<PathBuf> {
-    mounts.lines().find_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let (kind, options) = file_system.split_once(' ')?;
-        let options = options.split(' ').nth(1)?;
-        let found = kind == "cgroup" && options.split(',').any(|option| option == "freezer");
-        found.then(|| mount.split(' ').nth(4)).flatten().map(|path| Path::new(path).to_owned())
-    })
+    let mut mounts = mounts.lines().filter_map(MountEntry::parse);
+    mounts.find(|mount| mount.has_v1_controller("freezer")).map(|mount| mount.point.into())
 }
 
 #[cfg(test)]

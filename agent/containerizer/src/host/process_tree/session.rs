@@ -250,6 +250,15 @@ pub(crate) fn start_awaited<T, E>(start: impl FnOnce() -> Result<(T, i32), E>) -
     Ok(value)
 }
 
+/// Spawns a command with [`start_awaited`].
+pub(crate) fn spawn_awaited(command: &mut std::process::Command) -> io::Result<std::process::Child> {
+    start_awaited(|| {
+        let child = command.spawn()?;
+        let pid = child.id().cast_signed();
+        Ok((child, pid))
+    })
+}
+
 /// Registers a process that a previous agent process has started and that the caller will wait for.
 pub(crate) fn add_awaited(pid: i32) {
     libactor::sync::lock(&AWAITED).insert(pid);
@@ -345,12 +354,7 @@ mod tests {
 
     /// Starts a process that no other test reaps as an orphan.
     fn spawn(command: &mut Command) -> Child {
-        start_awaited(|| {
-            let child = command.spawn()?;
-            let pid = child.id().cast_signed();
-            Ok::<_, io::Error>((child, pid))
-        })
-        .unwrap()
+        spawn_awaited(command).unwrap()
     }
 
     /// A daemon in a session whose leader has exited. Killed when the test ends.

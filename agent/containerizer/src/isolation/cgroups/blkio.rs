@@ -66,10 +66,6 @@ fn check_device((major, minor): (u32, u32)) -> Result<(), UnsupportedError> {
 }
 
 impl Isolator for BlkioIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/blkio"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         self.cgroups.create(&container.spec.container_id, plan)?;
         self.set(&container.spec.container_id)?;

@@ -64,10 +64,6 @@ fn supports_quota(cgroups: &ControllerCgroups) -> bool {
 }
 
 impl Isolator for CpuIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/cpu"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let path = self.cgroups.create(&container.spec.container_id, plan)?;
         let limit = container.spec.limits.cpus;

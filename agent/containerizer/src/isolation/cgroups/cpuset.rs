@@ -143,10 +143,6 @@ fn inherit(cgroups: &ControllerCgroups) -> Result<(), CgroupError> {
 }
 
 impl Isolator for CpusetIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/cpuset"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         self.cgroups.create(container_id, plan)?;

@@ -106,10 +106,6 @@ impl DeviceControl for DevicesIsolator {
 }
 
 impl Isolator for DevicesIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/devices"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         self.cgroups.create(container_id, plan)?;

@@ -173,6 +173,11 @@ pub(super) fn read_number(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim_end().parse().ok()
 }
 
+/// Reads a number that the cgroup must have.
+pub(super) fn read_counter(path: PathBuf) -> Result<u64, CgroupError> {
+    read(&path)?.parse().map_err(|error| CgroupError::Read { path, source: io::Error::other(error) })
+}
+
 /// Converts an error of the `cgroups-rs` crate.
 pub(super) fn write_error(
     path: PathBuf,

@@ -24,6 +24,7 @@ pub(crate) enum Controller {
 }
 
 use Controller::{Cpu, Cpuacct, Cpuset, Devices, Hugetlb, Io, Memory, NetPrio, Pids};
+use linux::procfs::{MountEntry, mountinfo};
 
 impl Controller {
     const ALL: [Self; 9] = [Cpu, Cpuacct, Memory, Pids, Devices, Io, Cpuset, Hugetlb, NetPrio];
@@ -103,7 +104,7 @@ impl Hierarchies {
     /// # Errors
     /// The mounts or controllers cannot be read.
     pub(crate) fn find(preferred: Option<&Path>) -> io::Result<Self> {
-        let mut hierarchies = Self::parse(&fs::read_to_string("/proc/self/mountinfo")?, preferred);
+        let mut hierarchies = Self::parse(&mountinfo()?, preferred);
         if let Some(unified) = &hierarchies.unified {
             let text = fs::read_to_string(unified.join("cgroup.controllers"))?;
             hierarchies.controllers = text.split_whitespace().map(str::to_owned).collect();
@@ -113,26 +114,15 @@ impl Hierarchies {
 
     fn parse(mountinfo: &str, preferred: Option<&Path>) -> Self {
         let mut hierarchies = Self::default();
-        for line in mountinfo.lines() {
-            let Some((mount, file_system)) = line.split_once(" - ") else { continue };
-            let Some(mount) = mount.split(' ').nth(4).map(PathBuf::from) else { continue };
-            let mut file_system = file_system.split(' ');
-            match file_system.next() {
-                Some("cgroup2") => {
-                    let better = preferred.is_some_and(|preferred| preferred.starts_with(&mount));
-                    if hierarchies.unified.is_none() || better {
-                        hierarchies.unified = Some(mount);
-                    }
+        for mount in mountinfo.lines().filter_map(MountEntry::parse) {
+            let is_preferred = preferred.is_some_and(|preferred| preferred.starts_with(mount.point));
+            if mount.file_system == "cgroup2" && (hierarchies.unified.is_none() || is_preferred) {
+                hierarchies.unified = Some(mount.point.into());
+            }
+            for controller in Controller::ALL {
+                if mount.has_v1_controller(controller.name(Version::V1)) {
+                    hierarchies.v1.entry(controller).or_insert_with(|| mount.point.into());
                 }
-                Some("cgroup") => {
-                    for option in file_system.nth(1).unwrap_or_default().split(',') {
-                        let named = |one: &&Controller| one.name(Version::V1) == option;
-                        if let Some(controller) = Controller::ALL.iter().find(named) {
-                            hierarchies.v1.entry(*controller).or_insert_with(|| mount.clone());
-                        }
-                    }
-                }
-                _ => {}
             }
         }
         hierarchies

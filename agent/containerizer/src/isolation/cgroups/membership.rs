@@ -9,39 +9,30 @@ use serde_json::Value;
 use super::controller::ControllerCgroups;
 use super::hierarchy::Controller;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::LaunchPlan;
 
 /// Places containers in the hierarchy of one controller.
 pub(crate) struct MembershipIsolator {
-    name: &'static str,
     cgroups: ControllerCgroups,
 }
 
 impl MembershipIsolator {
     pub(crate) fn hugetlb(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Hugetlb, context)?;
-        Ok(Arc::new(Self { name: "cgroups/hugetlb", cgroups }))
+        Ok(Arc::new(Self { cgroups }))
     }
 
     pub(crate) fn net_prio(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::NetPrio, context)?;
-        Ok(Arc::new(Self { name: "cgroups/net_prio", cgroups }))
+        Ok(Arc::new(Self { cgroups }))
     }
 }
 
 impl Isolator for MembershipIsolator {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         self.cgroups.create(&container.spec.container_id, plan)?;
         Ok(Value::Null)
-    }
-
-    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        Ok(())
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {

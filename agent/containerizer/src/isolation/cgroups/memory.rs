@@ -29,12 +29,12 @@ const PEAKS: [&str; 2] = ["memory.max_usage_in_bytes", "memory.peak"];
 
 /// Limits the memory of containers.
 pub struct MemoryIsolator {
-    inner: Arc<Inner>,
+    inner: Arc<MemoryCgroups>,
     runtime: Handle,
     include_swap: bool,
 }
 
-struct Inner {
+struct MemoryCgroups {
     cgroups: ControllerCgroups,
     limitations: mpsc::Sender<(ContainerId, Limitation)>,
     containers: Mutex<BTreeMap<ContainerId, WatchedContainer>>,
@@ -66,7 +66,8 @@ impl MemoryIsolator {
                 driver::write(&ancestor.join("memory.low"), "max")?;
             }
         }
-        let inner = Inner { cgroups, limitations: context.limitations.clone(), containers: Mutex::default() };
+        let inner =
+            MemoryCgroups { cgroups, limitations: context.limitations.clone(), containers: Mutex::default() };
         Ok(Arc::new(Self {
             inner: Arc::new(inner),
             runtime,
@@ -129,7 +130,7 @@ fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), UnsupportedE
     }
 }
 
-impl Inner {
+impl MemoryCgroups {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, WatchedContainer>> {
         libactor::sync::lock(&self.containers)
     }
@@ -154,7 +155,7 @@ impl Inner {
 }
 
 /// Waits until a container exceeds its limit, and reports it.
-async fn watch(inner: Arc<Inner>, container_id: ContainerId, mut file: OomEvents) {
+async fn watch(inner: Arc<MemoryCgroups>, container_id: ContainerId, mut file: OomEvents) {
     loop {
         let event = matches!(file, OomEvents::Event(_));
         if !event && inner.was_oom_killed(&container_id) {
@@ -187,10 +188,6 @@ async fn watch(inner: Arc<Inner>, container_id: ContainerId, mut file: OomEvents
 }
 
 impl Isolator for MemoryIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/mem"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         let path = self.inner.cgroups.create(container_id, plan)?;

@@ -48,10 +48,6 @@ impl PidsIsolator {
 }
 
 impl Isolator for PidsIsolator {
-    fn name(&self) -> &'static str {
-        "cgroups/pids"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let path = self.cgroups.create(&container.spec.container_id, plan)?;
         let own = OwnPidsLimit { limit: container.spec.options().pids_limit };

@@ -14,7 +14,9 @@ use cgroups_rs::memory::MemController;
 use cgroups_rs::pid::PidController;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::driver::{CgroupError, CpuSetting, Driver, read, read_number, verify, write, write_error};
+use super::driver::{
+    CgroupError, CpuSetting, Driver, read, read_counter, read_number, verify, write, write_error,
+};
 use super::hierarchy::Version;
 use super::oom::OomEvents;
 use crate::host::os;
@@ -116,10 +118,7 @@ impl Driver for V1 {
     }
 
     fn memory_used(&self, path: &Path) -> Result<u64, CgroupError> {
-        let file = path.join("memory.usage_in_bytes");
-        read(&file)?
-            .parse()
-            .map_err(|error| CgroupError::Read { path: file, source: std::io::Error::other(error) })
+        read_counter(path.join("memory.usage_in_bytes"))
     }
 
     fn add_memory_usage(&self, path: &Path, usage: &mut Usage) {

@@ -11,7 +11,9 @@ use cgroups_rs::memory::{MemController, SetMemory};
 use cgroups_rs::pid::PidController;
 
 use super::device_program::attach;
-use super::driver::{CgroupError, CpuSetting, Driver, read, read_number, verify, write, write_error};
+use super::driver::{
+    CgroupError, CpuSetting, Driver, read, read_counter, read_number, verify, write, write_error,
+};
 use super::hierarchy::{Controller, Version};
 use super::oom::OomEvents;
 use super::v1;
@@ -141,10 +143,7 @@ impl Driver for V2 {
     }
 
     fn memory_used(&self, path: &Path) -> Result<u64, CgroupError> {
-        let file = path.join("memory.current");
-        read(&file)?
-            .parse()
-            .map_err(|error| CgroupError::Read { path: file, source: io::Error::other(error) })
+        read_counter(path.join("memory.current"))
     }
 
     fn add_memory_usage(&self, path: &Path, usage: &mut Usage) {

@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
+use linux::if_present;
 use protocol::gpus::{GpuStock, WHOLE_GPU, is_part};
 use protocol::resources::Resource;
 use protocol::{ContainerId, Reason, Resources, Scalar};
@@ -28,13 +29,13 @@ use crate::isolation::isolator::{
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
 pub(super) struct GpuIsolator {
-    inner: Arc<Inner>,
+    inner: Arc<ManagedGpus>,
     /// Stops the monitor when it is dropped.
     _stop: channel::SyncSender<()>,
 }
 
 /// State that the isolator shares with the monitor.
-pub(super) struct Inner {
+pub(super) struct ManagedGpus {
     pub(super) settings: GpuSettings,
     pool: Mutex<Pool>,
     /// Containers that are killed because of their GPU.
@@ -63,7 +64,7 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
         // Returns no owner, because no device has been assigned yet.
         pool.mark_unhealthy(uuid, "it was missing when the agent started");
     }
-    let inner = Arc::new(Inner {
+    let inner = Arc::new(ManagedGpus {
         pool: Mutex::new(pool),
         killed: Mutex::default(),
         access: context.devices.clone(),
@@ -76,7 +77,7 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
     Ok(Arc::new(GpuIsolator { inner, _stop: stop }))
 }
 
-impl Inner {
+impl ManagedGpus {
     pub(super) fn pool(&self) -> MutexGuard<'_, Pool> {
         libactor::sync::lock(&self.pool)
     }
@@ -214,10 +215,6 @@ impl Assignment {
 }
 
 impl Isolator for GpuIsolator {
-    fn name(&self) -> &'static str {
-        crate::isolation::gpu::isolator::NAME
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         let mut pool = self.inner.pool();
@@ -321,12 +318,10 @@ impl Isolator for GpuIsolator {
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
         self.inner.pool().release(container_id);
         self.inner.killed().remove(container_id);
-        match fs::remove_file(self.inner.assignment_file(container_id)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(IsolationError(format!("cannot remove the record of the container's GPUs: {error}")))
-            }
-            _ => Ok(()),
-        }
+        let removed = if_present(fs::remove_file(self.inner.assignment_file(container_id))).map(drop);
+        removed.map_err(|error| {
+            IsolationError(format!("cannot remove the record of the container's GPUs: {error}"))
+        })
     }
 }
 

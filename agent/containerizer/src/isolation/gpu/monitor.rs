@@ -13,11 +13,11 @@ use protocol::gpus::GpuStock;
 use super::device::Device;
 use super::driver::events::Event;
 use super::health::{HealthChange, HealthTracker};
-use super::isolator::Inner;
+use super::isolator::ManagedGpus;
 use super::vendor::VendorDriver;
 
 /// Starts the thread, which stops when the returned sender is dropped.
-pub(super) fn start(inner: &Arc<Inner>) -> io::Result<SyncSender<()>> {
+pub(super) fn start(inner: &Arc<ManagedGpus>) -> io::Result<SyncSender<()>> {
     let (stop, stopped) = sync_channel(0);
     // Includes missing GPUs, so that the first step reports the lower number.
     let offered = inner.settings.stocks();
@@ -38,7 +38,7 @@ pub(super) fn start(inner: &Arc<Inner>) -> io::Result<SyncSender<()>> {
 }
 
 /// Returns the UUIDs of all GPUs that have a device in the pool.
-fn gpus(inner: &Inner) -> Vec<String> {
+fn gpus(inner: &ManagedGpus) -> Vec<String> {
     let mut gpus: Vec<String> =
         inner.pool().all().iter().map(|device| device.gpu_uuid().to_owned()).collect();
     gpus.sort_unstable();
@@ -47,7 +47,7 @@ fn gpus(inner: &Inner) -> Vec<String> {
 }
 
 struct Monitor {
-    inner: Weak<Inner>,
+    inner: Weak<ManagedGpus>,
     /// Absent if only a previous agent process had GPUs.
     driver: Option<VendorDriver>,
     stopped: Receiver<()>,
@@ -147,7 +147,7 @@ impl Monitor {
         ControlFlow::Continue(())
     }
 
-    fn poll(&mut self, inner: &Inner) {
+    fn poll(&mut self, inner: &ManagedGpus) {
         let Some(driver) = &self.driver else { return };
         match driver.health(self.gpus.clone()) {
             Ok(all) => {
@@ -161,7 +161,7 @@ impl Monitor {
         }
     }
 
-    fn apply(&mut self, inner: &Inner, change: HealthChange) {
+    fn apply(&mut self, inner: &ManagedGpus, change: HealthChange) {
         match change {
             HealthChange::ApplicationError { gpu, error } => {
                 let gpu = gpu.unwrap_or_default();
@@ -195,7 +195,7 @@ impl Monitor {
     }
 
     /// Lists the devices again after a change of MIG instances.
-    fn refresh_devices(&mut self, inner: &Inner) {
+    fn refresh_devices(&mut self, inner: &ManagedGpus) {
         let Some(driver) = &self.driver else { return };
         let inventory = match driver.inventory() {
             Ok(inventory) => inventory,
@@ -219,7 +219,7 @@ impl Monitor {
     }
 }
 
-fn mark_unhealthy(inner: &Inner, device: &Device, problem: &str) {
+fn mark_unhealthy(inner: &ManagedGpus, device: &Device, problem: &str) {
     let mut pool = inner.pool();
     if pool.problem(&device.uuid).is_some() {
         return;

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use linux::procfs::socket_inodes;
 use protocol::resources::Value as ResourceValue;
 use protocol::{ContainerId, Ranges, Reason, Resource, Resources};
 use serde_json::Value;
@@ -41,11 +42,11 @@ const EXEMPT: Value = Value::Bool(true);
 
 /// Detects containers that listen on ports of others.
 pub struct PortsIsolator {
-    inner: Arc<Inner>,
+    inner: Arc<PortWatch>,
     _watcher: Watcher,
 }
 
-struct Inner {
+struct PortWatch {
     settings: PortsSettings,
     process_cgroups: Option<PathBuf>,
     limitations: mpsc::Sender<(ContainerId, Limitation)>,
@@ -79,17 +80,14 @@ impl PortsIsolator {
         let interval = settings.interval;
         let process_cgroups = context.process_cgroups.clone();
         let limitations = context.limitations.clone();
-        let inner = Arc::new(Inner { settings, process_cgroups, limitations, containers: Mutex::default() });
-        let _watcher = Watcher::start("network/ports", interval, inner.clone(), Inner::scan)?;
+        let inner =
+            Arc::new(PortWatch { settings, process_cgroups, limitations, containers: Mutex::default() });
+        let _watcher = Watcher::start("network/ports", interval, inner.clone(), PortWatch::scan)?;
         Ok(Arc::new(Self { inner, _watcher }))
     }
 }
 
 impl Isolator for PortsIsolator {
-    fn name(&self) -> &'static str {
-        "network/ports"
-    }
-
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if container.spec.needs.uses_any_port {
             return Ok(EXEMPT);
@@ -130,7 +128,7 @@ impl Isolator for PortsIsolator {
     }
 }
 
-impl Inner {
+impl PortWatch {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Listener>> {
         libactor::sync::lock(&self.containers)
     }
@@ -239,14 +237,10 @@ fn foreign_port(
     listener: &Listener,
     pacer: &Pacer,
 ) -> Option<Socket> {
-    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten().enumerate();
+    let files = socket_inodes(format!("/proc/{pid}").as_ref()).ok()?.enumerate();
     // Stops early if the agent is shutting down.
     let files = files.take_while(|(number, _)| (number + 1) % FILES_PER_PAUSE != 0 || pacer.pause(PAUSE));
-    let sockets = files.filter_map(|(_, file)| {
-        let target = fs::read_link(file.path()).ok()?;
-        let inode = target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()?;
-        sockets.get(&inode).copied()
-    });
+    let sockets = files.filter_map(|(_, inode)| sockets.get(&inode.ok()??).copied());
     let is_foreign = |socket: &Socket| {
         let port = u64::from(socket.port);
         !listener.ports.contains(&Ranges::from_iter([(port, port)]))
@@ -282,7 +276,8 @@ mod tests {
     fn settings_determine_which_ports_are_checked() {
         let is_checked = |settings: PortsSettings, port| {
             let (limitations, _) = mpsc::channel(1);
-            let inner = Inner { settings, process_cgroups: None, limitations, containers: Mutex::default() };
+            let inner =
+                PortWatch { settings, process_cgroups: None, limitations, containers: Mutex::default() };
             inner.is_checked(port, Some((32768, 60999)))
         };
         let settings = PortsSettings { offered: range(50000, 51000), ..PortsSettings::default() };

@@ -11,8 +11,7 @@ use std::time::Duration;
 use linux::task_dir::TaskDir;
 use protocol::output::Stream;
 
-use super::layout::{ACKNOWLEDGED, Acknowledgement};
-use super::writer::FILE_MODE;
+use super::layout::{ACKNOWLEDGED, Acknowledgement, FILE_MODE};
 
 /// Time for which a container waits for a reader that makes no request at all. A slow reader keeps making requests, and one
 /// that has exited must not block its task for ever.

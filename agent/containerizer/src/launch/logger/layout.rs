@@ -18,6 +18,9 @@ use protocol::UnixTime;
 use protocol::output::{Cursor, Stream};
 use serde::Deserialize;
 
+/// Access mode of new files, less the umask.
+pub(super) const FILE_MODE: u32 = 0o666;
+
 /// Name of the directory in the sandbox. Lists of files omit it.
 pub const DIRECTORY: &str = ".meseta-output";
 /// Name of the file with the [`Acknowledgement`].

@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::rc::Rc;
 
 use files::ReadFile;
+use linux::if_present;
 use linux::task_dir::TaskDir;
 use protocol::UnixTime;
 use protocol::output::{
@@ -147,11 +148,7 @@ impl StoredOutput {
     fn take(sandbox: &TaskDir) -> io::Result<Self> {
         // Opened before the list is read: if that has no segment yet, this file has not been rotated.
         let [stdout, stderr] = Stream::ALL.map(|stream| Segment::unindexed(sandbox, stream));
-        let directory = match sandbox.directory(DIRECTORY) {
-            Ok(directory) => Some(Rc::new(directory)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let directory = if_present(sandbox.directory(DIRECTORY))?.map(Rc::new);
         let reader = |stream, open| StreamReader {
             stream,
             directory: directory.clone(),
@@ -187,7 +184,7 @@ impl StoredOutput {
         let Some(directory) = self.directory.as_ref().filter(|_| self.state == OutputState::Open) else {
             return Ok(());
         };
-        let Some(file) = if_present(directory.overwrite_file(ACKNOWLEDGED))? else { return Ok(()) };
+        let Some(file) = if_regular(directory.overwrite_file(ACKNOWLEDGED))? else { return Ok(()) };
         if file.metadata()?.len() != Acknowledgement::BYTES as u64 {
             return Ok(());
         }
@@ -258,7 +255,7 @@ fn entries(directory: &TaskDir) -> io::Result<Vec<OutputFile>> {
 }
 
 /// Returns a file that was opened, or `None` if its name is missing or belongs to anything else.
-fn if_present(opened: io::Result<File>) -> io::Result<Option<File>> {
+fn if_regular(opened: io::Result<File>) -> io::Result<Option<File>> {
     match opened {
         Ok(file) => Ok(Some(file)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput) => {
@@ -271,7 +268,7 @@ fn if_present(opened: io::Result<File>) -> io::Result<Option<File>> {
 /// Opens a file with output. A private file of another user counts as missing, because the task may have linked or
 /// moved it here without being able to read it.
 fn open_output(directory: &TaskDir, name: &str) -> io::Result<Option<File>> {
-    let Some(file) = if_present(directory.read_file(name))? else { return Ok(None) };
+    let Some(file) = if_regular(directory.read_file(name))? else { return Ok(None) };
     let about = file.metadata()?;
     if about.mode() & 0o004 != 0 {
         return Ok(Some(file));

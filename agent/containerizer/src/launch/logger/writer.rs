@@ -14,12 +14,10 @@ use protocol::UnixTime;
 use protocol::output::Stream;
 
 use super::hold::Hold;
-use super::layout::{DIRECTORY, IndexRecord, OutputFile, index_name, segment_name};
+use super::layout::{DIRECTORY, FILE_MODE, IndexRecord, OutputFile, index_name, segment_name};
 use super::settings::LoggerSettings;
 use crate::host::account::Account;
 
-/// Access mode of new files, less the umask.
-pub(super) const FILE_MODE: u32 = 0o666;
 /// Longest line that a rotation never cuts in two, in bytes, unless files are smaller than 16 such lines.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 /// Output of one stream that arrives within this time shares a record, in nanoseconds.

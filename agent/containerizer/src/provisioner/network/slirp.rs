@@ -72,11 +72,7 @@ impl Slirp {
         let log = File::options().create(true).append(true).open(directory.join(LOG))?;
         log.set_len(0)?;
         command.stderr(log).current_dir(directory).process_group(0);
-        let child = session::start_awaited(|| {
-            let child = command.spawn()?;
-            let pid = child.id().cast_signed();
-            io::Result::Ok((child, pid))
-        })?;
+        let child = session::spawn_awaited(&mut command)?;
         Ok(Self { child, _lifeline: lifeline })
     }
 }

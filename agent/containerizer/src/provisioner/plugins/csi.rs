@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use linux::if_present;
 use net_client::csi::{CsiTopology, ServiceCapabilities};
 use prost::Message;
 use protocol::task::DiskAttachment;
@@ -93,10 +94,6 @@ pub(crate) struct CsiMount {
 
 fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 struct NodePlugin {
@@ -232,20 +229,20 @@ impl CsiMount {
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn unpublish(&self) -> io::Result<()> {
         let undo = |method, path: PathBuf| {
-            unless_missing(
+            if_present(
                 self.call(method, UndoRequest { volume_id: self.volume_id.clone(), path: text(&path) }),
             )?;
-            unless_missing(if path.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) })
+            if_present(if path.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) })
         };
         let own = self.directory.join(&self.user);
         undo("NodeUnpublishVolume", own.join("mount"))?;
-        unless_missing(fs::remove_dir(own))?;
+        if_present(fs::remove_dir(own))?;
         if self.has_users()? {
             return Ok(());
         }
         if self.stages {
             undo("NodeUnstageVolume", self.directory.join("staging"))?;
         }
-        unless_missing(fs::remove_dir(&self.directory))
+        if_present(fs::remove_dir(&self.directory)).map(drop)
     }
 }

@@ -12,10 +12,11 @@ use anyhow::{Result, bail};
 use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind, Workplace};
 use api::jobs::{JobAction, NodeReport, SubmitRequest, TaskReport};
 use client::{Client, SandboxClient, TaskSandbox};
+use protocol::notation::counted;
 use protocol::{TaskId, TaskState};
 
 use self::report::{GpuProbeReport, GpuProblem};
-use super::findings::{Diagnosis, Topic, counted};
+use super::findings::{Diagnosis, Topic};
 use crate::commands::common::in_parallel;
 use crate::output::{pause, print_progress};
 

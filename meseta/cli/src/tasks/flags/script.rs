@@ -60,7 +60,7 @@ impl TaskFlags {
             Some(_) if kind == JobKind::Service => {
                 Err(usage("a service cannot have #SBATCH lines; remove them"))
             }
-            Some(script) => Ok(script.spec.clone()),
+            Some(script) => Ok(script.to_spec().to_file()),
             None => Ok(JobFile::default()),
         }
     }

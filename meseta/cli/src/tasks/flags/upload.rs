@@ -207,28 +207,12 @@ impl<'a> Uploader<'a> {
     }
 }
 
-/// Returns the glob for the paths that a pattern such as `logs/%j.out` can have.
-fn glob_of(pattern: &str) -> String {
-    let mut glob = String::new();
-    let mut characters = pattern.chars();
-    while let Some(character) = characters.next() {
-        if character != '%' {
-            glob += &globset::escape(&character.to_string());
-        } else if characters.find(|next| !next.is_ascii_digit()) == Some('%') {
-            glob.push('%');
-        } else if !glob.ends_with('*') {
-            glob.push('*');
-        }
-    }
-    glob
-}
-
 /// Makes results of the output files inside the project, which would otherwise stay on the agents.
 fn add_output_files(spec: &mut JobFile) {
     let Some(streams) = spec.streams.as_deref() else { return };
     let directory = PathBuf::from(globset::escape(spec.cwd.as_deref().unwrap_or_default()));
     for pattern in streams.stdout.iter().chain(&streams.stderr) {
-        let glob = directory.join(glob_of(&pattern.to_string())).display().to_string();
+        let glob = directory.join(pattern.to_glob(globset::escape)).display().to_string();
         if !glob.starts_with(['/', '~']) && !glob.contains("../") && !spec.results.contains(&glob) {
             spec.results.push(glob);
         }

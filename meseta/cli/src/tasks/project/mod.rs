@@ -39,11 +39,6 @@ fn is_reserved(name: &str) -> bool {
     name.starts_with(".meseta-") || [ASIDE_DIRECTORY, "stdout", "stderr"].contains(&name)
 }
 
-/// Returns a text such as `1 file` or `2 files`.
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// The lines for the user about one transfer. A large transfer prints only the first ones.
 #[derive(Debug, Default)]
 pub(super) struct Notes {

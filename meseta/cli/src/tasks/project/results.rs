@@ -12,11 +12,12 @@ use api::jobs::{JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
+use protocol::notation::counted;
 use tokio::sync::oneshot;
 
 use super::destination::{Destination, Placement};
 use super::selection::{MAX_RESULTS, ResultPatterns};
-use super::{Notes, STAMPS_FILE, counted, stamp};
+use super::{Notes, STAMPS_FILE, stamp};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::usage;
 use crate::output::{Progress, print_progress, units};

@@ -10,10 +10,10 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::Context as _;
 use ignore::{DirEntry, Walk, WalkBuilder};
-use protocol::notation::ByteSize;
+use protocol::notation::{ByteSize, counted};
 use tar::{Builder, EntryType, Header};
 
-use super::{Notes, STAMPS_FILE, counted, is_reserved, stamp};
+use super::{Notes, STAMPS_FILE, is_reserved, stamp};
 use crate::exit::usage;
 use crate::output::units;
 

@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 
 use anyhow::Result;
-use api::job_file::JobFile;
+use api::job_file::JobSpec;
 use api::jobs::{Export, JobId, SubmitRequest};
 use clap::Args as _;
 use client::Client;
@@ -35,8 +35,8 @@ impl Frontend for SlurmFrontend {
         settings()?.connect()
     }
 
-    fn submission(&self, job: JobFile, export: &Export) -> Result<SubmitRequest> {
-        let mut request = settings()?.submission(job);
+    fn submission(&self, job: &JobSpec, export: &Export) -> Result<SubmitRequest> {
+        let mut request = settings()?.submission(job.to_file());
         share_workplace(&mut request, export)?;
         Ok(request)
     }

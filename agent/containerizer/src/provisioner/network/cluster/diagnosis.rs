@@ -8,10 +8,14 @@ use std::time::Duration;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
-use super::kernel::{PROBLEMS, RECORD};
 use super::state::PeerHost;
 use super::tunnels::{TunnelPlan, endpoint};
 use crate::host::files;
+
+/// The file with the descriptions of the current conflicts, or of the current error.
+pub(super) const PROBLEMS: &str = "problems.json";
+/// The file with the [`TunnelPlan`].
+pub(super) const RECORD: &str = "tunnels.json";
 
 /// An ICMP echo request without data, with its checksum. Source: RFC 792.
 const ECHO_REQUEST: [u8; 8] = [8, 0, 0xf7, 0xff, 0, 0, 0, 0];

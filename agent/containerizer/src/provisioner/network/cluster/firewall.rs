@@ -9,8 +9,8 @@ use std::io;
 use linux::netlink::{APPEND, CREATE, DUMP, attribute, find, text};
 use nix::libc;
 
+use super::conflict::NetworkConflict;
 use super::layout::{self, INTERFACE_PREFIX};
-use super::surroundings::NetworkConflict;
 use crate::network::Subnet;
 use crate::network::bridge::BRIDGE_PREFIX;
 use crate::network::nftables::{IpVersion, TableBatch, Term, encode_rule, read_objects};

@@ -19,8 +19,8 @@ use protocol::directory::PortTransport;
 use protocol::wire::v1::NetworkInfo;
 use serde::{Deserialize, Serialize};
 
+use super::conflict::NetworkConflict;
 use super::state::HostNetwork;
-use super::surroundings::NetworkConflict;
 use crate::host::context::{During, StepError};
 use crate::host::namespace::{in_namespace, on_own_thread};
 use crate::network::slirp::{self, ForwardedPort, Slirp};

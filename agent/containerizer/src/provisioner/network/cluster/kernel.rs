@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use linux::netlink::route;
 use nix::libc;
 
-use super::diagnosis::recorded_problems;
+use super::conflict::NetworkConflict;
+use super::diagnosis::{PROBLEMS, RECORD, recorded_problems};
 use super::flows::Frontends;
 use super::hub::{RootlessHub, seen_from_hub};
 use super::state::{HostNetwork, PeerHost};
-use super::surroundings::{NetworkConflict, Surroundings};
+use super::surroundings::Surroundings;
 use super::tunnels::TunnelPlan;
 use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
@@ -26,10 +27,6 @@ use crate::network::nftables::{IpVersion, read_objects, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::ForwardedPort;
 
-/// The file with the [`TunnelPlan`].
-pub(super) const RECORD: &str = "tunnels.json";
-/// The file with the descriptions of the current conflicts, or of the current error.
-pub(super) const PROBLEMS: &str = "problems.json";
 /// Maximum number of descriptions in that file.
 const MAX_PROBLEMS: usize = 20;
 

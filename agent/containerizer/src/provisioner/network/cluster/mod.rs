@@ -5,7 +5,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `surroundings`, `firewall`, `mapped` | the addresses, ports and rules that other programs have on this host |
+//! | `surroundings`, `firewall`, `mapped`, `conflict` | the addresses, ports and rules that other programs have on this host |
 //! | `tunnels` | VXLAN, WireGuard and routes |
 //! | `hub` | the replacement of the host's network for agents without root |
 //! | `filter` | the rules that separate teams and reject forged packets |
@@ -14,6 +14,7 @@
 //! Each object in the kernel is named after the agent's subnet, so agents and clusters on one host share nothing.
 
 pub(super) mod attachment;
+mod conflict;
 mod diagnosis;
 mod filter;
 mod firewall;
@@ -30,9 +31,9 @@ mod translation;
 pub(crate) mod tunnels;
 
 pub use attachment::{ClusterAttachment, ClusterHost, DNS_LISTENER, attachments};
+pub use conflict::NetworkConflict;
 pub use diagnosis::{probe_tunnels, recorded_problems};
 pub use hub::RootlessHub;
 pub use kernel::ClusterKernel;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
 pub use state::{Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort};
-pub use surroundings::NetworkConflict;

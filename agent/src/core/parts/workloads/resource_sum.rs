@@ -1,10 +1,6 @@
 //! Resources of an executor's live tasks, summed incrementally.
 
-use std::collections::BTreeMap;
-
-use protocol::{ExecutorId, Resources, Task, TaskId, TaskState};
-
-use crate::core::state::Framework;
+use protocol::Resources;
 
 /// A sum of resources from which parts can be subtracted again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +16,7 @@ impl ResourceSum {
         &self.sum
     }
 
-    pub(in crate::core) fn add(&mut self, part: &Resources) {
+    pub(crate) fn add(&mut self, part: &Resources) {
         if self.overlapping {
             self.sum += part;
             return;
@@ -31,11 +27,7 @@ impl ResourceSum {
     }
 
     /// Subtracts a part. `rest` are the remaining parts, from which the sum is rebuilt if parts overlap.
-    pub(in crate::core) fn subtract<'a>(
-        &mut self,
-        part: &Resources,
-        rest: impl Iterator<Item = &'a Resources>,
-    ) {
+    pub(crate) fn subtract<'a>(&mut self, part: &Resources, rest: impl Iterator<Item = &'a Resources>) {
         if self.overlapping {
             *self = rest.collect();
         } else {
@@ -52,51 +44,6 @@ impl<'a> FromIterator<&'a Resources> for ResourceSum {
     }
 }
 
-impl Framework {
-    /// Inserts a task, or replaces the task with the same id.
-    pub(in crate::core) fn insert_task(&mut self, task: Task) {
-        // Subtracts the resources of a replaced task.
-        self.set_task_state(&task.task_id, TaskState::Lost);
-        let executor = self.executors.get_mut(&task.executor_id).filter(|_| !task.state.is_terminal());
-        if let Some(executor) = executor {
-            executor.task_resources.add(&task.resources);
-        }
-        self.tasks.insert(task.task_id.clone(), task);
-    }
-
-    /// Sets the state of a task. A terminal state is final.
-    pub(in crate::core) fn set_task_state(
-        &mut self,
-        task_id: &TaskId,
-        state: TaskState,
-    ) -> Option<&mut Task> {
-        let task = self.tasks.get_mut(task_id)?;
-        let terminates = !task.state.is_terminal() && state.is_terminal();
-        task.state = state;
-        if terminates && let Some(executor) = self.executors.get_mut(&self.tasks[task_id].executor_id) {
-            // A later task may get the same ID.
-            executor.pending_kills.remove(task_id);
-            let rest = live_task_resources(&self.tasks, &executor.info.executor_id);
-            executor.task_resources.subtract(&self.tasks[task_id].resources, rest);
-        }
-        self.tasks.get_mut(task_id)
-    }
-
-    /// Sums up the resources of an executor's live tasks from scratch.
-    pub(in crate::core) fn live_resources(&self, executor_id: &ExecutorId) -> Resources {
-        live_task_resources(&self.tasks, executor_id).sum()
-    }
-}
-
-fn live_task_resources<'a>(
-    tasks: &'a BTreeMap<TaskId, Task>,
-    executor_id: &'a ExecutorId,
-) -> impl Iterator<Item = &'a Resources> {
-    let live =
-        tasks.values().filter(move |task| task.executor_id == *executor_id && !task.state.is_terminal());
-    live.map(|task| &task.resources)
-}
-
 #[cfg(test)]
 mod tests {
     use libactor::Machine as _;
@@ -104,7 +51,7 @@ mod tests {
     use proptest::prelude::*;
     use protocol::messages::{AgentEvent, ExecutorCallKind};
     use protocol::{
-        CommandInfo, ContainerId, ExecutorInfo, FrameworkInfo, Source, TaskInfo, TaskStatus, Uuid,
+        CommandInfo, ContainerId, ExecutorInfo, FrameworkInfo, Source, TaskInfo, TaskState, TaskStatus, Uuid,
     };
 
     use super::*;

@@ -1,64 +1,42 @@
 //! Status-update streams: the updates of a task are forwarded to its framework in order, one at a time, and retried
 //! until they are acknowledged.
 
-mod stream;
-
-use containerizer::plan::{ContainerReport, Limitation};
+use containerizer::plan::ContainerReport;
 use libactor::Time;
 use protocol::messages::{AgentCall, ExecutorEvent};
-use protocol::task::{StatusCause, TaskUsage};
 use protocol::{
-    AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, StatusUpdate, Task, TaskId, TaskState,
-    TaskStatus, UnixTime, Uuid,
+    AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, Task, TaskId, TaskState, TaskStatus,
+    UnixTime, Uuid,
 };
 
 use super::Output;
 use super::checkpoint::RecordKey;
 use super::executors::{add_container_status, add_limitation};
-use super::limits::{MAX_REPORTED_IMAGES, MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
-use super::registration::RegistrationPhase;
-use super::state::{Agent, Timer};
-use super::tasks::dropped_state_for;
-
-pub(in crate::core) use stream::UpdateStream;
-
-/// Termination of a task that the agent reports itself, instead of the executor.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::core) struct TaskTermination<'a> {
-    pub(in crate::core) state: TaskState,
-    pub(in crate::core) reason: Reason,
-    pub(in crate::core) message: &'a str,
-    /// The limit that the task's container exceeded.
-    pub(in crate::core) limitation: Option<&'a Limitation>,
-    /// The consumption of the task's container.
-    pub(in crate::core) usage: Option<TaskUsage>,
-    pub(in crate::core) cause: Option<StatusCause>,
-}
-
-impl<'a> TaskTermination<'a> {
-    pub(in crate::core) fn new(state: TaskState, reason: Reason, message: &'a str) -> Self {
-        Self { state, reason, message, limitation: None, usage: None, cause: None }
-    }
-}
+use super::limits::MAX_REPORTED_IMAGES;
+use super::parts::UpdateStream;
+use super::state::Agent;
+use super::termination::{TaskTermination, dropped_state_for};
 
 impl Agent {
     /// Handles a status update of an executor.
-    pub(in crate::core) fn handle_status_update(
+    pub(super) fn handle_status_update(
         &mut self,
         now: Time,
         container_id: &ContainerId,
         mut status: TaskStatus,
         out: &mut Vec<Output>,
     ) {
-        let Some((framework_id, executor_id)) = self.containers.get(container_id).cloned() else { return };
+        let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id).cloned() else {
+            return;
+        };
         let uuid = *status.uuid.get_or_insert_with(|| Uuid::from_random(self.random.next_u128()));
         self.acknowledge_to_executor(container_id, &status.task_id, uuid, out);
-        let key = (framework_id.clone(), status.task_id.clone());
-        if self.update_streams.get(&key).is_some_and(|stream| stream.is_known(uuid)) {
+        if self.update_streams.get(&framework_id, &status.task_id).is_some_and(|stream| stream.is_known(uuid))
+        {
             return;
         }
         let task = self
-            .frameworks
+            .frameworks()
             .get(&framework_id)
             .filter(|framework| !framework.executors[&executor_id].has_queued(&status.task_id))
             .and_then(|framework| framework.tasks.get(&status.task_id))
@@ -82,10 +60,10 @@ impl Agent {
         status.source = Source::Executor;
         let address = self.config.pid.address().ip();
         let ip6 = self.config.ip6;
-        if let Some(executor) = self.executor(&framework_id, &executor_id) {
+        if let Some(executor) = self.workloads.executor(&framework_id, &executor_id) {
             add_container_status(&mut status, executor, address, ip6);
         }
-        if self.drain.is_some() && matches!(status.state, TaskState::Killing | TaskState::Killed) {
+        if self.drain.is_active() && matches!(status.state, TaskState::Killing | TaskState::Killed) {
             // Replaces any other reason: frameworks must see that the agent is draining.
             status.reason = Some(Reason::AgentDraining);
         }
@@ -93,7 +71,7 @@ impl Agent {
         self.delivery_confirmed(container_id, &status.task_id);
         if status.state.is_terminal() && has_disk {
             // The scheduler detaches the disk when it receives this update, so the disk must be unmounted first.
-            self.held_ends.entry(container_id.clone()).or_insert(status);
+            self.update_streams.hold_end(container_id, status);
         } else {
             self.report_status(now, &framework_id, status, out);
         }
@@ -101,15 +79,10 @@ impl Agent {
     }
 
     /// Reports the terminal update that has waited for the end of its container.
-    pub(in crate::core) fn report_held_end(
-        &mut self,
-        now: Time,
-        container_id: &ContainerId,
-        out: &mut Vec<Output>,
-    ) {
-        let Some(status) = self.held_ends.remove(container_id) else { return };
-        let Some((framework_id, _)) = self.containers.get(container_id).cloned() else { return };
-        let task = self.frameworks[&framework_id].tasks.get(&status.task_id);
+    pub(super) fn report_held_end(&mut self, now: Time, container_id: &ContainerId, out: &mut Vec<Output>) {
+        let Some(status) = self.update_streams.release_end(container_id) else { return };
+        let Some((framework_id, _)) = self.workloads.containers().get(container_id).cloned() else { return };
+        let task = self.frameworks()[&framework_id].tasks.get(&status.task_id);
         if task.is_some_and(|task| !task.state.is_terminal()) {
             self.report_status(now, &framework_id, status, out);
         }
@@ -117,9 +90,9 @@ impl Agent {
 
     /// The executor has reported a task, which confirms that the task was delivered.
     fn delivery_confirmed(&mut self, container_id: &ContainerId, task_id: &TaskId) {
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         if executor.confirm_delivery(task_id) {
-            let framework_id = self.containers[container_id].0.clone();
+            let framework_id = self.workloads.containers()[container_id].0.clone();
             self.persist_task(&framework_id, task_id);
         }
     }
@@ -132,7 +105,8 @@ impl Agent {
         uuid: Uuid,
         out: &mut Vec<Output>,
     ) {
-        let pid = self.executor_mut(container_id).and_then(|executor| executor.state.pid().cloned());
+        let pid =
+            self.workloads.executor_mut(container_id).and_then(|executor| executor.state.pid().cloned());
         if let Some(to) = pid {
             let event = ExecutorEvent::Acknowledged { task_id: task_id.clone(), uuid };
             out.push(Output::ToExecutor { to, event });
@@ -140,14 +114,14 @@ impl Agent {
     }
 
     /// Stores the networks or the image of a container, or reports the progress of its launch for the tasks that wait for it.
-    pub(in crate::core) fn container_reported(
+    pub(super) fn container_reported(
         &mut self,
         now: Time,
         container_id: &ContainerId,
         report: ContainerReport,
         out: &mut Vec<Output>,
     ) {
-        let Some(executor) = self.executor_mut(container_id) else { return };
+        let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let message = match report {
             ContainerReport::Networks(networks) => return executor.networks = networks,
             ContainerReport::Image(image) => {
@@ -164,14 +138,10 @@ impl Agent {
             .flat_map(|work| work.containers())
             .map(|task| task.task_id.clone())
             .collect();
-        let (framework_id, executor_id) = self.containers[container_id].clone();
+        let (framework_id, executor_id) = self.workloads.containers()[container_id].clone();
         for task_id in waiting {
             // Progress is soon out of date, so it never waits behind another update.
-            if self
-                .update_streams
-                .get(&(framework_id.clone(), task_id.clone()))
-                .is_none_or(UpdateStream::is_empty)
-            {
+            if self.update_streams.get(&framework_id, &task_id).is_none_or(UpdateStream::is_empty) {
                 let mut status = TaskStatus::new(task_id, TaskState::Staging, Source::Agent);
                 status.message = Some(message.clone());
                 status.executor_id = Some(executor_id.clone());
@@ -183,7 +153,7 @@ impl Agent {
     }
 
     /// Reports a task as terminated, on behalf of the agent.
-    pub(in crate::core) fn report_termination(
+    pub(super) fn report_termination(
         &mut self,
         now: Time,
         framework_id: &FrameworkId,
@@ -199,7 +169,7 @@ impl Agent {
         if let Some(limitation) = termination.limitation {
             add_limitation(&mut status, limitation);
         }
-        if let Some(framework) = self.frameworks.get_mut(framework_id)
+        if let Some(framework) = self.workloads.framework_mut(framework_id)
             && let Some(task) = framework.tasks.get(task_id)
         {
             status.executor_id = Some(task.executor_id.clone());
@@ -211,7 +181,7 @@ impl Agent {
     }
 
     /// Reports that a task is unknown to this agent.
-    pub(in crate::core) fn report_unknown_task(
+    pub(super) fn report_unknown_task(
         &mut self,
         now: Time,
         framework_id: FrameworkId,
@@ -227,7 +197,7 @@ impl Agent {
     /// TASK_DROPPED for frameworks that understand it. An unknown framework is assumed to do so: the master, which
     /// knows it, replaces the state by TASK_LOST if necessary.
     fn dropped_state(&self, framework_id: &FrameworkId) -> TaskState {
-        let framework = self.frameworks.get(framework_id);
+        let framework = self.frameworks().get(framework_id);
         framework.map_or(TaskState::Dropped, |framework| dropped_state_for(&framework.info))
     }
 
@@ -244,7 +214,7 @@ impl Agent {
         let task_id = status.task_id.clone();
         self.count_terminal_state(status.state);
         let mut removed = false;
-        if let Some(framework) = self.frameworks.get_mut(framework_id) {
+        if let Some(framework) = self.workloads.framework_mut(framework_id) {
             removed = framework.removed;
             if let Some(task) = framework.set_task_state(&task_id, status.state) {
                 record_status(task, &status);
@@ -261,49 +231,35 @@ impl Agent {
             }
             return;
         }
-        if self.enqueue_update(framework_id, status) {
+        // An update about an unknown task need not be recorded: the master asks for the task again.
+        let checkpointed =
+            self.workloads.task(framework_id, &task_id).is_some() && self.is_checkpointing(framework_id);
+        let is_next = self.update_streams.get(framework_id, &task_id).is_none_or(UpdateStream::is_empty);
+        let has_replaced = self.update_streams.push(framework_id, status, checkpointed, &mut self.checkpoint);
+        self.counters.coalesced_status_updates += u64::from(has_replaced);
+        if is_next {
             self.forward_update(now, framework_id.clone(), task_id, out);
         }
     }
 
-    /// Adds a status to the stream of its task. Returns whether it is the outstanding update.
-    fn enqueue_update(&mut self, framework_id: &FrameworkId, status: TaskStatus) -> bool {
-        let task_id = status.task_id.clone();
-        let exists =
-            self.frameworks.get(framework_id).is_some_and(|framework| framework.tasks.contains_key(&task_id));
-        // An update about an unknown task need not be recorded: the master asks for the task again.
-        let checkpointed = exists && self.is_checkpointing(framework_id);
-        let key = (framework_id.clone(), task_id.clone());
-        let stream =
-            self.update_streams.entry(key).or_insert_with(|| UpdateStream::new(status.state, checkpointed));
-        let idle = stream.is_empty();
-        let checkpointed = stream.checkpointed;
-        let pushed = stream.push(status.clone());
-        self.counters.coalesced_status_updates += u64::from(pushed.replaced.is_some());
-        if checkpointed {
-            self.persist_update(framework_id, pushed.number, status);
-            if let Some((number, replaced)) = pushed.replaced {
-                self.persist_acknowledged_update(framework_id, number, replaced);
-            }
-            if let Some(number) = pushed.evicted {
-                self.checkpoint.remove(RecordKey::Update(framework_id.clone(), task_id, number));
-            }
-        }
-        idle
-    }
-
     /// Moves a task to the history: its terminal update is acknowledged, or never will be.
-    fn remove_task(&mut self, framework_id: &FrameworkId, task_id: &TaskId, out: &mut Vec<Output>) {
-        let framework = self.frameworks.get_mut(framework_id);
+    pub(super) fn remove_task(
+        &mut self,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+        out: &mut Vec<Output>,
+    ) {
+        let framework = self.workloads.framework_mut(framework_id);
         if let Some(task) = framework.and_then(|framework| framework.tasks.remove(task_id)) {
             if self.is_checkpointing(framework_id) {
                 self.checkpoint.remove(RecordKey::Task(framework_id.clone(), task_id.clone()));
             }
-            self.complete_task(framework_id, task, out);
+            self.add_to_ledger(&task);
+            self.workloads.complete_task(framework_id, task, out);
         }
     }
 
-    pub(in crate::core) fn count_terminal_state(&mut self, state: TaskState) {
+    pub(super) fn count_terminal_state(&mut self, state: TaskState) {
         let counter = match state {
             TaskState::Finished => &mut self.counters.tasks_finished,
             TaskState::Failed => &mut self.counters.tasks_failed,
@@ -317,33 +273,29 @@ impl Agent {
     }
 
     /// Forwards the outstanding update of a stream and schedules its retry.
-    pub(in crate::core) fn forward_update(
+    pub(super) fn forward_update(
         &mut self,
         now: Time,
         framework_id: FrameworkId,
         task_id: TaskId,
         out: &mut Vec<Output>,
     ) {
-        let (RegistrationPhase::Running, Some(to)) = (self.phase(), self.master().cloned()) else {
-            return; // Forwarded by `resume_updates` after the registration.
-        };
-        let key = (framework_id, task_id);
-        let Some(stream) = self.update_streams.get_mut(&key) else { return };
-        let Some(status) = stream.outstanding().cloned() else { return };
-        if let Some(framework) = self.frameworks.get_mut(&key.0)
-            && let Some(task) = framework.tasks.get_mut(&key.1)
-        {
-            task.status_update_state = Some(status.state);
-            task.status_update_uuid = status.uuid;
+        if !self.registration.is_registered() {
+            return; // Forwarded by `resend_updates` after the registration.
         }
-        let update = StatusUpdate { framework_id: key.0.clone(), status, latest_state: stream.latest_state };
-        out.push(Output::ToMaster { to, call: AgentCall::Update(update) });
-        let again = now + stream.retry_interval;
-        stream.retry_interval = (stream.retry_interval * 2).min(MAX_UPDATE_RETRY);
-        self.timers.set(Timer::UpdateRetry(key.0, key.1), again);
+        let Some(update) = self.update_streams.forward(now, (framework_id, task_id), &mut self.timers) else {
+            return;
+        };
+        if let Some(framework) = self.workloads.framework_mut(&update.framework_id)
+            && let Some(task) = framework.tasks.get_mut(&update.status.task_id)
+        {
+            task.status_update_state = Some(update.status.state);
+            task.status_update_uuid = update.status.uuid;
+        }
+        self.registration.send(AgentCall::Update(update), out);
     }
 
-    pub(in crate::core) fn acknowledge_update(
+    pub(super) fn acknowledge_update(
         &mut self,
         now: Time,
         framework_id: FrameworkId,
@@ -351,89 +303,39 @@ impl Agent {
         uuid: Uuid,
         out: &mut Vec<Output>,
     ) {
-        let key = (framework_id, task_id);
-        let outstanding = |stream: &UpdateStream| stream.outstanding().and_then(|status| status.uuid);
-        if self.update_streams.get(&key).and_then(outstanding) != Some(uuid) {
-            tracing::debug!(task_id = %key.1, %uuid, "acknowledgement ignored: no matching update is outstanding");
-            return;
-        }
-        self.timers.cancel(&Timer::UpdateRetry(key.0.clone(), key.1.clone()));
-        let Some(stream) = self.update_streams.get_mut(&key) else { return };
-        stream.retry_interval = MIN_UPDATE_RETRY;
-        let checkpointed = stream.checkpointed;
-        let Some((number, status, known)) = stream.acknowledge() else { return };
-        if status.state.is_terminal() {
-            self.remove_stream(&key.0, &key.1);
-            if checkpointed {
-                self.checkpoint.remove(RecordKey::Update(key.0.clone(), key.1.clone(), number));
+        let key = (framework_id.clone(), task_id.clone());
+        match self.update_streams.acknowledge(&key, uuid, &mut self.timers, &mut self.checkpoint) {
+            Some(state) if state.is_terminal() => {
+                self.remove_task(&framework_id, &task_id, out);
+                self.workloads.remove_framework_if_idle(&framework_id, &mut self.checkpoint, out);
+                self.finish_shutdown_if_idle(out);
             }
-            self.remove_task(&key.0, &key.1, out);
-            self.remove_framework_if_idle(&key.0, out);
-            return self.finish_shutdown_if_idle(out);
+            Some(_) => self.forward_update(now, framework_id, task_id, out),
+            None => {
+                tracing::debug!(%task_id, %uuid, "acknowledgement ignored: no matching update is outstanding")
+            }
         }
-        match (checkpointed, known) {
-            (true, true) => self.persist_acknowledged_update(&key.0, number, status),
-            (true, false) => self.checkpoint.remove(RecordKey::Update(key.0.clone(), key.1.clone(), number)),
-            (false, _) => {}
-        }
-        self.forward_update(now, key.0, key.1, out);
-    }
-
-    /// Stops all retries until the agent is registered again.
-    pub(in crate::core) fn pause_updates(&mut self) {
-        let keys: Vec<_> = self.update_streams.keys().cloned().collect();
-        for (framework_id, task_id) in keys {
-            self.timers.cancel(&Timer::UpdateRetry(framework_id, task_id));
-        }
-    }
-
-    /// Forwards all outstanding updates at once, after the agent has registered.
-    pub(in crate::core) fn resume_updates(&mut self, now: Time, out: &mut Vec<Output>) {
-        let keys: Vec<_> = self.update_streams.keys().cloned().collect();
-        self.resend_updates(now, keys, out);
     }
 
     /// The description of a framework has changed, or it has subscribed again: forwards its outstanding updates at
     /// once.
-    pub(in crate::core) fn framework_updated(
-        &mut self,
-        now: Time,
-        info: FrameworkInfo,
-        out: &mut Vec<Output>,
-    ) {
+    pub(super) fn framework_updated(&mut self, now: Time, info: FrameworkInfo, out: &mut Vec<Output>) {
         let Some(framework_id) = info.id.clone() else { return };
-        if !self.frameworks.contains_key(&framework_id) {
+        if !self.frameworks().contains_key(&framework_id) {
             return;
         }
         self.update_framework_info(&framework_id, info);
-        self.resend_updates(now, self.streams_of(&framework_id), out);
+        self.resend_updates(now, Some(&framework_id), out);
     }
 
-    fn resend_updates(&mut self, now: Time, keys: Vec<(FrameworkId, TaskId)>, out: &mut Vec<Output>) {
-        for (framework_id, task_id) in keys {
-            let key = (framework_id, task_id);
-            if let Some(stream) = self.update_streams.get_mut(&key) {
-                stream.retry_interval = MIN_UPDATE_RETRY;
-            }
-            self.forward_update(now, key.0, key.1, out);
+    /// Forwards the outstanding updates of one framework, or of all, at once.
+    pub(super) fn resend_updates(&mut self, now: Time, only: Option<&FrameworkId>, out: &mut Vec<Output>) {
+        for (framework_id, task_id) in self.update_streams.reset_retries(only) {
+            self.forward_update(now, framework_id, task_id, out);
         }
     }
 
-    /// Removes the streams of a framework that will not acknowledge them.
-    pub(in crate::core) fn remove_streams_of(&mut self, framework_id: &FrameworkId) {
-        for key in self.streams_of(framework_id) {
-            self.remove_stream(&key.0, &key.1);
-            self.timers.cancel(&Timer::UpdateRetry(key.0, key.1));
-        }
-    }
-
-    fn streams_of(&self, framework_id: &FrameworkId) -> Vec<(FrameworkId, TaskId)> {
-        let first = (framework_id.clone(), TaskId::from(""));
-        let keys = self.update_streams.range(first..).map(|(key, _)| key);
-        keys.take_while(|key| key.0 == *framework_id).cloned().collect()
-    }
-
-    pub(in crate::core) fn agent_id(&self) -> AgentId {
+    pub(super) fn agent_id(&self) -> AgentId {
         self.id.clone().expect("tasks run only on a registered agent")
     }
 }
@@ -445,7 +347,7 @@ fn is_reported_by_executors(state: TaskState) -> bool {
 }
 
 /// Adds a status to the task's list, which has the newest one of each state, without `data`.
-pub(in crate::core) fn record_status(task: &mut Task, status: &TaskStatus) {
+pub(super) fn record_status(task: &mut Task, status: &TaskStatus) {
     let status = TaskStatus { data: Default::default(), ..status.clone() };
     match task.statuses.iter_mut().find(|other| other.state == status.state) {
         Some(other) => *other = status,

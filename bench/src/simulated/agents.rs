@@ -9,7 +9,7 @@ use libactor::{Clock, Context, Me, Node, Pid, Random, Receive, SpawnError};
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::{
     AgentId, AgentInfo, Attributes, FrameworkId, FrameworkInfo, Source, StatusUpdate, Task, TaskId,
-    TaskState, TaskStatus, Uuid,
+    TaskState, TaskStatus, UnixTime, Uuid,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -19,15 +19,30 @@ use crate::setup::STALL_TIMEOUT;
 /// Capacity of an agent's mailbox, in messages.
 const MAILBOX: usize = 64;
 
+/// The properties in which the agents of benchmarks differ.
+#[derive(Clone, Copy)]
+pub(crate) struct AgentProfile {
+    /// Returns the description of the agent with an index.
+    pub(crate) info: fn(usize) -> AgentInfo,
+    pub(crate) version: &'static str,
+    /// The time in every status update.
+    pub(crate) timestamp: Option<UnixTime>,
+    /// Whether the agent stores new tasks, to report them to the next leader.
+    pub(crate) stores_launches: bool,
+}
+
+pub(crate) const SMALL_HOST: AgentProfile =
+    AgentProfile { info, version: "bench", timestamp: None, stores_launches: true };
+
 /// Event that an agent sends whenever it has registered or reregistered, with the address of the master.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Registered(pub(super) Option<Pid>);
+pub(crate) struct Registered(pub(crate) Option<Pid>);
 
 /// Agent from an earlier run of the master: its ID, and the tasks that it runs.
-pub(super) struct FormerAgent {
-    pub(super) agent_id: AgentId,
-    pub(super) framework: FrameworkInfo,
-    pub(super) tasks: Vec<Task>,
+pub(crate) struct FormerAgent {
+    pub(crate) agent_id: AgentId,
+    pub(crate) framework: FrameworkInfo,
+    pub(crate) tasks: Vec<Task>,
 }
 
 /// Tells an agent to register with a leader.
@@ -38,8 +53,9 @@ struct Register {
 }
 
 /// Starts agents on a node. `former` returns the ID and the tasks of agents that have registered before.
-pub(super) fn spawn(
+pub(crate) fn spawn(
     node: &Node,
+    profile: AgentProfile,
     indices: std::ops::Range<usize>,
     former: impl Fn(usize) -> Option<FormerAgent>,
     events: &mpsc::Sender<Registered>,
@@ -53,6 +69,7 @@ pub(super) fn spawn(
             move |me| {
                 Agent {
                     me,
+                    profile,
                     index,
                     agent_id: None,
                     leader: None,
@@ -74,6 +91,7 @@ pub(super) fn spawn(
 
 struct Agent {
     me: Me,
+    profile: AgentProfile,
     index: usize,
     agent_id: Option<AgentId>,
     leader: Option<Pid>,
@@ -100,8 +118,8 @@ impl Agent {
     }
 
     fn register(&self) {
-        let version = "bench".into();
-        let agent = AgentInfo { id: self.agent_id.clone(), ..info(self.index) };
+        let version = self.profile.version.into();
+        let agent = AgentInfo { id: self.agent_id.clone(), ..(self.profile.info)(self.index) };
         self.send(match self.agent_id {
             None => AgentCall::Register { agent, version },
             Some(_) => AgentCall::Reregister {
@@ -128,14 +146,17 @@ impl Agent {
         let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Running, Source::Executor);
         status.uuid = Some(Uuid::from_random(((self.index as u128) << 64) | u128::from(self.updates)));
         status.agent_id = self.agent_id.clone();
-        let running = Task::new(framework_id.clone(), task, TaskState::Running);
-        self.tasks.insert(task.task_id.clone(), running);
-        self.frameworks.insert(framework_id.clone(), framework);
+        status.timestamp = self.profile.timestamp;
+        if self.profile.stores_launches {
+            let running = Task::new(framework_id.clone(), task, TaskState::Running);
+            self.tasks.insert(task.task_id.clone(), running);
+            self.frameworks.insert(framework_id.clone(), framework);
+        }
         self.send(AgentCall::Update(StatusUpdate { framework_id, status, latest_state: TaskState::Running }));
     }
 }
 
-pub(super) fn info(index: usize) -> AgentInfo {
+pub(crate) fn info(index: usize) -> AgentInfo {
     AgentInfo {
         domain: None,
         hostname: format!("host-{index}"),
@@ -177,7 +198,7 @@ impl Receive<AgentEvent> for Agent {
 }
 
 /// Tells all agents to register with a leader, each after a random delay below `max_delay`.
-pub(super) async fn register(agents: &[(Node, Pid)], leader: &Pid, max_delay: Duration, random: &mut Random) {
+pub(crate) async fn register(agents: &[(Node, Pid)], leader: &Pid, max_delay: Duration, random: &mut Random) {
     let mut order: Vec<(Duration, usize)> = (0..agents.len())
         .map(|index| (max_delay.mul_f64(random.below(1 << 20) as f64 / (1 << 20) as f64), index))
         .collect();
@@ -201,7 +222,7 @@ pub(super) async fn register(agents: &[(Node, Pid)], leader: &Pid, max_delay: Du
 ///
 /// # Errors
 /// No agent registers for [`STALL_TIMEOUT`].
-pub(super) async fn wait_for_all(
+pub(crate) async fn wait_for_all(
     events: &mut mpsc::Receiver<Registered>,
     mut missing: usize,
     leader: Option<&Pid>,

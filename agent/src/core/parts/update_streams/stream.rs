@@ -11,35 +11,35 @@ use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MIN_UPDATE_
 
 /// The status updates of one task that are not acknowledged by the framework, in order.
 #[derive(Clone, Debug)]
-pub(in crate::core) struct UpdateStream {
+pub(crate) struct UpdateStream {
     /// Unacknowledged updates with their numbers. The first one is outstanding: it has been forwarded.
     pending: VecDeque<(u64, TaskStatus)>,
     /// Total size of the unacknowledged updates.
-    pub(in crate::core) pending_bytes: usize,
+    pub(crate) pending_bytes: usize,
     /// State of the newest update.
-    pub(in crate::core) latest_state: TaskState,
+    pub(super) latest_state: TaskState,
     /// Time between the next attempt to forward the outstanding update and the one after that.
-    pub(in crate::core) retry_interval: Duration,
+    pub(super) retry_interval: Duration,
     /// Numbers and uuids of the latest updates, oldest first, to recognize repetitions.
     known_uuids: VecDeque<(u64, Uuid)>,
     next_number: u64,
     /// Whether the updates are recorded, so that they survive a restart of the agent.
-    pub(in crate::core) checkpointed: bool,
+    pub(super) checkpointed: bool,
 }
 
 /// Effects of [`UpdateStream::push`].
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::core) struct PushOutcome {
+pub(super) struct PushOutcome {
     /// Number of the new update.
-    pub(in crate::core) number: u64,
+    pub(super) number: u64,
     /// The pending update that was replaced by the new one.
-    pub(in crate::core) replaced: Option<(u64, TaskStatus)>,
+    pub(super) replaced: Option<(u64, TaskStatus)>,
     /// Number of an acknowledged update that would no longer be recognized, so that its record can be removed.
-    pub(in crate::core) evicted: Option<u64>,
+    pub(super) evicted: Option<u64>,
 }
 
 impl UpdateStream {
-    pub(in crate::core) fn new(state: TaskState, checkpointed: bool) -> Self {
+    pub(super) fn new(state: TaskState, checkpointed: bool) -> Self {
         Self {
             pending: VecDeque::new(),
             pending_bytes: 0,
@@ -52,7 +52,7 @@ impl UpdateStream {
     }
 
     /// Restores a stream from its records, which are ordered by number. `state` is the state of the task.
-    pub(in crate::core) fn recovered(state: TaskState, updates: Vec<UpdateRecord>) -> Self {
+    pub(super) fn recovered(state: TaskState, updates: Vec<UpdateRecord>) -> Self {
         let mut stream = Self::new(state, true);
         for update in updates {
             stream.next_number = update.number + 1;
@@ -66,21 +66,21 @@ impl UpdateStream {
         stream
     }
 
-    pub(in crate::core) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.pending.len()
     }
 
-    pub(in crate::core) fn is_known(&self, uuid: Uuid) -> bool {
+    pub(crate) fn is_known(&self, uuid: Uuid) -> bool {
         self.known_uuids.iter().any(|(_, known)| *known == uuid)
     }
 
     /// Returns the update that has been forwarded and is not acknowledged.
-    pub(in crate::core) fn outstanding(&self) -> Option<&TaskStatus> {
+    pub(crate) fn outstanding(&self) -> Option<&TaskStatus> {
         self.pending.front().map(|(_, status)| status)
     }
 
     /// Adds an update to the end. If the stream is full, it replaces the last update if that has the same state.
-    pub(in crate::core) fn push(&mut self, status: TaskStatus) -> PushOutcome {
+    pub(super) fn push(&mut self, status: TaskStatus) -> PushOutcome {
         let number = self.next_number;
         self.next_number += 1;
         self.latest_state = status.state;
@@ -107,7 +107,7 @@ impl UpdateStream {
 
     /// Removes the outstanding update, which is acknowledged. Also returns whether a repetition of it would be
     /// recognized.
-    pub(in crate::core) fn acknowledge(&mut self) -> Option<(u64, TaskStatus, bool)> {
+    pub(super) fn acknowledge(&mut self) -> Option<(u64, TaskStatus, bool)> {
         let (number, status) = self.pending.pop_front()?;
         self.pending_bytes -= message_size(&status);
         let known = self.known_uuids.iter().any(|(known, _)| *known == number);
@@ -115,18 +115,18 @@ impl UpdateStream {
     }
 
     /// Numbers of the updates that have a record.
-    pub(in crate::core) fn persisted_numbers(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn persisted_numbers(&self) -> impl Iterator<Item = u64> {
         let known = self.known_uuids.iter().map(|(number, _)| *number);
         let pending = self.pending.iter().map(|(number, _)| *number);
         let is_known = |number: &u64| self.known_uuids.iter().any(|(known, _)| known == number);
         known.chain(pending.filter(move |number| !is_known(number)))
     }
 
-    pub(in crate::core) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    pub(in crate::core) fn check_order(&self) {
+    pub(crate) fn check_order(&self) {
         // Beyond the limit there may be one update for each of the four non-terminal states, and the terminal one.
         assert!(self.pending.len() <= MAX_PENDING_UPDATES + 5, "a stream is bounded");
         assert!(self.pending.iter().is_sorted_by_key(|(number, _)| *number), "numbers increase");

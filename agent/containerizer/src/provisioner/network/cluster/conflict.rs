@@ -1,0 +1,39 @@
+//! The reasons why a part of the network does not work on a host.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use crate::network::Subnet;
+
+/// A part of the network that does not work on this host. The rest is not affected.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum NetworkConflict {
+    /// A process of the host listens on a service port.
+    #[error(
+        "a process of this host listens on {0}, so that port does not lead to its service here; stop the process, or change the service_port"
+    )]
+    PortInUse(SocketAddr),
+    /// The subnet of an agent contains the address of a host.
+    #[error(
+        "the subnet {0} overlaps a network of the hosts; start the masters with another --cluster_network"
+    )]
+    Overlap(Subnet),
+    /// A virtual address is the address of a host.
+    #[error(
+        "the virtual address {0} belongs to a host; change the VIP label, or the masters' --cluster_network"
+    )]
+    AddressInUse(Ipv4Addr),
+    /// The host's firewall has no exception for the network.
+    #[error(
+        "the firewall drops forwarded packets; run 'iptables -I FORWARD -i meseta+ -j ACCEPT' and 'iptables -I FORWARD -o meseta+ -j ACCEPT'"
+    )]
+    ForwardingDropped,
+    /// An agent without root cannot listen on a service port, for this reason.
+    #[error("{0}; choose a free service_port, and without root one from 1024 on")]
+    NotForwarded(String),
+    /// The tunnels could not be set up, for this reason.
+    #[error("containers cannot reach other hosts: {0}")]
+    NoTunnel(String),
+    /// The tunnels could not be recorded, for this reason.
+    #[error("cannot record the tunnels, so a crash could leave routes behind; repair --work_dir: {0}")]
+    NotRecorded(String),
+}

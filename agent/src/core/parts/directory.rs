@@ -1,0 +1,42 @@
+//! The agent's copy of the directory of the network `cluster`.
+
+use std::sync::Arc;
+
+use protocol::FrameworkId;
+use protocol::directory::{DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, NetworkDirectory};
+use protocol::messages::AgentCall;
+
+/// A directory with the digest by which the scheduler names it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReceivedDirectory {
+    digest: Option<u64>,
+    content: Arc<NetworkDirectory>,
+}
+
+impl ReceivedDirectory {
+    /// Returns the new digest, unless the update is for another directory.
+    fn apply(&mut self, update: DirectoryUpdate) -> Option<u64> {
+        if self.digest == Some(update.digest) {
+            return self.digest;
+        }
+        if update.base.is_some() && update.base != self.digest {
+            return None;
+        }
+        self.digest = Some(update.digest);
+        update.apply(Arc::make_mut(&mut self.content));
+        self.digest
+    }
+
+    pub(crate) fn content(&self) -> Option<&Arc<NetworkDirectory>> {
+        self.digest.map(|_| &self.content)
+    }
+
+    /// Applies an update in JSON, and returns the receipt for the scheduler unless the update is invalid.
+    pub(crate) fn receive(&mut self, framework_id: FrameworkId, update: &[u8]) -> Option<AgentCall> {
+        let update = serde_json::from_slice(update)
+            .inspect_err(|error| tracing::warn!(%error, "ignoring an invalid directory of the network"));
+        let receipt = DirectoryReceipt { digest: self.apply(update.ok()?) };
+        let data = serde_json::to_vec(&receipt).expect("a receipt must be valid JSON").into();
+        Some(AgentCall::Message { framework_id, executor_id: DIRECTORY_EXECUTOR.into(), data })
+    }
+}

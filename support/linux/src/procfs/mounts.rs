@@ -1,0 +1,45 @@
+//! The mounts that this process sees.
+
+use std::{fs, io};
+
+/// Returns the text of `/proc/self/mountinfo`, with replacements for bytes that are not UTF-8.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn mountinfo() -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?).into_owned())
+}
+
+/// A line of [`mountinfo`].
+#[derive(Clone, Copy, Debug)]
+pub struct MountEntry<'a> {
+    pub id: u64,
+    /// The mount point, with the kernel's octal escapes.
+    pub point: &'a str,
+    /// Whether mounts below it propagate to its peers.
+    pub is_shared: bool,
+    /// The type, such as `cgroup2`.
+    pub file_system: &'a str,
+    options: &'a str,
+}
+
+impl<'a> MountEntry<'a> {
+    /// Parses a line, unless it is malformed.
+    pub fn parse(line: &'a str) -> Option<Self> {
+        let (mount, source) = line.split_once(" - ")?;
+        let mut mount = mount.split(' ');
+        let mut source = source.split(' ');
+        Some(Self {
+            id: mount.next()?.parse().ok()?,
+            point: mount.nth(3)?,
+            is_shared: mount.any(|field| field.starts_with("shared:")),
+            file_system: source.next()?,
+            options: source.nth(1).unwrap_or_default(),
+        })
+    }
+
+    /// Reports whether this is the hierarchy of cgroup v1 with a controller.
+    pub fn has_v1_controller(&self, name: &str) -> bool {
+        self.file_system == "cgroup" && self.options.split(',').any(|option| option == name)
+    }
+}
