@@ -10,14 +10,14 @@ use anyhow::{Context as _, bail};
 use libactor::{Clock, Context, Me, Node, NodeConfig, Pid, Receive, Time};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event};
 use protocol::{
-    AgentId, AgentInfo, Attributes, CommandInfo, Filters, Operation, Resources, Source, StatusUpdate, TaskId,
-    TaskInfo, TaskState, TaskStatus, Uuid,
+    AgentId, CommandInfo, Filters, Operation, Resources, Source, StatusUpdate, TaskId, TaskInfo, TaskState,
+    TaskStatus, Uuid,
 };
 use tokio::sync::mpsc;
 
 use crate::measurement::{Measurement, Results};
 use crate::setup::{STALL_TIMEOUT, Scale};
-use crate::simulated::{SchedulerLink, start_master};
+use crate::simulated::{SchedulerLink, agents, start_master};
 
 const TASKS_PER_AGENT: usize = 5;
 /// Capacity of an agent's mailbox, in messages.
@@ -146,14 +146,7 @@ impl Actor for SimulatedAgent {
     type Context = Context<Self>;
 
     fn started(&mut self, _ctx: &mut Self::Context) {
-        let agent = AgentInfo {
-            domain: None,
-            hostname: format!("host-{}", self.index),
-            port: 1,
-            resources: "cpus:10;mem:10240;disk:10240;ports:[31000-32000]".parse().expect("resources"),
-            attributes: Attributes::default(),
-            id: None,
-        };
+        let agent = agents::info(self.index);
         self.send(AgentCall::Register { agent, version: "bench".into() });
     }
 }

@@ -49,6 +49,7 @@ impl StatefulService {
             role,
             principal: principal.clone(),
             labels: Vec::new(),
+            volume: None,
         };
         let reserve = |one: &Resource| Resource { reservations: vec![reservation.clone()], ..one.clone() };
         let reserved: Resources = unreserved.iter().map(reserve).collect();

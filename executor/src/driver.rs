@@ -48,8 +48,8 @@ impl ExecutorDriver {
     /// Creates a driver with this configuration, for a process that has other work too.
     ///
     /// A driver made by [`new`](Self::new) kills its process if a shutdown takes too long; this one does not.
-    pub fn with_config(executor: impl Executor, config: SessionConfig) -> Self {
-        Self::with_startup(Box::new(executor), config, Watchdog::Disabled)
+    pub fn with_config(executor: Box<dyn Executor>, config: SessionConfig) -> Self {
+        Self::with_startup(executor, config, Watchdog::Disabled)
     }
 
     fn with_startup(executor: Box<dyn Executor>, config: SessionConfig, watchdog: Watchdog) -> Self {

@@ -8,7 +8,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 
 use driver::{Calls, Outcome};
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
-use libactor::{Clock, Machine, Time};
+use libactor::{Clock, Machine};
 use protocol::messages::ExecutorEvent;
 
 use crate::core::{Input, Output, Session};
@@ -128,7 +128,7 @@ impl PipedSession<'_> {
                     return Ok(Ok(accepted?.0.into_std()?));
                 }
                 Some(input) = calls.recv() => Some(input),
-                () = sleep_until(self.clock, self.session.deadline()) => None,
+                () = self.clock.sleep_until_some(self.session.deadline()) => None,
             };
         }
     }
@@ -158,14 +158,7 @@ impl PipedSession<'_> {
                 None => Err(None),
             },
             pushed = room.push_all(|| self.sender.push()), if !all => { pushed?; Ok(None) }
-            () = sleep_until(self.clock, due) => Ok(None),
+            () = self.clock.sleep_until_some(due) => Ok(None),
         }
-    }
-}
-
-async fn sleep_until(clock: &Clock, due: Option<Time>) {
-    match due {
-        Some(due) => clock.sleep_until(due).await,
-        None => std::future::pending().await,
     }
 }

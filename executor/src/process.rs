@@ -8,9 +8,10 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -65,16 +66,9 @@ pub(crate) struct AwaitedChild {
     awaited: Arc<AwaitedPids>,
 }
 
-impl AwaitedPids {
-    /// Ignores that another thread panicked: the set is valid after every change.
-    fn pids(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        libactor::sync::lock(&self.pids)
-    }
-}
-
 impl Drop for AwaitedChild {
     fn drop(&mut self) {
-        self.awaited.pids().remove(&self.pid);
+        lock(&self.awaited.pids).remove(&self.pid);
         self.awaited.removed.notify_one();
     }
 }
@@ -82,7 +76,7 @@ impl Drop for AwaitedChild {
 impl AwaitedChildren {
     /// Adds a child that was just started.
     pub(crate) fn add(&self, pid: i32) -> AwaitedChild {
-        self.0.pids().insert(pid);
+        lock(&self.0.pids).insert(pid);
         AwaitedChild { pid, awaited: self.0.clone() }
     }
 
@@ -108,7 +102,7 @@ impl AwaitedChildren {
 
     fn reap_exited(&self) {
         while let Some(pid) = peek_exited()
-            && !self.0.pids().contains(&pid)
+            && !lock(&self.0.pids).contains(&pid)
         {
             if waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)).is_err() {
                 return;

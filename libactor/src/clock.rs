@@ -101,6 +101,14 @@ impl Clock {
         Sleep { clock: self.clone(), at, key: None, timer: None }
     }
 
+    /// Sleeps until a deadline, or forever if there is none.
+    pub async fn sleep_until_some(&self, deadline: Option<Time>) {
+        match deadline {
+            Some(at) => self.sleep_until(at).await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Sleeps for `duration`.
     pub fn sleep(&self, duration: Duration) -> Sleep {
         self.sleep_until(self.now() + duration)

@@ -23,12 +23,12 @@ pub use edge::NAME;
 pub use edge::admin::secret_values::{SecretUsers, SecretUsersFuture};
 pub use edge::admin::secrets::describe_secret;
 pub use edge::admin::tokens::describe as describe_token;
+pub use edge::hook::{Hook, HookError};
 pub use edge::mirror::SharedMap;
 #[doc(hidden)]
 pub use edge::operator::fuzzing::operator_request;
 pub use edge::own_api::openapi;
 pub use edge::responses::InvalidCall;
-pub use edge::scheduler::hooks::{Hook, HookError};
 pub use edge::scheduler::rate_limits::{InvalidRateLimits, RateLimits};
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
 pub use edge::web::{BrowserSessions, WebFile, WebSettings};

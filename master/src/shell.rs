@@ -16,7 +16,7 @@ use crate::core::{Change, Input, Master, MasterConfig, Output};
 use crate::edge::NAME;
 use crate::edge::admin::whitelist;
 use crate::edge::libprocess::MasterWire;
-use crate::edge::metrics::measured_allocator::MeasuredAllocator;
+use crate::edge::metrics::allocation_meter::AllocationMeter;
 use crate::edge::metrics::{MasterMetrics, MetricsPeriod};
 use crate::edge::mirror::Mirror;
 use crate::edge::scheduler::hooks::DriverQueues;
@@ -24,7 +24,7 @@ use crate::edge::scheduler::rate_limits;
 use crate::edge::undelivered::Substitute;
 use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
-use crate::edge::{Api, MasterContext, guarded_allocator, routes};
+use crate::edge::{Api, MasterContext, hosted_allocator, routes};
 use registry::{AgentHosts, AgentNode, Operation, State};
 
 /// Capacity of the master's mailbox; senders that can wait do so beyond it. Not in Mesos: enough for some seconds of
@@ -73,14 +73,13 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         begin;
     config.rules = site.policy.current().rules;
     config.pid = site.node.pid(NAME).to_string();
-    let allocator = guarded_allocator::create(&config, seed);
-    let allocator =
-        MeasuredAllocator::new(allocator, site.node.clock().clone(), lock(&metrics).allocations());
+    let meter = AllocationMeter::new(site.node.clock().clone(), lock(&metrics).allocations());
+    let allocator = hosted_allocator::create(&config, seed, meter);
     let api = Api::new(site, true, max_event_subscribers);
     let now = site.node.clock().now();
     let whitelist = config.whitelist.clone();
     let wire = MasterWire::new(&api, &config);
-    let mut machine = Master::new(config, seed, now, Box::new(allocator));
+    let mut machine = Master::new(config, seed, now, allocator);
     machine.recover(now, state);
     if let Some(random) = libactor::entropy() {
         machine.propose_stamp_key(random);

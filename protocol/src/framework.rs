@@ -37,6 +37,9 @@ pub struct FrameworkInfo {
     /// any offer is large enough. For other roles, the setting of the master applies.
     #[serde(default)]
     pub offer_filters: BTreeMap<Role, Vec<BTreeMap<String, Scalar>>>,
+    /// Whether the framework [chooses its agents itself](crate::planning). Not in Mesos.
+    #[serde(default)]
+    pub planning: bool,
 }
 
 impl FrameworkInfo {
@@ -95,6 +98,7 @@ impl FrameworkInfo {
             capabilities: BTreeSet::new(),
             labels: Vec::new(),
             offer_filters: BTreeMap::new(),
+            planning: false,
         }
     }
 

@@ -54,6 +54,7 @@ mod invalid;
 pub mod job_access;
 mod label;
 pub mod limits;
+mod member_id;
 pub mod messages;
 pub mod notation;
 pub mod offer;
@@ -101,9 +102,10 @@ pub use id::{
     AgentId, ContainerId, ExecutorId, FrameworkId, MasterId, OfferId, OperationId, Role, TaskId, Uuid,
 };
 pub use label::Label;
+pub use member_id::{MemberId, ParseMemberIdError};
 pub use offer::{Filters, InverseOffer, Offer, Operation, Unavailability};
 pub use operation::{OperationKind, OperationState, OperationStatus};
-pub use quota::{Amounts, Quota};
+pub use quota::{Amounts, DEFAULT_WEIGHT, Quota};
 pub use resource_limits::{Limit, ResourceLimits};
 pub use resources::{Ranges, Resource, Resources, Scalar};
 pub use secret::{CarriedSecrets, MissingSecret, SecretText, SecretVariable};

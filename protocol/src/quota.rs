@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::Scalar;
 
+/// The weight of a role for which none is set, in thousandths. Source: Mesos.
+pub const DEFAULT_WEIGHT: u64 = 1000;
+
 /// Quota of a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 pub struct Quota {

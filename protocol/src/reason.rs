@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use mesos_wire::v1;
 use serde::{Deserialize, Serialize};
 
 /// The reason for the state of a task. Source: Mesos `TaskStatus.Reason`, with the same numbers.
@@ -93,43 +94,8 @@ impl Reason {
 
     /// Returns the same name as [`Reason::name`] without allocating.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Reason::CommandExecutorFailed => "REASON_COMMAND_EXECUTOR_FAILED",
-            Reason::ExecutorTerminated => "REASON_EXECUTOR_TERMINATED",
-            Reason::ExecutorUnregistered => "REASON_EXECUTOR_UNREGISTERED",
-            Reason::FrameworkRemoved => "REASON_FRAMEWORK_REMOVED",
-            Reason::GcError => "REASON_GC_ERROR",
-            Reason::InvalidFrameworkId => "REASON_INVALID_FRAMEWORKID",
-            Reason::InvalidOffers => "REASON_INVALID_OFFERS",
-            Reason::MasterDisconnected => "REASON_MASTER_DISCONNECTED",
-            Reason::ContainerLimitationMemory => "REASON_CONTAINER_LIMITATION_MEMORY",
-            Reason::Reconciliation => "REASON_RECONCILIATION",
-            Reason::AgentDisconnected => "REASON_AGENT_DISCONNECTED",
-            Reason::AgentRemoved => "REASON_AGENT_REMOVED",
-            Reason::AgentRestarted => "REASON_AGENT_RESTARTED",
-            Reason::AgentUnknown => "REASON_AGENT_UNKNOWN",
-            Reason::TaskInvalid => "REASON_TASK_INVALID",
-            Reason::TaskUnauthorized => "REASON_TASK_UNAUTHORIZED",
-            Reason::TaskUnknown => "REASON_TASK_UNKNOWN",
-            Reason::ContainerPreempted => "REASON_CONTAINER_PREEMPTED",
-            Reason::ResourcesUnknown => "REASON_RESOURCES_UNKNOWN",
-            Reason::ContainerLimitation => "REASON_CONTAINER_LIMITATION",
-            Reason::ContainerLimitationDisk => "REASON_CONTAINER_LIMITATION_DISK",
-            Reason::ContainerLaunchFailed => "REASON_CONTAINER_LAUNCH_FAILED",
-            Reason::ContainerUpdateFailed => "REASON_CONTAINER_UPDATE_FAILED",
-            Reason::ExecutorRegistrationTimeout => "REASON_EXECUTOR_REGISTRATION_TIMEOUT",
-            Reason::ExecutorReregistrationTimeout => "REASON_EXECUTOR_REREGISTRATION_TIMEOUT",
-            Reason::TaskGroupInvalid => "REASON_TASK_GROUP_INVALID",
-            Reason::TaskGroupUnauthorized => "REASON_TASK_GROUP_UNAUTHORIZED",
-            Reason::IoSwitchboardExited => "REASON_IO_SWITCHBOARD_EXITED",
-            Reason::TaskCheckStatusUpdated => "REASON_TASK_CHECK_STATUS_UPDATED",
-            Reason::TaskHealthCheckStatusUpdated => "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED",
-            Reason::TaskKilledDuringLaunch => "REASON_TASK_KILLED_DURING_LAUNCH",
-            Reason::AgentRemovedByOperator => "REASON_AGENT_REMOVED_BY_OPERATOR",
-            Reason::AgentReregistered => "REASON_AGENT_REREGISTERED",
-            Reason::MaxCompletionTimeReached => "REASON_MAX_COMPLETION_TIME_REACHED",
-            Reason::AgentDraining => "REASON_AGENT_DRAINING",
-        }
+        let wire = v1::task_status::Reason::try_from(i32::from(self.number()));
+        wire.expect("each reason must have a number of Mesos").as_str_name()
     }
 
     /// Returns the reason with this name. Accepts Mesos's older names too, which start with `REASON_SLAVE_`.

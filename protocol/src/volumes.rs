@@ -4,15 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::resources::{ClaimKind, VolumeTag};
 use crate::validate::Invalid;
 use crate::{Resource, Resources, Role, Scalar, TaskInfo};
-
-/// The label of a reservation whose disk space counts for a volume of the same role. Its value is the volume's ID.
-pub const ADDITION_LABEL: &str = "meseta.addition";
-/// The label of the reservation of a named volume. Its value is the volume's full name.
-pub const NAME_LABEL: &str = "meseta.name";
-/// The label of the reservation of a named volume without a size. Such a volume reserves only a token amount.
-pub const UNLIMITED_LABEL: &str = "meseta.unlimited";
 
 /// Returns the name of the attribute with an agent's node ID in a CSI plugin. The attributes with the node's topology
 /// have this name, a slash, and the key of a segment.
@@ -81,12 +75,17 @@ impl BorrowedVolume {
 impl Resource {
     /// Reports whether this is a named volume without a size.
     pub fn is_unlimited_volume(&self) -> bool {
-        self.reservation_label(UNLIMITED_LABEL).is_some()
+        self.volume_tag().is_some_and(|tag| tag.kind == ClaimKind::Unlimited)
     }
 
-    /// Returns the value of a label of the innermost reservation.
-    pub fn reservation_label(&self, key: &str) -> Option<&str> {
-        self.reservations.last()?.labels.iter().find(|label| label.key == key)?.value.as_deref()
+    /// Reports whether this is a named volume, with or without a size.
+    pub fn is_named_volume(&self) -> bool {
+        self.volume_tag().is_some_and(|tag| tag.kind != ClaimKind::Instance)
+    }
+
+    /// Returns the tag of the innermost reservation.
+    pub fn volume_tag(&self) -> Option<&VolumeTag> {
+        self.reservations.last()?.volume.as_deref()
     }
 }
 
@@ -98,13 +97,13 @@ impl Resources {
         })
     }
 
-    /// Returns a persistent volume together with its [additions](ADDITION_LABEL).
+    /// Returns a persistent volume together with its [additions](VolumeTag::adds_to).
     #[must_use]
     pub fn volume_parts(&self, role: &Role, id: &str) -> Resources {
         self.filtered(|one| {
             let own_id = one.volume().map(|volume| volume.id.as_str());
             one.role_name() == role.as_str()
-                && own_id.or_else(|| one.reservation_label(ADDITION_LABEL)) == Some(id)
+                && own_id.or_else(|| one.volume_tag()?.adds_to.as_deref()) == Some(id)
         })
     }
 

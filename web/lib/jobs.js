@@ -18,11 +18,11 @@ export const eventsOf = (name, last) => endpoint(`/${API}/jobs/events`, { job: n
 
 /**
  * Returns the name under which `meseta dns` lists a job in its default zone, by the rules of jobs/src/discovery/dns.rs.
- * `labels` come from one of the job's tasks. The result is null if the team's domain contains a hash.
+ * `discovery` comes from one of the job's tasks. The result is null if the team's domain contains a hash.
  */
-export function dnsName({ name, team }, labels = []) {
+export function dnsName({ name, team }, discovery) {
   if (team.length > MAX_PLAIN_TEAM_LENGTH || !/^[a-z0-9]+(-[a-z0-9]+)*$/.test(team)) return null;
-  const api = labels.find(({ key }) => key === 'meseta.api')?.value;
+  const api = discovery?.environment;
   const groups = name.split('@')[0].split('/');
   if (api) groups.reverse();
   const host = groups.join('-').toLowerCase().replace(/[_.]/g, '-').slice(0, MAX_DNS_LABEL_LENGTH);

@@ -73,18 +73,18 @@ function details(framework) {
 export async function detail(page, id) {
   const filter = { framework: id };
   const query = { view: 'framework', ...filter };
-  const { state, needs } = await load(page, query);
+  const { state } = await load(page, query);
   return [
     live(page, [query], title),
     await tabs(page, {
       overview: () => [
-        ['waiting', 'disconnected'].includes(state) && whyCard(page, id, needs),
+        ['waiting', 'disconnected'].includes(state) && whyCard(page, id),
         allocationFigures(page, filter),
         taskList(page, filter),
         columns(card('Details', live(page, [query], details)), eventCard(page, 'Timeline', filter)),
       ],
       ...taskTabs(page, filter),
-      offers: state !== 'completed' && (() => [whyCard(page, id, needs), offerList(page, filter)]),
+      offers: state !== 'completed' && (() => [whyCard(page, id), offerList(page, filter)]),
     }),
   ];
 }

@@ -100,10 +100,10 @@ function waiting(page) {
   watch(STARTING, page.signal, () => {});
   watch(PENDING_JOBS, page.signal, () => {});
   watch(WAITING, page.signal, ({ rows = [] }) => {
-    const frameworks = rows.map(({ id, name, needs }) => ({ id, name, needs }));
+    const frameworks = rows.map(({ id, name }) => ({ id, name }));
     if (shown === JSON.stringify(frameworks)) return;
     shown = JSON.stringify(frameworks);
-    const queries = [STARTING, PENDING_JOBS, JOBS, ...frameworks.map(({ id, needs }) => explain(id, needs))];
+    const queries = [STARTING, PENDING_JOBS, JOBS, ...frameworks.map(({ id }) => explain(id))];
     replace(
       element,
       live({ signal: nextSignal() }, queries, (tasks, { jobs: pending = [] }, { jobs = [] }, ...answers) =>

@@ -59,7 +59,7 @@ function instances(job) {
 }
 
 function dnsLine(job, task) {
-  const name = !hasEnded(job) && task.definition && dnsName(job, task.definition.labels);
+  const name = !hasEnded(job) && task.definition && dnsName(job, task.definition.discovery);
   const title = "This name resolves through 'meseta dns', if that server runs with its default zone.";
   return name && h('div.dns', { title }, code(name), quiet(' in DNS'));
 }

@@ -30,9 +30,9 @@ function explanation({ framework_id, framework_name, role, causes }) {
 }
 
 /** Shows what prevents offers to a framework or role, for the resources that the reader enters. */
-export function whyCard(page, about, needs) {
+export function whyCard(page, about) {
   const nextSignal = successiveSignals(page.signal);
-  const input = h('input', { value: page.parameters.needs ?? needs, placeholder: 'cpus:4;mem:8192' });
+  const input = h('input', { value: page.parameters.needs, placeholder: 'cpus:4;mem:8192' });
   const answer = h('div');
   const ask = (event) => {
     event?.preventDefault();

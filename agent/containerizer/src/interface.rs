@@ -21,8 +21,7 @@ pub trait Containerizer: Send + 'static {
     ///
     /// # Errors
     /// A name is in use, or the node is shutting down.
-    fn spawn(&mut self, node: &Node, agent: &str) -> Result<(), SpawnError> {
-        let _ = (node, agent);
+    fn spawn(&mut self, _node: &Node, _agent: &str) -> Result<(), SpawnError> {
         Ok(())
     }
 
@@ -34,9 +33,7 @@ pub trait Containerizer: Send + 'static {
     fn launch(&mut self, spec: ContainerSpec);
     /// Changes the resources of a container. If they cannot be applied, the container is killed with a
     /// limitation (`REASON_CONTAINER_UPDATE_FAILED`). If all of them are volumes, only their sizes change.
-    fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
-        let _ = (container_id, resources);
-    }
+    fn update(&mut self, _container_id: &ContainerId, _resources: &Resources) {}
     /// Kills all processes of a container.
     fn destroy(&mut self, container_id: &ContainerId);
 
@@ -70,21 +67,17 @@ pub trait Meter: Send + Sync + 'static {
     fn read(&self, containers: &[(ContainerId, u32)]) -> BTreeMap<ContainerId, Usage>;
 
     /// Updates the result of [`Self::consumption`] from the counters of the kernel.
-    fn measure_consumption(&self, container_id: &ContainerId) {
-        let _ = container_id;
-    }
+    fn measure_consumption(&self, _container_id: &ContainerId) {}
 
     /// Returns the totals of an executor's container that runs or has just ended, as of their last measurement. Does not
     /// block.
-    fn consumption(&self, container_id: &ContainerId) -> Option<Consumption> {
-        let _ = container_id;
+    fn consumption(&self, _container_id: &ContainerId) -> Option<Consumption> {
         None
     }
 
     /// Returns the running processes of a container, given its main process, without those of nested containers. `None` if the
     /// containerizer does not know them.
-    fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
-        let _ = (container_id, main);
+    fn processes(&self, _container_id: &ContainerId, _main: u32) -> Option<Vec<i32>> {
         None
     }
 
@@ -99,7 +92,5 @@ pub trait Meter: Send + Sync + 'static {
     }
 
     /// Adds what the isolators know to the status of a container.
-    fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
-        let _ = (container_id, status);
-    }
+    fn status(&self, _container_id: &ContainerId, _status: &mut ContainerStatus) {}
 }

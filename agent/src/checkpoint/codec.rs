@@ -52,7 +52,7 @@ pub(crate) fn formats(list: &mut impl FormatList) {
         CustomCodec { encode: |group| encode_group(group).ok(), decode: |bytes| decode_group(bytes).ok() };
     list.custom::<Group>("agent journal: group", groups);
     let keys = CustomCodec {
-        encode: |key| encode_any(key).ok().map(Vec::from),
+        encode: |key| encode(key).ok().map(Vec::from),
         decode: |bytes| read_key(&mut rmp_serde::Deserializer::new(bytes)).ok(),
     };
     list.custom::<RecordKey>("agent journal: key", keys);
@@ -81,12 +81,8 @@ pub(super) fn decode_group(bytes: &[u8]) -> Result<Group, Fault> {
     }
 }
 
-pub(super) fn encode(record: &Record) -> Result<Bytes, String> {
-    encode_any(record)
-}
-
-/// As [`encode`], for any value with the structure of a record.
-pub(super) fn encode_any(value: &impl Serialize) -> Result<Bytes, String> {
+/// Encodes a record or its key.
+pub(super) fn encode(value: &impl Serialize) -> Result<Bytes, String> {
     rmp_serde::to_vec_named(value).map(Bytes::from).map_err(|error| error.to_string())
 }
 

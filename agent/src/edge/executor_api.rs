@@ -20,11 +20,7 @@ use super::streams;
 use crate::core::{Input, Rejection};
 
 /// Handles a request.
-pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    respond(&api, &request).await.unwrap_or_else(HttpResponse::from)
-}
-
-async fn respond(api: &Api, request: &HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
     let format = negotiate::request(request.method.as_str(), request.header("content-type"))?;
     let body = request.body.clone();
     let decode = move || {
@@ -38,7 +34,7 @@ async fn respond(api: &Api, request: &HttpRequest) -> Result<HttpResponse, Error
     };
     let decoded = LARGE_BODIES.read(request.body.len(), decode).await;
     let (framework_id, executor_id, call) = decoded.ok_or_else(ErrorResponse::unavailable)??;
-    executor_identity::check(api, &request.identity, &framework_id, &executor_id).await?;
+    executor_identity::check(&api, &request.identity, &framework_id, &executor_id).await?;
     let mut opened = None;
     if matches!(call, ExecutorCallKind::Subscribe { .. }) {
         let format = negotiate::response(request.header("accept"))?;

@@ -17,12 +17,10 @@ struct ImageList {
 }
 
 /// Responds to `GET /images`.
-pub(super) async fn list(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
-    let Some(store) = api.statistics.images() else { return HttpResponse::json(&ImageList::default()) };
-    match store.list().await {
-        Ok(images) => HttpResponse::json(&ImageList { images }),
-        Err(_) => ErrorResponse::unavailable().into(),
-    }
+pub(super) async fn list(api: Arc<Api>, _: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let Some(store) = api.statistics.images() else { return Ok(HttpResponse::json(&ImageList::default())) };
+    let images = store.list().await.map_err(|_| ErrorResponse::unavailable())?;
+    Ok(HttpResponse::json(&ImageList { images }))
 }
 
 /// Responds to the call PRUNE_IMAGES.

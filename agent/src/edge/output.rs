@@ -15,21 +15,14 @@ use super::error_response::ErrorResponse;
 use super::file_rights::ClientFiles;
 
 /// Handles a request to `/files/output`.
-pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let answer = async {
-        let sandbox = request
-            .query
-            .get("path")
-            .ok_or_else(|| ErrorResponse::bad_request("Missing parameter 'path'"))?;
-        let files = ClientFiles::at(&api, &subject(&api, &request), sandbox)?;
-        let wanted = OutputRequest::from_query(&request.query).map_err(ErrorResponse::bad_request)?;
-        read_output(&files, sandbox, wanted).await
-    };
-    match answer.await {
-        Ok(part) => HttpResponse::new(StatusCode::OK, "application/octet-stream", part.encode())
-            .with_header("x-content-type-options", "nosniff"),
-        Err(error) => error.into(),
-    }
+pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let sandbox =
+        request.query.get("path").ok_or_else(|| ErrorResponse::bad_request("Missing parameter 'path'"))?;
+    let files = ClientFiles::at(&api, &subject(&api, &request), sandbox)?;
+    let wanted = OutputRequest::from_query(&request.query).map_err(ErrorResponse::bad_request)?;
+    let part = read_output(&files, sandbox, wanted).await?;
+    Ok(HttpResponse::new(StatusCode::OK, "application/octet-stream", part.encode())
+        .with_header("x-content-type-options", "nosniff"))
 }
 
 /// Reads the output in the sandbox with this virtual path. A missing sandbox has the status 410, because an agent without

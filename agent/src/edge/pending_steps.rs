@@ -7,6 +7,7 @@ use libactor::http::{HttpRequest, HttpResponse};
 use serde::Serialize;
 
 use super::api::Api;
+use super::error_response::ErrorResponse;
 
 #[derive(Serialize)]
 struct StepList {
@@ -26,11 +27,11 @@ struct StepArguments {
 }
 
 /// Responds without the help of an actor, because that may be the part that hangs.
-pub(super) async fn list(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
+pub(super) async fn list(api: Arc<Api>, _: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
     let mut pending = Vec::new();
     for (container_id, operation) in api.statistics.pending_steps() {
         pending
             .push(PendingStep { operation, args: StepArguments { container_id: container_id.to_string() } });
     }
-    HttpResponse::json(&StepList { pending })
+    Ok(HttpResponse::json(&StepList { pending }))
 }

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use containerizer::host::crash_points;
 use libactor::Pid;
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
+use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use tokio::sync::Notify;
@@ -40,20 +41,10 @@ struct Connection {
     abort: Notify,
 }
 
-impl Connection {
-    fn sender(&self) -> MutexGuard<'_, PipeSender> {
-        libactor::sync::lock(&self.sender)
-    }
-}
-
 impl Pipes {
     /// Creates an empty set of sockets. `node` is the listen address of the agent's node.
     pub(crate) fn new(feeder: Arc<Feeder>, node: SocketAddr, usage: UsageSource) -> Self {
         Self { feeder, node, usage, connections: Mutex::default() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Pid, Arc<Connection>>> {
-        libactor::sync::lock(&self.connections)
     }
 
     /// Starts to receive the calls of an executor. Must be called on a tokio runtime.
@@ -67,7 +58,7 @@ impl Pipes {
         let pid = Pid::new(format!("executor-{container_id}"), self.node);
         let connection =
             Arc::new(Connection { sender: Mutex::new(sender), flush: Notify::new(), abort: Notify::new() });
-        self.lock().insert(pid.clone(), connection.clone());
+        lock(&self.connections).insert(pid.clone(), connection.clone());
         libactor::task::spawn(self.clone().receive_calls(pid, container_id, connection, receiver));
     }
 
@@ -80,7 +71,7 @@ impl Pipes {
     /// has exited are lost, but its exit is reported.
     pub(crate) fn send(&self, pid: &Pid, event: &ExecutorEvent) -> bool {
         let Some(connection) = self.connection(pid) else { return false };
-        let mut sender = connection.sender();
+        let mut sender = lock(&connection.sender);
         let result = sender.put(event).and_then(|()| sender.push());
         drop(sender);
         match result {
@@ -90,7 +81,7 @@ impl Pipes {
             Err(PipeError::Io(_)) => {}
             Err(error) => {
                 tracing::warn!(executor = %pid, %error, "closing the connection to an executor that does not read");
-                self.lock().remove(pid);
+                lock(&self.connections).remove(pid);
                 connection.abort.notify_one();
             }
         }
@@ -101,12 +92,12 @@ impl Pipes {
         if pid.address() != self.node {
             return None;
         }
-        self.lock().get(pid).cloned()
+        lock(&self.connections).get(pid).cloned()
     }
 
     /// Closes a socket after all pending events are sent.
     pub(crate) fn close(&self, pid: &Pid) {
-        let connection = self.lock().remove(pid);
+        let connection = lock(&self.connections).remove(pid);
         if let Some(connection) = connection {
             connection.flush.notify_one();
         }
@@ -114,7 +105,7 @@ impl Pipes {
 
     /// Closes all sockets, because the agent's actor has stopped.
     pub(crate) fn close_all(&self) {
-        for connection in std::mem::take(&mut *self.lock()).into_values() {
+        for connection in std::mem::take(&mut *lock(&self.connections)).into_values() {
             connection.flush.notify_one();
         }
     }
@@ -164,8 +155,8 @@ impl Pipes {
     async fn flush_pending(&self, pid: &Pid, connection: &Connection) {
         loop {
             connection.flush.notified().await;
-            let room = connection.sender().room();
-            let pushed = room.push_all(|| connection.sender().push()).await;
+            let room = lock(&connection.sender).room();
+            let pushed = room.push_all(|| lock(&connection.sender).push()).await;
             if pushed.is_err() || !self.contains(pid) {
                 return;
             }

@@ -25,9 +25,7 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     let mut route = Routes { api, install };
     for (endpoint, paths, help) in Endpoint::ALL {
         for path in paths {
-            route.add(path, help, move |api, request| async move {
-                serve_file(&api, endpoint, &request).await.unwrap_or_else(Into::into)
-            });
+            route.add(path, help, move |api, request| serve_file(api, endpoint, request));
         }
     }
     route.add(
@@ -40,15 +38,9 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     route.add("/state", "State of the agent with its frameworks, executors and tasks.", state);
     route.add("/state.json", "Same as /state.", state);
     route.add(::api::images::LIST, "Images in the store of the agent.", super::images::list);
-    route.add(::api::volumes::USAGE, "Space that a volume uses.", |api, request| async move {
-        volume_files::measure(&api, &request).await.unwrap_or_else(Into::into)
-    });
-    route.add(::api::volumes::EXPORT, "Files of a volume as an archive (POST).", |api, request| async move {
-        volume_files::export(&api, &request).await.unwrap_or_else(Into::into)
-    });
-    route.add(::api::volumes::IMPORT, "Replaces the files of a volume (POST).", |api, request| async move {
-        volume_files::import(&api, &request).await.unwrap_or_else(Into::into)
-    });
+    route.add(::api::volumes::USAGE, "Space that a volume uses.", volume_files::measure);
+    route.add(::api::volumes::EXPORT, "Files of a volume as an archive (POST).", volume_files::export);
+    route.add(::api::volumes::IMPORT, "Replaces the files of a volume (POST).", volume_files::import);
     route.add(
         "/containerizer/debug",
         "Current step of each container that is starting or ending.",
@@ -56,7 +48,7 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     );
     route.add("/flags", "The agent's flags.", flags);
     route.add("/health", "200 while the agent is running.", |_, _| async {
-        HttpResponse::empty(StatusCode::OK)
+        Ok(HttpResponse::empty(StatusCode::OK))
     });
     route.add("/version", "Version of the agent.", version);
     route.add(
@@ -78,57 +70,54 @@ impl<E: Edge<Agent>> Routes<'_, '_, E> {
     fn add<F, R>(&mut self, path: &str, help: &str, handler: F)
     where
         F: Fn(Arc<Api>, HttpRequest) -> R + Send + Sync + 'static,
-        R: Future<Output = HttpResponse> + Send + 'static,
+        R: Future<Output = Result<HttpResponse, ErrorResponse>> + Send + 'static,
     {
         let api = self.api.clone();
-        self.install.route(path, help, move |request| handler(api.clone(), request));
+        self.install.route(path, help, move |request| {
+            let response = handler(api.clone(), request);
+            async move { response.await.unwrap_or_else(HttpResponse::from) }
+        });
     }
 }
 
 async fn serve_file(
-    api: &Arc<Api>,
+    api: Arc<Api>,
     endpoint: Endpoint,
-    request: &HttpRequest,
+    request: HttpRequest,
 ) -> Result<HttpResponse, ErrorResponse> {
-    let subject = subject(api, request);
+    let subject = subject(&api, &request);
     if endpoint == Endpoint::Debug {
-        let api = api.clone();
         let list =
             tokio::task::spawn_blocking(move || Ok(HttpResponse::json(&visible_paths(&api, &subject)?)));
         return list.await.map_err(|_| ErrorResponse::unavailable())?;
     }
     let path = request.query.get("path").map(String::as_str).unwrap_or_default();
-    let ClientFiles { files, permit } = ClientFiles::at(api, &subject, path)?;
+    let ClientFiles { files, permit } = ClientFiles::at(&api, &subject, path)?;
     if endpoint != Endpoint::Read {
-        return Ok(permit.guard(endpoint.answer(&files, request).await));
+        return Ok(permit.guard(endpoint.answer(&files, &request).await));
     }
-    let query = ReadQuery::of(request)?;
+    let query = ReadQuery::of(&request)?;
     Ok(output::read_file(&files, query.path, query.offset, query.length).await?.response())
 }
 
-async fn state(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = match ViewRights::new(&api.policy, subject(&api, &request)) {
-        Ok(rights) => rights,
-        Err(error) => return error.into(),
-    };
-    match api.snapshot().await {
-        Ok(snapshot) => page(JSON, move |out| {
-            let snapshot = rights.state(snapshot);
-            write_json(out, &v0::State::new(&snapshot, api.metadata(rights.flags())))
-        }),
-        Err(error) => error.into(),
-    }
+async fn state(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let rights = ViewRights::new(&api.policy, subject(&api, &request))?;
+    let snapshot = api.snapshot().await?;
+    Ok(page(JSON, move |out| {
+        let snapshot = rights.state(snapshot);
+        write_json(out, &v0::State::new(&snapshot, api.metadata(rights.flags())))
+    }))
 }
 
-async fn flags(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
-    HttpResponse::json(&json!({ "flags": api.flags }))
+async fn flags(api: Arc<Api>, _: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    Ok(HttpResponse::json(&json!({ "flags": api.flags })))
 }
 
-async fn version(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
-    HttpResponse::json(&api.version)
+async fn version(api: Arc<Api>, _: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    Ok(HttpResponse::json(&api.version))
 }
 
-async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
+async fn list_containers(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
     let subject = subject(&api, &request);
     let query = request.query;
     let matches = move |container: &Container<'_>| {
@@ -152,7 +141,7 @@ async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     .await
 }
 
-async fn monitor(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
+async fn monitor(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
     let subject = subject(&api, &request);
     respond_with_usage(api, subject, |containers, out| {
         write_json(out, &containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
@@ -165,12 +154,10 @@ async fn respond_with_usage(
     api: Arc<Api>,
     subject: access::Subject,
     render: impl FnOnce(&[Container<'_>], &mut dyn Write) -> io::Result<()> + Send + 'static,
-) -> HttpResponse {
-    let snapshot = match (ViewRights::new(&api.policy, subject), api.snapshot().await) {
-        (Ok(rights), Ok(snapshot)) => rights.containers(snapshot),
-        (Err(error), _) | (_, Err(error)) => return error.into(),
-    };
+) -> Result<HttpResponse, ErrorResponse> {
+    let rights = ViewRights::new(&api.policy, subject)?;
+    let snapshot = rights.containers(api.snapshot().await?);
     let usage = api.statistics.measure(&snapshot).await;
     let now = api.node.clock().now();
-    page(JSON, move |out| render(&containers(&snapshot, &usage, now), out))
+    Ok(page(JSON, move |out| render(&containers(&snapshot, &usage, now), out)))
 }

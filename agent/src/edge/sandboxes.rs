@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use access::launch::user_of;
 use containerizer::host::sandbox_mounts;
 use containerizer::launch::logger::layout::DIRECTORY;
 use containerizer::reading;
 use files::Files;
+use libactor::sync::lock;
 use protocol::{ContainerId, ExecutorId, FrameworkId, Owner};
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +106,7 @@ impl Sandboxes {
 
     /// Looks up the owners of the runs that were added since the last call.
     pub(crate) fn assign_owners(&self, agent: &Agent) {
-        let mut runs = self.lock();
+        let mut runs = lock(&self.runs);
         for (framework_id, executor_id) in std::mem::take(&mut runs.unassigned) {
             let Some(framework) = agent.frameworks().get(&framework_id) else { continue };
             let Some(executor) = framework.executors.get(&executor_id) else { continue };
@@ -117,12 +118,12 @@ impl Sandboxes {
 
     /// Returns the owner of the run that a container belongs to.
     pub(super) fn owner(&self, container_id: &ContainerId) -> Option<RunOwner> {
-        self.lock().owners.get(&container_id.root()).cloned()
+        lock(&self.runs).owners.get(&container_id.root()).cloned()
     }
 
     /// Returns the owner of an executor's sandbox, given its real path.
     pub(super) fn owner_of_sandbox(&self, sandbox: &Path) -> Option<RunOwner> {
-        self.lock().owners.get(&run_of(sandbox)).cloned()
+        lock(&self.runs).owners.get(&run_of(sandbox)).cloned()
     }
 
     fn add(
@@ -133,7 +134,7 @@ impl Sandboxes {
         sandbox: &Path,
     ) {
         let paths = self.virtual_paths(framework_id, executor_id, sandbox);
-        let mut runs = self.lock();
+        let mut runs = lock(&self.runs);
         runs.unassigned.push((framework_id.clone(), executor_id.clone()));
         runs.latest.insert((framework_id.clone(), executor_id.clone()), container_id.clone());
         runs.launching.insert(container_id.clone(), (self.canonical_work_dir.join(sandbox), paths));
@@ -141,7 +142,7 @@ impl Sandboxes {
 
     /// Returns the newest run of an executor.
     pub(crate) fn latest(&self, framework_id: &FrameworkId, executor_id: &ExecutorId) -> Option<ContainerId> {
-        self.lock().latest.get(&(framework_id.clone(), executor_id.clone())).cloned()
+        lock(&self.runs).latest.get(&(framework_id.clone(), executor_id.clone())).cloned()
     }
 
     /// Starts to serve a sandbox after its launch or recovery. `exists` means that the sandbox certainly exists;
@@ -149,7 +150,7 @@ impl Sandboxes {
     /// to the directories above it.
     #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
     pub(crate) fn attach(&self, container_id: &ContainerId, exists: bool) {
-        let Some((directory, paths)) = self.lock().launching.remove(container_id) else { return };
+        let Some((directory, paths)) = lock(&self.runs).launching.remove(container_id) else { return };
         if !exists && !directory.is_dir() {
             return tracing::debug!(%container_id, "the container has no sandbox to serve");
         }
@@ -175,11 +176,11 @@ impl Sandboxes {
     ) {
         let [directory, latest, short] = self.virtual_paths(framework_id, executor_id, sandbox);
         self.files.detach(&directory);
-        self.lock().owners.remove(&run_of(sandbox));
+        lock(&self.runs).owners.remove(&run_of(sandbox));
         if last_run {
             self.files.detach(&latest);
             self.files.detach(&short);
-            self.lock().latest.remove(&(framework_id.clone(), executor_id.clone()));
+            lock(&self.runs).latest.remove(&(framework_id.clone(), executor_id.clone()));
         }
     }
 
@@ -193,10 +194,6 @@ impl Sandboxes {
         let latest = directory.with_file_name("latest");
         let short = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
         [directory.to_string_lossy().into_owned(), latest.to_string_lossy().into_owned(), short]
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Runs> {
-        libactor::sync::lock(&self.runs)
     }
 }
 

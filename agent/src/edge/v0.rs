@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use libactor::Time;
-use protocol::wire::common::VersionInfo;
+use protocol::wire::common::{AGENT_CAPABILITIES, VersionInfo};
 use protocol::wire::v0::{
     V0Attributes, V0Full, V0Labels, V0Reserved, V0ReservedFull, V0Resources, V0Task, unreserved,
 };
@@ -14,17 +14,6 @@ use serde::Serialize;
 
 use super::snapshot::{ExecutorRun, FrameworkView, Snapshot};
 use crate::core::RegistrationPhase;
-
-/// Capabilities of Mesos agents that this agent has.
-pub(crate) const CAPABILITIES: [&str; 7] = [
-    "MULTI_ROLE",
-    "HIERARCHICAL_ROLE",
-    "RESERVATION_REFINEMENT",
-    "RESIZE_VOLUME",
-    "AGENT_OPERATION_FEEDBACK",
-    "AGENT_DRAINING",
-    "TASK_RESOURCE_LIMITS",
-];
 
 /// Information about the process that is not part of the machine's state.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +71,7 @@ impl<'a> State<'a> {
             id: snapshot.id.as_ref().map_or("", |id| id.as_str()),
             pid: snapshot.config.pid.to_string(),
             hostname: &info.hostname,
-            capabilities: CAPABILITIES,
+            capabilities: AGENT_CAPABILITIES,
             resources: V0Resources(&info.resources),
             reserved_resources: V0Reserved(&info.resources),
             unreserved_resources: V0Resources(unreserved_resources.clone()),

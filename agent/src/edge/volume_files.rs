@@ -150,8 +150,8 @@ fn usage_response(usage: TreeUsage) -> HttpResponse {
 }
 
 /// Responds to [`volumes::USAGE`].
-pub(super) async fn measure(api: &Api, request: &HttpRequest) -> Result<HttpResponse, ErrorResponse> {
-    let volume = Arc::new(PermittedVolume::open(api, request, VolumeAccess::Size).await?);
+pub(super) async fn measure(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let volume = Arc::new(PermittedVolume::open(&api, &request, VolumeAccess::Size).await?);
     let (client, _presence) = tokio::sync::oneshot::channel::<()>();
     Ok(usage_response(
         volume.spawn(move |volume| volume.transfer.measure(&mut || !client.is_closed())).await?,
@@ -159,11 +159,11 @@ pub(super) async fn measure(api: &Api, request: &HttpRequest) -> Result<HttpResp
 }
 
 /// Responds to [`volumes::EXPORT`].
-pub(super) async fn export(api: &Api, request: &HttpRequest) -> Result<HttpResponse, ErrorResponse> {
-    let ExportOptions { live } = parameters(request)?;
-    let volume = Arc::new(PermittedVolume::open(api, request, VolumeAccess::Files).await?);
+pub(super) async fn export(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let ExportOptions { live } = parameters(&request)?;
+    let volume = Arc::new(PermittedVolume::open(&api, &request, VolumeAccess::Files).await?);
     if !live {
-        volume.check_unmounted(api).await?;
+        volume.check_unmounted(&api).await?;
     }
     let mut permit = volume.permit.clone();
     let terms = ExportTerms {
@@ -196,10 +196,10 @@ pub(super) async fn export(api: &Api, request: &HttpRequest) -> Result<HttpRespo
 }
 
 /// Responds to [`volumes::IMPORT`].
-pub(super) async fn import(api: &Api, request: &HttpRequest) -> Result<HttpResponse, ErrorResponse> {
-    let ImportOptions { replace, dry_run } = parameters(request)?;
-    let volume = Arc::new(PermittedVolume::open(api, request, VolumeAccess::Files).await?);
-    volume.check_unmounted(api).await?;
+pub(super) async fn import(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+    let ImportOptions { replace, dry_run } = parameters(&request)?;
+    let volume = Arc::new(PermittedVolume::open(&api, &request, VolumeAccess::Files).await?);
+    volume.check_unmounted(&api).await?;
     volume.spawn(move |volume| volume.transfer.check_import(replace)).await?;
     if dry_run {
         return Ok(usage_response(TreeUsage::default()));
@@ -208,7 +208,7 @@ pub(super) async fn import(api: &Api, request: &HttpRequest) -> Result<HttpRespo
     let archive = ChunkReceiver { chunks, current: Some(request.body.clone()) };
     let imported = volume.spawn(|volume| volume.transfer.import(archive, volume.size_bytes));
     tokio::select! {
-        received = receive(request, sender) => received.map_err(TransferError::from)?,
+        received = receive(&request, sender) => received.map_err(TransferError::from)?,
         rejection = volume.permit.withdrawn() => return Err(rejection),
     }
     let usage = imported.await?;

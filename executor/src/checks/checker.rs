@@ -7,9 +7,8 @@ use protocol::check::ReadinessPolicy;
 use protocol::container::TaskRuntime;
 use protocol::wire::convert;
 use protocol::{Check, CheckStatus, Command, HealthCheck, Probe, TaskInfo};
-use serde::{Deserialize, Serialize};
 
-use super::machine::{CheckKind, Checks, Input, Output, ProbeResult};
+use super::machine::{CheckKind, CheckReport, Checks, Input, Output, ProbeResult};
 use super::probe::{Prober, RunningProbe};
 use crate::error::LaunchFailure;
 
@@ -64,16 +63,6 @@ impl TaskChecks {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum CheckReport {
-    /// The result of the health check.
-    Health { healthy: bool, message: String },
-    /// The new result of the check.
-    Check(CheckStatus),
-    /// The health check failed too often: the task must be killed.
-    Kill { message: String },
-}
-
 /// Checks a task until it is dropped, which aborts running probes.
 pub(crate) struct Checker {
     machine: Checks,
@@ -113,13 +102,7 @@ impl Checker {
                 return report;
             }
             let clock = self.prober.clock.clone();
-            let deadline = self.machine.deadline();
-            let timer = async {
-                match deadline {
-                    Some(at) => clock.sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let timer = clock.sleep_until_some(self.machine.deadline());
             tokio::select! {
                 result = finish(&mut self.health_probe) => {
                     self.feed(Input::ProbeFinished { kind: CheckKind::Health, result });
@@ -160,11 +143,7 @@ impl Checker {
                     }
                 }
                 Output::Cancel { kind } => *self.running_probe(kind) = None,
-                Output::ReportHealth { healthy, message } => {
-                    self.reports.push_back(CheckReport::Health { healthy, message });
-                }
-                Output::ReportCheck { status } => self.reports.push_back(CheckReport::Check(status)),
-                Output::Kill { message } => self.reports.push_back(CheckReport::Kill { message }),
+                Output::Report(report) => self.reports.push_back(report),
             }
         }
     }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use libactor::{Machine, Time};
 use protocol::check::ReadinessPolicy;
 use protocol::{Check, CheckStatus, HealthCheck, ProbeTiming};
+use serde::{Deserialize, Serialize};
 
 use crate::limits::{MIN_PROBE_INTERVAL, MIN_REPORT_INTERVAL};
 
@@ -57,25 +58,21 @@ pub(crate) enum Input {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     /// Run a probe and report [`Input::ProbeFinished`]. At most one of each kind runs at a time.
-    Probe {
-        kind: CheckKind,
-        timeout: Option<Duration>,
-    },
+    Probe { kind: CheckKind, timeout: Option<Duration> },
     /// Abort the running probe of this kind.
-    Cancel {
-        kind: CheckKind,
-    },
-    ReportHealth {
-        healthy: bool,
-        message: String,
-    },
-    ReportCheck {
-        status: CheckStatus,
-    },
-    /// Kill the task, which is unhealthy.
-    Kill {
-        message: String,
-    },
+    Cancel { kind: CheckKind },
+    /// Pass a result on to the task.
+    Report(CheckReport),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CheckReport {
+    /// The result of the health check.
+    Health { healthy: bool, message: String },
+    /// The new result of the check.
+    Check(CheckStatus),
+    /// The health check failed too often: the task must be killed.
+    Kill { message: String },
 }
 
 /// The checks of one task.
@@ -232,7 +229,9 @@ impl Health {
                 1 => "once".to_owned(),
                 more => format!("{more} times in a row"),
             };
-            out.push(Output::Kill { message: format!("{probe} health check failed {times}: {error}") });
+            out.push(Output::Report(CheckReport::Kill {
+                message: format!("{probe} health check failed {times}: {error}"),
+            }));
             self.schedule.state = ScheduleState::Stopped;
         }
     }
@@ -247,7 +246,7 @@ impl Health {
 
     fn report(&mut self, now: Time, healthy: bool, out: &mut Vec<Output>) {
         self.reported.set(now, healthy);
-        out.push(Output::ReportHealth { healthy, message: self.message.clone() });
+        out.push(Output::Report(CheckReport::Health { healthy, message: self.message.clone() }));
     }
 }
 
@@ -281,7 +280,7 @@ impl General {
     fn report_if_due(&mut self, now: Time, out: &mut Vec<Output>) {
         if self.reported.due(Some(self.last)).is_some_and(|at| at <= now) {
             self.reported.set(now, self.last);
-            out.push(Output::ReportCheck { status: self.last });
+            out.push(Output::Report(CheckReport::Check(self.last)));
         }
     }
 }

@@ -16,7 +16,8 @@ mod machine;
 mod output;
 mod probe;
 
-pub(crate) use checker::{CheckReport, Checker, TaskChecks};
+pub(crate) use checker::{Checker, TaskChecks};
+pub(crate) use machine::CheckReport;
 pub(crate) use probe::Prober;
 
 #[cfg(test)]

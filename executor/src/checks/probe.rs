@@ -69,10 +69,7 @@ struct Timeout {
 
 impl Timeout {
     async fn elapsed(&self) {
-        match self.duration {
-            Some(duration) => self.clock.sleep(duration).await,
-            None => std::future::pending().await,
-        }
+        self.clock.sleep_until_some(self.duration.map(|duration| self.clock.now() + duration)).await;
     }
 
     fn result(&self) -> ProbeResult {

@@ -122,7 +122,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
 }
 
 /// The environment and the sockets that the agent passes to the process of an executor.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ProcessContext {
     /// The environment of the process: the configuration of the session, and the environment of the task.
     pub environment: Vec<(String, String)>,
@@ -135,19 +135,6 @@ pub struct ProcessContext {
     pub spawner: Option<UnixStream>,
     /// The directory with the agent's [socket](protocol::pod::EXECUTOR_SOCKET). Only a default executor has it.
     pub agent_directory: Option<OwnedFd>,
-}
-
-impl ProcessContext {
-    /// Returns the environment of this process, without a socket.
-    pub fn current() -> Self {
-        Self {
-            environment: std::env::vars().collect(),
-            pipe: None,
-            listener: None,
-            spawner: None,
-            agent_directory: None,
-        }
-    }
 }
 
 /// Runs an executor as the only work of this process, and returns the exit status of the process. A lone command

@@ -163,7 +163,7 @@ fn a_custom_executor_runs_from_subscription_to_shutdown() {
         let mut agent = Agent::start().await;
         // The watchdog must not fire: it would kill the process of the tests.
         let config = SessionConfig { shutdown_grace: Duration::from_secs(3600), ..agent.session() };
-        let driver = ExecutorDriver::with_config(Echo, config);
+        let driver = ExecutorDriver::with_config(Box::new(Echo), config);
         assert_eq!(driver.start(), Status::Running);
         let pid = agent.launch("").await;
         let status = agent.update().await;
@@ -185,7 +185,7 @@ fn a_panic_aborts_the_driver() {
     run(async {
         let mut agent = Agent::start().await;
         let config = SessionConfig { shutdown_grace: Duration::from_secs(3600), ..agent.session() };
-        let driver = ExecutorDriver::with_config(Echo, config);
+        let driver = ExecutorDriver::with_config(Box::new(Echo), config);
         driver.start();
         let pid = agent.launch("").await;
         agent.update().await;
@@ -250,7 +250,8 @@ fn as_executor(
 #[test]
 #[ignore = "helper: other tests start it as a command executor"]
 fn as_a_command_executor() {
-    assert!(task::main(task::ProcessContext::current()).success());
+    let context = task::ProcessContext { environment: std::env::vars().collect(), ..Default::default() };
+    assert!(task::main(context).success());
 }
 
 /// An executor that starts a process, and whose shutdown never returns.

@@ -148,5 +148,5 @@ fn planning_framework_launches_without_an_offer_and_learns_of_conflicts() {
     scheduler.call_ok(launch(&direct, &[huge]));
     let conflict = scheduler.next_status("huge");
     assert_eq!(conflict["state"], "TASK_DROPPED");
-    assert_eq!(conflict["labels"], labels("meseta.conflict", "agent"));
+    assert_eq!(conflict["reason"], "REASON_RESOURCES_UNKNOWN");
 }

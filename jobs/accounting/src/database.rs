@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use api::job_file::{JobId, JobKind};
+use api::job_file::JobId;
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, Statement, params};
@@ -265,11 +265,7 @@ pub(crate) fn unsigned(number: i64) -> u64 {
 
 fn write_row(statement: &mut Statement<'_>, record: &NumberedTask) -> rusqlite::Result<usize> {
     let task = &record.task;
-    let kind = match task.kind {
-        JobKind::Service => "service",
-        JobKind::Batch => "batch",
-        JobKind::Scheduled => "scheduled",
-    };
+    let kind = task.kind.to_string();
     statement.execute(params![
         signed(record.revision),
         task.id.as_str(),

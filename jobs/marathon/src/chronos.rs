@@ -12,6 +12,7 @@ use libactor::http::{HttpResponse, Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::json::{items, merged, read, read_each, text};
+use crate::restarts::fixed_delay;
 use crate::shape::{conform, template};
 use crate::v2::{constraints, docker_settings, fetch, resources, volume};
 use crate::{ApiCall, document, status_of};
@@ -127,8 +128,7 @@ fn job_spec(job: &Value, parents: impl Iterator<Item = String>) -> Result<JobSpe
     let mut spec = JobSpec { name: read(&job["name"])?, task: task(job)?, workload, ..JobSpec::default() };
     spec.placement.priority = i32::from(job["highPriority"] == true);
     spec.placement.constraints = constraints(items(&job["constraints"]))?;
-    spec.lifecycle.restart.delay = RETRY_SECONDS.to_string().parse()?;
-    spec.lifecycle.restart.factor = "1".parse()?;
+    spec.lifecycle.restart = fixed_delay(RETRY_SECONDS.into())?.into();
     Ok(spec)
 }
 

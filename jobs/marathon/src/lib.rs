@@ -12,6 +12,7 @@
 //! | `v2` | Marathon's `/v2/` |
 //! | `chronos` | Chronos's `/v1/scheduler/` |
 //! | `metronome` | Metronome's `/v1/jobs`, `/v1/queue` and `/v0/scheduled-jobs` |
+//! | `restarts` | delays between attempts |
 //! | `shape`, `json` | types and defaults of their JSON |
 //!
 //! ```
@@ -37,6 +38,7 @@ mod chronos;
 mod json;
 mod limits;
 mod metronome;
+mod restarts;
 mod shape;
 #[cfg(test)]
 mod tests;

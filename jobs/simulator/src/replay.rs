@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cluster::{AgentCapacity, ClusterUpdate};
 use api::job_file::JobId;
 use api::job_file::limits::MAX_DURATION;
 use jobs::core::{Input, Jobs, Output, ShareSettings, Submission, Tables};
 use libactor::{Machine, Time};
 use protocol::gpus::{GpuStock, WHOLE_GPU};
 use protocol::messages::{Call, MasterInfo};
-use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::planning::RolePolicy;
 use protocol::{
-    AgentId, AgentInfo, Attributes, FrameworkId, Operation, Resource, Resources, Role, Source, TaskId,
-    TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, Attributes, DEFAULT_WEIGHT, FrameworkId, Operation, Resource, Resources, Role,
+    Source, TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::core::Callback;
 
@@ -24,8 +25,6 @@ use crate::workload::{RecordedJob, RecordedWorkload};
 const ORIGIN: Time = Time::from_nanos(1_000_000_000_000_000_000);
 /// Time for which the scheduler retains ended tasks. The replay removes each job as soon as it has ended.
 const HISTORY: Duration = Duration::from_secs(60);
-/// The weight of a team for which none is given, in thousandths.
-const DEFAULT_WEIGHT: u64 = 1000;
 /// The ports of each agent, which gangs need for their rendezvous.
 const PORTS: &str = "ports:[31000-32000]";
 
@@ -122,7 +121,7 @@ impl SimulatedCluster {
                 domain: None,
                 id: None,
             };
-            let mut capacity = Capacity::idle(Arc::new(info), "10.0.0.1:5051".to_owned());
+            let mut capacity = AgentCapacity::idle(Arc::new(info), "10.0.0.1:5051".to_owned());
             let healthy = (total.gpus().millis() / WHOLE_GPU) as u32;
             capacity.gpus.extend((healthy > 0).then(|| GpuStock { healthy, ..GpuStock::default() }));
             update.agents.insert(id, Some(capacity));

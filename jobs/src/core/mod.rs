@@ -61,10 +61,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{AccessPolicy, Acls};
+use api::cluster::ClusterUpdate;
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
-use protocol::planning::ClusterUpdate;
 use protocol::recovery::Work;
 use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
 use scheduler_driver::core::Callback;

@@ -16,7 +16,7 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, 
 
 use super::state::{ClusterState, DiscoveryPort, StateFramework, StateNetwork, StateTask};
 use crate::core::JobOrigin;
-use crate::launch::{API_LABEL, JOB_LABEL, sidecar_discovery_name};
+use crate::launch::{JOB_LABEL, sidecar_discovery_name};
 
 /// Maximum number of ports of a task without discovery data that get records.
 const MAX_PORTS: usize = 64;
@@ -108,13 +108,17 @@ impl StateTask {
     /// Returns `shop-web` for the main task of the job `shop/web`, which announces itself as `web.shop`.
     fn name_of_job(&self) -> Option<String> {
         let job = JobId::from(self.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()?);
-        let is_native = self.labels.iter().all(|label| label.key != API_LABEL);
+        let is_native = self.api().is_none();
         (is_native && job.discovery_name() == self.announced_name()).then(|| job.without_slashes())
     }
 
     /// Returns the API through which the task's job was submitted, unless it is Meseta's own.
     fn api(&self) -> Option<&str> {
-        self.labels.iter().find(|label| label.key == API_LABEL)?.value.as_deref()
+        // Other frameworks give the environment a meaning of their own.
+        self.discovery
+            .environment
+            .as_deref()
+            .filter(|_| self.labels.iter().any(|label| label.key == JOB_LABEL))
     }
 
     fn is_healthy(&self) -> bool {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use access::messages::MASTER;
+use api::cluster::ClusterUpdate;
 use api::targets::{self, TargetGroup};
 use api::{ApiError, ErrorCode};
 use axum::Router;
@@ -11,7 +12,6 @@ use axum::extract::State;
 use axum::routing::get;
 use libactor::http::{HttpResponse, forward};
 use libactor::{Install, Node};
-use protocol::planning::ClusterUpdate;
 use router::{Failure, Json, Original, Raw};
 use utoipa::OpenApi;
 

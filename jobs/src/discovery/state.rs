@@ -97,6 +97,7 @@ pub(super) struct PortResources {
 #[serde(default)]
 pub(super) struct Discovery {
     pub(super) name: Option<String>,
+    pub(super) environment: Option<String>,
     pub(super) ports: DiscoveryPorts,
 }
 

@@ -71,9 +71,10 @@ fn no_query_makes_the_name_server_panic() {
 fn frameworks_add_records_only_to_the_domain_of_their_team() {
     let task = |agent: &str, labels: Value| json!({ "id": agent, "name": "web", "state": "TASK_RUNNING", "slave_id": agent, "labels": labels });
     let of_bob = |name: &str| json!({ "name": name, "principal": "bob", "pid": "s@10.6.6.6:1", "tasks": [task("S6", json!([]))] });
-    let labels =
-        json!([{ "key": "meseta.team", "value": "ml" }, { "key": "meseta.api", "value": "marathon" }]);
-    let built_in = json!({ "name": "jobs", "tasks": [task("S1", labels), task("S1", json!([]))] });
+    let labels = json!([{ "key": "meseta.team", "value": "ml" }, { "key": "meseta.job", "value": "web" }]);
+    let mut app = task("S1", labels);
+    app["discovery"] = json!({ "environment": "marathon" });
+    let built_in = json!({ "name": "jobs", "tasks": [app, task("S1", json!([]))] });
     let mut state = json!({
         "slaves": [{ "id": "S1", "pid": "slave(1)@10.0.0.1:5051" }, { "id": "S6", "pid": "slave(1)@10.6.6.6:5051" }],
         "frameworks": [built_in, of_bob("jobs"), of_bob("marathon.ml.teams"), of_bob("web.marathon.ml.teams")],
@@ -132,12 +133,12 @@ fn name_of_marathon_leads_to_the_leader_unless_a_framework_has_it() {
 
 #[test]
 fn app_of_marathon_leaves_a_native_job_its_dns_name() {
-    let task = |agent: &str, name: &str, key: &str, value: &str| {
-        let labels = json!([{ "key": key, "value": value }]);
+    let task = |agent: &str, name: &str, job: &str| {
+        let labels = json!([{ "key": "meseta.job", "value": job }]);
         json!({ "id": agent, "name": name, "state": "TASK_RUNNING", "slave_id": agent, "labels": labels })
     };
-    let tasks =
-        [task("S1", "api.shop", "meseta.job", "shop/api"), task("S2", "shop.api", "meseta.api", "marathon")];
+    let mut tasks = [task("S1", "api.shop", "shop/api"), task("S2", "shop.api", "api/shop")];
+    tasks[1]["discovery"] = json!({ "environment": "marathon" });
     let agents = [1, 2].map(|n| json!({ "id": format!("S{n}"), "pid": format!("s@10.0.0.{n}:1") }));
     let state = json!({ "slaves": agents, "frameworks": [{ "name": "jobs", "tasks": tasks }] });
     let zone = DnsZone::new("mesos", 1, &serde_json::from_value(state).unwrap(), &[], &[].into());

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use api::job_file::{Array, JobId, JobKind};
+use api::job_file::{Array, JobId, JobKind, JobSpec};
 use api::jobs::{
     EventReport, JobDetails, JobState, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
     VersionReport, WaitReason,
@@ -183,7 +183,7 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let events = jobs.tables().jobs[name].events.iter();
     JobDetails {
         summary: summary(jobs, name, Depth::InspectAgents),
-        spec: version.spec.to_file(),
+        spec: JobSpec::clone(&version.spec),
         service_ports: version.service_ports.clone(),
         network: jobs.reach_of(name),
         addresses: jobs.addresses(name),

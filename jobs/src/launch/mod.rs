@@ -40,8 +40,6 @@ pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
 pub(crate) use runtime::named_path;
 
-/// The label of a task that was submitted through another API, such as `marathon`. DNS names contain its value.
-pub(crate) const API_LABEL: &str = "meseta.api";
 /// The variable with the time for which a run was scheduled.
 pub(crate) const SCHEDULED_AT: &str = "MESETA_SCHEDULED_AT";
 /// Separates the name of a sidecar from the ID or the name of its main task.
@@ -287,7 +285,8 @@ impl TaskContext<'_> {
         }
         let readiness = fields.ready.as_deref().or(spec.readiness().filter(|_| member.is_own));
         // Without discovery data, DNS servers use the name of the task.
-        let is_announced = name != discovery_name || (member.is_own && !spec.task.ports.is_empty());
+        let is_announced =
+            !is_native || name != discovery_name || (member.is_own && !spec.task.ports.is_empty());
         let mut task = TaskInfo {
             name,
             limits: limits(&fields.limits, member.runtime.docker_defaults),
@@ -317,9 +316,6 @@ impl TaskContext<'_> {
     fn labels(&self, job: &JobId) -> Vec<Label> {
         let mut labels = self.version.spec.task.labels.clone();
         labels.insert(JOB_LABEL.to_owned(), job.to_string());
-        if self.version.origin != JobOrigin::Native {
-            labels.insert(API_LABEL.to_owned(), self.version.origin.framework().to_owned());
-        }
         let labels = labels.into_iter().map(|(key, value)| Label { key, value: Some(value) });
         labels.chain(self.version.owner().labels()).collect()
     }
@@ -352,6 +348,9 @@ impl TaskContext<'_> {
         v1::DiscoveryInfo {
             visibility: v1::discovery_info::Visibility::Framework.into(),
             name: Some(name.to_owned()),
+            // DNS lists the task under the framework that the API of its job stands in for.
+            environment: (self.version.origin != JobOrigin::Native)
+                .then(|| self.version.origin.framework().to_owned()),
             ports: Some(v1::Ports { ports }),
             ..v1::DiscoveryInfo::default()
         }

@@ -12,12 +12,13 @@ mod recovery;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use api::cluster::{AgentCapacity, ClusterUpdate};
 use api::jobs::JobRow;
 use api::usage::{EndedTask, JOB_OUTBOX, OUTBOX};
 use libactor::{Machine, Time};
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo, Request};
-use protocol::planning::{Capacity, ClusterUpdate, DirectOffer, LaunchConflict, RolePolicy};
+use protocol::planning::{DirectOffer, LaunchConflict, RolePolicy};
 use protocol::store::StoreEntry;
 use protocol::task::StatusCause;
 use protocol::{
@@ -270,15 +271,18 @@ impl ModelCluster {
         self.agents[id].resources.clone() - tasks.map(|task| &task.info.resources).sum()
     }
 
-    pub(crate) fn capacity(&self, id: &AgentId) -> Capacity {
-        Capacity {
+    pub(crate) fn capacity(&self, id: &AgentId) -> AgentCapacity {
+        AgentCapacity {
             used_by_others: self.used_by_others.get(id).cloned().unwrap_or_default(),
             gpus: self.gpus.get(id).cloned().unwrap_or_default(),
             unavailability: self.windows.get(id).copied(),
             draining: self.draining.contains(id),
             deactivated: self.draining.contains(id),
             network: (!self.without_network.contains(id)).then_some(self.network_ability),
-            ..Capacity::idle(self.agents[id].clone().into(), format!("10.0.0.{}:5051", &id.as_str()[1..]))
+            ..AgentCapacity::idle(
+                self.agents[id].clone().into(),
+                format!("10.0.0.{}:5051", &id.as_str()[1..]),
+            )
         }
     }
 

@@ -222,14 +222,12 @@ impl ChunkStore {
     /// Returns the content of a chunk. A damaged chunk is removed, so that a good copy can replace it.
     fn read(&self, team: TeamKey, hash: ChunkHash) -> io::Result<Option<Vec<u8>>> {
         let path = self.path(team, hash);
-        match fs::read(&path) {
-            Ok(content) if ChunkHash::of(&content) == hash => Ok(Some(content)),
-            Ok(_) => {
+        match if_present(fs::read(&path))? {
+            Some(content) if ChunkHash::of(&content) != hash => {
                 tracing::error!(path = %path.display(), "uploaded chunk is damaged; removing it");
                 remove_if_present(&path).map(|()| None)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+            content => Ok(content),
         }
     }
 

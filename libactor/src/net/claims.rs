@@ -14,7 +14,7 @@ use nix::sys::socket::{
 };
 use nix::unistd::geteuid;
 
-use crate::security::local::{SocketOwner, is_local};
+use super::host::{SocketOwner, is_local};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLMSG_ERROR: u16 = 2;

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::security::local::SocketOwner;
+use super::host::SocketOwner;
 
 pub(crate) fn may_claim(_: SocketAddr, _: SocketAddr, _: SocketAddr, _: IpAddr) -> io::Result<bool> {
     Err(io::ErrorKind::Unsupported.into())

@@ -11,6 +11,7 @@ use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC,
 use super::{AcceptedConnection, Stream, claims};
 use crate::incident::Incident;
 use crate::limits::{HANDSHAKE_TIMEOUT, MAX_LOGIN_BYTES};
+use crate::net::host::is_local;
 use crate::security::{CertifiedIdentity, HeldAddress, Policy, local};
 use crate::{Identity, Node};
 
@@ -107,7 +108,7 @@ async fn identify(
 
 /// Whether a connection comes from the host with the address that its peer claims. The kernel checks those of this host.
 fn is_at(socket: SocketAddr, claimed: SocketAddr) -> bool {
-    local::is_local(socket.ip()) || claimed.ip().to_canonical() == socket.ip().to_canonical()
+    is_local(socket.ip()) || claimed.ip().to_canonical() == socket.ip().to_canonical()
 }
 
 async fn read_login(stream: &mut Stream) -> Result<String, ConnectionError> {

@@ -22,6 +22,7 @@ mod dial;
 mod encrypted;
 pub(crate) mod frame;
 mod handshake;
+pub(crate) mod host;
 mod inbound;
 mod outbox;
 mod peer;

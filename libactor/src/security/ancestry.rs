@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::certificate::{names_host, verify_issuer};
+use super::conventions::{RESERVED_DOMAIN, fingerprint};
 use super::files::{CERTIFICATE, PemSections};
-use super::tls::{RESERVED_DOMAIN, fingerprint};
 use crate::Time;
 
 /// Maximum size of all predecessors, in bytes: about 35 generated authorities. TLS limits a chain to 64 KiB.

@@ -12,9 +12,10 @@ use rcgen::{
 
 use super::ancestry::{Ancestry, Predecessor, endorsed_name};
 use super::certificate::{NodeKey, invalid, new_node_name, verify_issuer};
+use super::conventions::RESERVED_DOMAIN;
 use super::files::{CERTIFICATE, encode, key_section, parse_sections, private_key};
 use super::signer::{AuthorityFields, CertificateSigner};
-use super::tls::{AUTHORITY_NAME, NODE_NAME, RESERVED_DOMAIN};
+use super::tls::{AUTHORITY_NAME, NODE_NAME};
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
 use crate::Time;
 use crate::login::{Fingerprint, KeyFingerprint};

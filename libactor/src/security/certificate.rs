@@ -10,7 +10,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::ancestry::Ancestry;
 use super::certified::LOGIN_SEPARATOR;
-use super::tls::provider;
+use super::conventions::provider;
 use super::{CertifiedIdentity, SecurityError};
 use crate::Time;
 use crate::login::{Fingerprint, KeyFingerprint};

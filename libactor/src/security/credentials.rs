@@ -11,10 +11,11 @@ use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::certificate::NodeKey;
+use super::conventions::fingerprint;
 use super::files::{read_invitation, read_node_key, read_retired, remove_invitation, write_retired};
 use super::join::{self, Admission, Office};
 use super::state::Inner;
-use super::tls::{HttpsCertificate, Tls, fingerprint};
+use super::tls::{HttpsCertificate, Tls};
 use super::{Authority, NodeCertificate, Policy, RemoteClient, Security, SecurityError, write_certificate};
 use crate::Time;
 use crate::login::Token;

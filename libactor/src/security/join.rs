@@ -19,11 +19,13 @@ use super::ancestry::Ancestry;
 use super::authority::{Subject, fingerprint_of};
 use super::certificate::{NodeKey, names_host, verify_issuer};
 use super::{
-    Authority, CertifiedIdentity, NodeCertificate, NodeRole, RemoteClient, SecurityError, local, tls,
+    Authority, CertifiedIdentity, NodeCertificate, NodeRole, RemoteClient, SecurityError, conventions, local,
+    tls,
 };
 use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
 use crate::login::{Fingerprint, KeyFingerprint};
 use crate::net::PeerCertificate;
+use crate::net::host::is_local;
 use crate::{Advice, Time};
 
 /// Maximum size of a request, in bytes.
@@ -93,7 +95,7 @@ pub struct NameRequest {
 impl NameRequest {
     /// Whether an address belongs to the host from which the node has connected.
     pub fn is_from(&self, ip: IpAddr) -> bool {
-        ip.to_canonical() == self.source || (local::is_local(ip) && local::is_local(self.source))
+        ip.to_canonical() == self.source || (is_local(ip) && is_local(self.source))
     }
 }
 
@@ -267,7 +269,7 @@ impl Office {
     /// The owners of the names are not known yet.
     async fn refuse_names(&self, request: &mut NameRequest, own: Option<&NodeCertificate>) -> NameCheck {
         let source = request.source.to_string();
-        let own = own.filter(|_| !local::is_local(request.source));
+        let own = own.filter(|_| !is_local(request.source));
         let names = &mut request.names;
         names.sort();
         names.dedup();
@@ -300,7 +302,7 @@ impl Office {
 /// whose certificate is `own` if the node is on another host, or for many hosts.
 fn refusal(name: &str, own: Option<&NodeCertificate>) -> Option<&'static str> {
     let name = name.trim_end_matches('.').to_ascii_lowercase();
-    if name.ends_with(tls::RESERVED_DOMAIN) || name.contains('*') {
+    if name.ends_with(conventions::RESERVED_DOMAIN) || name.contains('*') {
         return Some("the name is reserved");
     }
     let is_own = own.is_some_and(|own| names_host(&own.certificate, &name));
@@ -442,7 +444,7 @@ async fn exchange(
     request: &JoinRequest,
 ) -> Result<JoinReply, SecurityError> {
     let failed = |error: std::io::Error| connection(address, &tls::describe(&error));
-    let known = own.map(|own| tls::fingerprint(own.authority()));
+    let known = own.map(|own| conventions::fingerprint(own.authority()));
     let fingerprint = known.or_else(|| node.token.as_ref()?.fingerprint().map(ToString::to_string));
     let stream = TcpStream::connect(address).await.map_err(failed)?;
     if fingerprint.is_none() && !local::is_trusted_listener(address) {

@@ -1,27 +1,15 @@
 //! Owners of connections within this host, as the kernel reports them.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use nix::unistd::geteuid;
 
 use crate::net::claims;
-
-/// Owner of a TCP socket of this host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SocketOwner {
-    pub(crate) user: u32,
-    /// Inode of the socket.
-    pub(crate) inode: u32,
-}
+use crate::net::host::{SocketOwner, is_local};
 
 /// Whether a user has the rights of this process: root, and its own user.
 pub(crate) fn is_trusted_user(user: u32) -> bool {
     user == 0 || user == geteuid().as_raw()
-}
-
-/// Whether an address belongs to this host.
-pub(crate) fn is_local(ip: IpAddr) -> bool {
-    ip.is_loopback() || UdpSocket::bind((ip.to_canonical(), 0)).is_ok()
 }
 
 /// Returns the user who owns the other end of a connection. `None` if that is on another host, or the kernel does not tell.

@@ -41,6 +41,7 @@ mod certificate;
 mod certified;
 #[cfg(feature = "tls")]
 mod cluster;
+mod conventions;
 #[cfg(feature = "tls")]
 mod credentials;
 #[cfg(feature = "tls")]

@@ -20,22 +20,21 @@ pub fn open_private(path: &Path, options: &mut OpenOptions) -> io::Result<File> 
 /// # Errors
 /// The file cannot be written.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
-    let open = |new: &Path| open_private(new, OpenOptions::new().write(true).create(true).truncate(true));
+    let open = |new: &Path| open_private(new, OpenOptions::new().write(true).create_new(true));
     replace(path, content, open)
 }
 
 /// Replaces the content of a file that everyone may read. Otherwise like [`write_private`].
 pub(super) fn write_public(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace(path, content, |new| {
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(new)
-    })
+    replace(path, content, |new| OpenOptions::new().write(true).create_new(true).mode(0o644).open(new))
 }
 
 fn replace(path: &Path, content: &[u8], open: impl Fn(&Path) -> io::Result<File>) -> io::Result<()> {
     let mut new = OsString::from(path);
     new.push(".new");
     let new = PathBuf::from(new);
-    // A file that is left from an interrupted write may have other permissions.
+    // A file that is left from an interrupted write may have other permissions. `open` must create the
+    // file itself: in a shared directory, another user could plant a link.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
+use tokio_rustls::rustls::crypto::verify_tls13_signature;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -20,13 +20,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::ancestry::descends_from;
 use super::certificate::{invalid, names_host, verify_issuer};
+use super::conventions::{RESERVED_DOMAIN, provider};
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
-use crate::login::Fingerprint;
 use crate::net::PeerCertificate;
 use crate::{Advice, Time};
 
-/// Domain of the names that only authorities assign.
-pub(super) const RESERVED_DOMAIN: &str = ".libactor.internal";
 /// DNS name in the certificates of all nodes. Peers check it instead of the address, which can change.
 pub(super) const NODE_NAME: &str = "node.libactor.internal";
 /// DNS name in the certificates of authorities. Nodes check it before they send a token to one.
@@ -254,11 +252,6 @@ fn server_name(name: &'static str) -> ServerName<'static> {
     ServerName::try_from(name).expect("the name is valid")
 }
 
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
-    PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()
-}
-
 /// Selects the certificate of a server: nodes get that of the cluster, and others the operator's, if there is one.
 #[derive(Debug)]
 struct ServerKeys {
@@ -357,11 +350,6 @@ impl ServerCertVerifier for PinnedAuthority {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         provider().signature_verification_algorithms.supported_schemes()
     }
-}
-
-/// Returns the fingerprint of an authority's certificate, as it appears in tokens.
-pub(crate) fn fingerprint(certificate: &[u8]) -> String {
-    Fingerprint::of_certificate(certificate).to_string()
 }
 
 #[cfg(test)]

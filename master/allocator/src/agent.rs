@@ -1,5 +1,6 @@
 //! The allocator's state of an agent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::gpus::WHOLE_GPU;
@@ -7,10 +8,9 @@ use protocol::resources::Value;
 use protocol::{AgentId, AgentInfo, Resource, Resources, Role, Scalar};
 use smallvec::SmallVec;
 
-use super::claims::GangClaim;
-use super::exclusions::Exclusions;
+use super::bits::Bits;
 use super::filters::Filters;
-use super::special::SpecialResources;
+use super::special_kinds::SpecialResources;
 use super::vector::{Names, Vector};
 use crate::remainder::Remainder;
 
@@ -288,5 +288,38 @@ impl Agent {
     #[inline]
     fn position(&self, framework: u32, role: u32) -> Result<usize, usize> {
         self.allocations.binary_search_by_key(&(framework, role), |one| (one.framework, one.role))
+    }
+}
+
+/// Resources of an agent that a framework still waits for.
+#[derive(Clone, Debug)]
+pub(super) struct GangClaim {
+    pub(super) role: u32,
+    pub(super) client: u32,
+    pub(super) missing: Resources,
+    /// Number of times that other frameworks have declined any of them since the last grant.
+    pub(super) declines: u8,
+}
+
+/// Clients that cannot have an agent, by role.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Exclusions(BTreeMap<u32, Bits>);
+
+impl Exclusions {
+    /// Returns the excluded clients of a role.
+    pub(super) fn of(&self, role: u32) -> Option<&Bits> {
+        self.0.get(&role)
+    }
+
+    /// Excludes a client or not. Returns whether it can have the agent from now on, but could not before.
+    pub(super) fn set(&mut self, role: u32, client: u32, excluded: bool) -> bool {
+        if excluded {
+            self.0.entry(role).or_default().insert(client);
+            return false;
+        }
+        let Some(bits) = self.0.get_mut(&role) else { return false };
+        let was_excluded = bits.contains(client);
+        bits.remove(client);
+        was_excluded
     }
 }

@@ -9,22 +9,12 @@ use protocol::{AgentId, FrameworkId, Resources, Role};
 use smallvec::SmallVec;
 
 use super::Grant;
-use super::agent::Agent;
+use super::agent::{Agent, GangClaim};
 use super::bits::Bits;
 use super::hierarchical::{Hierarchical, RoleState};
 
 /// Number of declined offers of its resources after which a claim comes first. Not in Mesos.
 const MAX_DECLINES: u8 = 3;
-
-/// Resources of an agent that a framework still waits for.
-#[derive(Clone, Debug)]
-pub(super) struct GangClaim {
-    role: u32,
-    client: u32,
-    missing: Resources,
-    /// Number of times that other frameworks have declined any of them since the last grant.
-    declines: u8,
-}
 
 impl Hierarchical {
     /// Replaces the claims of a framework in a role. `None` means that it no longer waits for a gang.

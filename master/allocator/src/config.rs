@@ -7,7 +7,6 @@ use protocol::resources::Value;
 use protocol::{Resources, Role, Scalar};
 
 use super::constraints::RegexLimits;
-use super::minimums::is_enough;
 use super::plugins::SortOrder;
 use super::vector::{Names, Vector};
 
@@ -174,4 +173,11 @@ impl Quantities {
     pub(super) fn is_within(&self, resources: &Resources) -> bool {
         self.0.iter().all(|(name, least)| resources.scalar(name) >= *least)
     }
+}
+
+/// Returns whether resources have the amounts of at least one alternative. Without alternatives, any resources are
+/// enough.
+pub(super) fn is_enough(alternatives: &[Quantities], resources: &Resources) -> bool {
+    let mut all = alternatives.iter();
+    !resources.is_empty() && (alternatives.is_empty() || all.any(|least| least.is_within(resources)))
 }

@@ -2,37 +2,13 @@
 //!
 //! The constraints of a framework are evaluated once for each agent. An allocation cycle only reads one bit.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::{AgentInfo, Role};
 
 use super::FrameworkDemand;
-use super::bits::Bits;
+use super::agent::Exclusions;
 use super::hierarchical::Hierarchical;
-
-/// Clients that cannot have an agent, by role.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Exclusions(BTreeMap<u32, Bits>);
-
-impl Exclusions {
-    /// Returns the excluded clients of a role.
-    pub(super) fn of(&self, role: u32) -> Option<&Bits> {
-        self.0.get(&role)
-    }
-
-    /// Excludes a client or not. Returns whether it can have the agent from now on, but could not before.
-    fn set(&mut self, role: u32, client: u32, excluded: bool) -> bool {
-        if excluded {
-            self.0.entry(role).or_default().insert(client);
-            return false;
-        }
-        let Some(bits) = self.0.get_mut(&role) else { return false };
-        let was_excluded = bits.contains(client);
-        bits.remove(client);
-        was_excluded
-    }
-}
 
 impl FrameworkDemand {
     /// Returns whether the framework can never have an agent for a role. `home` is the region of the master.

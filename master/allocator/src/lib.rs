@@ -30,6 +30,7 @@ mod slots;
 mod sort_key;
 mod sorter;
 mod special;
+mod special_kinds;
 mod vector;
 mod withheld;
 
@@ -51,7 +52,7 @@ pub use config::{AllocatorConfig, MAX_REFUSE, PlacementPolicy, Quantities, Sorte
 pub use constraints::{CompiledConstraints, RegexLimits};
 pub use hierarchical::Hierarchical;
 pub use plugins::{AllocatorFactory, SortOrder, SortedClient};
-pub use special::SpecialResources;
+pub use special_kinds::SpecialResources;
 
 /// A framework's demand for offers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

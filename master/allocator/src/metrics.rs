@@ -1,9 +1,7 @@
 //! Metrics of roles and quotas. Source of the names: Mesos.
 
 use super::hierarchical::Hierarchical;
-
-/// Maximum number of roles with metrics, and of quotas. Not in Mesos: the number of metrics of a node is limited.
-pub(super) const MAX_MEASURED_ROLES: usize = 500;
+use super::limits::MAX_MEASURED_ROLES;
 
 impl Hierarchical {
     /// Returns the gauges of roles and quotas, in millionths.

@@ -6,7 +6,7 @@ use protocol::{Resources, Role};
 
 use super::FrameworkDemand;
 use super::bits::Bits;
-use super::config::{AllocatorConfig, Quantities};
+use super::config::{AllocatorConfig, Quantities, is_enough};
 use super::hierarchical::Hierarchical;
 use super::vector::{Names, Vector};
 
@@ -56,13 +56,6 @@ impl MinimumAmounts {
     fn meets_any(&self, amounts: &Vector) -> bool {
         self.alternatives.iter().any(|least| amounts.contains(least))
     }
-}
-
-/// Returns whether resources have the amounts of at least one alternative. Without alternatives, any resources are
-/// enough.
-pub(super) fn is_enough(alternatives: &[Quantities], resources: &Resources) -> bool {
-    let mut all = alternatives.iter();
-    !resources.is_empty() && (alternatives.is_empty() || all.any(|least| least.is_within(resources)))
 }
 
 impl FrameworkDemand {

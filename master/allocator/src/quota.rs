@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use protocol::Role;
 
-use super::metrics::MAX_MEASURED_ROLES;
+use super::limits::MAX_MEASURED_ROLES;
 use super::vector::{Names, Vector, WIDTH};
 use crate::hashed_map::HashedMap;
 use protocol::{Amounts, Quota};

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use super::vector::{Totals, USUAL_WIDTH, Vector, WIDTH};
 
 /// The weight 1, in thousandths.
-pub(super) const UNIT_WEIGHT: u64 = 1000;
+pub(super) const UNIT_WEIGHT: u64 = protocol::DEFAULT_WEIGHT;
 
 /// The largest fraction of any resource that a client has, divided by its weight.
 #[derive(Clone, Copy, Debug)]

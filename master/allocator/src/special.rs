@@ -6,69 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use protocol::{AgentId, Capability, FrameworkId, FrameworkInfo, Resource, Resources, Role};
+use protocol::{AgentId, FrameworkId, Resources, Role};
 
 use super::agent::Agent;
 use super::bits::Bits;
 use super::config::AllocatorConfig;
 use super::hierarchical::{Hierarchical, RoleState};
-
-/// Kinds of special resources that a framework accepts, or that an agent has.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SpecialResources {
-    /// Shared volumes, which need the capability SHARED_RESOURCES.
-    pub shared: bool,
-    /// Revocable resources, which need the capability REVOCABLE_RESOURCES.
-    pub revocable: bool,
-    /// Resources with several reservations, which need the capability RESERVATION_REFINEMENT.
-    pub refined: bool,
-}
-
-impl SpecialResources {
-    /// Returns the kinds for which a framework has the capabilities.
-    pub fn accepted_by(framework: &FrameworkInfo) -> Self {
-        Self {
-            shared: framework.can(Capability::SharedResources),
-            revocable: framework.can(Capability::RevocableResources),
-            refined: framework.can(Capability::ReservationRefinement),
-        }
-    }
-
-    /// Returns the kinds that occur in some resources.
-    pub(super) fn among(resources: &Resources) -> Self {
-        Self {
-            shared: resources.iter().any(Resource::is_shared),
-            revocable: resources.iter().any(|one| one.revocable),
-            refined: resources.iter().any(|one| one.reservations.len() > 1),
-        }
-    }
-
-    pub(super) fn any(self) -> bool {
-        self != Self::default()
-    }
-
-    /// Whether a framework that accepts these kinds can be offered a resource.
-    pub fn allow(self, resource: &Resource) -> bool {
-        (self.shared || !resource.is_shared())
-            && (self.revocable || !resource.revocable)
-            && (self.refined || resource.reservations.len() <= 1)
-    }
-
-    /// Returns the offer for a framework that accepts these kinds. `free` is the part of the agent that its role can have.
-    pub(super) fn offer(self, agent: &Agent, role: &Role, free: &Resources) -> Resources {
-        if !agent.special.any() {
-            return free.clone();
-        }
-        let offer = free.filtered(|one| self.allow(one));
-        // Every grant must reduce the free resources, or a cycle would not end.
-        if offer.is_empty() || !self.shared {
-            return offer;
-        }
-        let shared =
-            agent.total.filtered(|one| one.is_shared() && self.allow(one) && one.allocatable_to(role));
-        offer - shared.clone() + shared
-    }
-}
+use super::special_kinds::SpecialResources;
 
 /// The clients of a role, by the kinds that they accept.
 #[derive(Debug, Default)]
@@ -83,6 +27,23 @@ impl ClientsByKinds {
             self.0.entry(kinds).or_default().insert(client);
         }
         changed
+    }
+}
+
+impl SpecialResources {
+    /// Returns the offer for a framework that accepts these kinds. `free` is the part of the agent that its role can have.
+    pub(super) fn offer(self, agent: &Agent, role: &Role, free: &Resources) -> Resources {
+        if !agent.special.any() {
+            return free.clone();
+        }
+        let offer = free.filtered(|one| self.allow(one));
+        // Every grant must reduce the free resources, or a cycle would not end.
+        if offer.is_empty() || !self.shared {
+            return offer;
+        }
+        let shared =
+            agent.total.filtered(|one| one.is_shared() && self.allow(one) && one.allocatable_to(role));
+        offer - shared.clone() + shared
     }
 }
 

@@ -8,7 +8,7 @@ use access::Subject;
 use libactor::Pid;
 use protocol::FrameworkId;
 use protocol::messages::{Call, SchedulerCall};
-use protocol::wire::convert::read_task_labels;
+use protocol::wire::convert::{read_framework_labels, read_task_labels};
 
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response};
@@ -22,6 +22,7 @@ impl Master {
         SchedulerCall { framework_id, call }: SchedulerCall,
     ) {
         if let Call::Subscribe { framework, suppressed_roles, offer_constraints } = call {
+            let framework = read_framework_labels(framework);
             return self.subscribe(turn, from, framework_id, framework, suppressed_roles, offer_constraints);
         }
         let Some(id) = framework_id.filter(|id| self.frameworks.is_subscribed(id, &from)) else {
@@ -29,7 +30,7 @@ impl Master {
             self.counters.count("dropped_messages");
             return;
         };
-        if let Err((_, reason)) = self.authorize_call(&mut turn.subject, &id) {
+        if let Err((_, reason)) = self.permissions.authorize_call(&self.frameworks, &mut turn.subject, &id) {
             tracing::warn!(%from, framework_id = %id, reason, "ignoring a call");
             self.counters.count("dropped_messages");
             return;
@@ -80,7 +81,7 @@ impl Master {
         let Some(framework) = self.frameworks.get(id) else {
             return reject(RejectionKind::Invalid, "Framework cannot be found");
         };
-        self.authorize_call(subject, id)?;
+        self.permissions.authorize_call(&self.frameworks, subject, id)?;
         let Some(pid) = &framework.pid else {
             return reject(RejectionKind::Forbidden, "Framework is not subscribed");
         };
@@ -122,7 +123,7 @@ impl Master {
                     turn,
                     request_id,
                     &id,
-                    framework,
+                    read_framework_labels(framework),
                     suppressed_roles,
                     offer_constraints,
                 );

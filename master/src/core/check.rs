@@ -37,7 +37,7 @@ impl Master {
         let free = total.available_besides(&agent.used);
         let offered = &agent.offered;
         assert!(free.contains(offered), "agent {id}: offers {offered}, which is not free of {total}");
-        let used_by = self.used_on(id);
+        let used_by = self.agents.used_on(&self.frameworks, id);
         let used: Resources = used_by.values().cloned().sum();
         assert_eq!(agent.used, used, "agent {id}: used resources differ from those of its tasks");
         let offers = || agent.offers.iter().map(|offer| &self.offers()[offer]);

@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use access::Subject;
-use api::cluster::{ClusterChanges, ClusterQuery};
-use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use api::cluster::{AgentCapacity, ClusterChanges, ClusterQuery, ClusterUpdate};
+use protocol::planning::RolePolicy;
 use protocol::resources::Value;
 use protocol::{AgentId, Amounts, Capability, FrameworkId, Quota, Resource, Resources, Role};
 
 use super::agents::Agent;
+use super::agents::table::Agents;
+use super::frameworks::table::Frameworks;
 use super::limits::MAX_FEED_ENTRIES;
 use super::{Change, Master, Output, RejectionKind, Response};
 
@@ -84,6 +86,46 @@ impl ClusterFeed {
         });
         Some(ids.cloned().collect())
     }
+
+    fn quota_use_of_others(
+        &mut self,
+        agents: &Agents,
+        frameworks: &Frameworks,
+        quotas: &BTreeMap<Role, Quota>,
+        own: Option<&FrameworkId>,
+    ) -> BTreeMap<Role, Resources> {
+        if quotas.is_empty() {
+            self.usage = RoleUsage::default();
+        } else {
+            self.update_role_usage(agents, frameworks);
+        }
+        let mut by_role: BTreeMap<Role, Resources> = BTreeMap::new();
+        for ((_, role), used) in self.usage.sums.iter().filter(|((owner, _), _)| Some(owner) != own) {
+            for limited in role.with_ancestors().filter(|role| quotas.contains_key(role)) {
+                *by_role.entry(limited).or_default() += used;
+            }
+        }
+        by_role
+    }
+
+    fn update_role_usage(&mut self, agents: &Agents, frameworks: &Frameworks) {
+        let mut usage = std::mem::take(&mut self.usage);
+
+        let all = || agents.registered().keys().chain(usage.by_agent.keys()).cloned().collect();
+        for id in self.changed_agents(usage.position, None).unwrap_or_else(all) {
+            for (user, amounts) in usage.by_agent.remove(&id).unwrap_or_default() {
+                *usage.sums.entry(user).or_default() -= &amounts;
+            }
+            for (user, resources) in agents.used_on(frameworks, &id) {
+                let amounts = quota_amounts(&resources);
+                *usage.sums.entry(user.clone()).or_default() += &amounts;
+                *usage.by_agent.entry(id.clone()).or_default().entry(user).or_default() += amounts;
+            }
+        }
+        usage.sums.retain(|_, amounts| !amounts.is_empty());
+        usage.position = Some(self.end());
+        self.usage = usage;
+    }
 }
 
 impl Master {
@@ -97,12 +139,12 @@ impl Master {
             match change {
                 Change::AgentAdded(id) | Change::AgentUpdated(id) | Change::AgentRemoved(id) => {
                     self.feed.push(FeedEntry::Agent(id.clone()));
-                    self.review_holds_on(id);
+                    self.gangs.review_holds_on(id);
                     self.review_gpus_on(id);
                 }
                 Change::TaskAdded(task) | Change::TaskUpdated { task, .. } => {
                     self.feed.push(FeedEntry::Work(task.agent_id.clone(), task.framework_id.clone()));
-                    self.review_holds_on(&task.agent_id);
+                    self.gangs.review_holds_on(&task.agent_id);
                     self.update_inventory(task);
                     if protocol::gpus::is_part(task.resources.gpus()) {
                         self.review_gpus_on(&task.agent_id);
@@ -110,12 +152,12 @@ impl Master {
                 }
                 Change::Executor(framework_id, id) => {
                     self.feed.push(FeedEntry::Work(id.clone(), framework_id.clone()));
-                    self.review_holds_on(id);
+                    self.gangs.review_holds_on(id);
                 }
-                Change::Offer(_, id, _) => self.review_holds_on(id),
+                Change::Offer(_, id, _) => self.gangs.review_holds_on(id),
                 Change::Roles => {
                     self.feed.push(FeedEntry::Roles);
-                    self.review_all_holds();
+                    self.gangs.review_all_holds();
                 }
                 Change::Maintenance => self.feed.invalidate(),
                 Change::FrameworkAdded(_)
@@ -135,9 +177,9 @@ impl Master {
         let framework = query.framework_id.as_ref().and_then(|id| self.frameworks.get(id));
         let is_allowed = subject.is_admin()
             || framework.is_some_and(|one| {
-                one.scheduling.planning
+                one.info.planning
                     && one.pid.is_some()
-                    && self.authorize_call(&mut subject, &one.id).is_ok()
+                    && self.permissions.authorize_call(&self.frameworks, &mut subject, &one.id).is_ok()
             });
         if is_allowed {
             let mut changes = self.cluster_changes(query);
@@ -168,20 +210,30 @@ impl Master {
             .feed
             .since(position)
             .is_none_or(|mut entries| entries.any(|entry| matches!(entry, FeedEntry::Roles)));
+        let recovery = self.comparison().recovery_update(own, agents.keys());
         let update = ClusterUpdate {
             is_complete,
-            recovery: self.recovery_update(own, agents.keys()),
+            recovery,
             agents,
             roles: has_new_roles.then(|| self.role_policy()),
-            used_by_others: self.quota_use_of_others(own),
+            used_by_others: self.feed.quota_use_of_others(
+                &self.agents,
+                &self.frameworks,
+                &self.registry.quotas,
+                own,
+            ),
             masters_protocol: Some(self.masters_protocol),
             has_rivals: self.frameworks().values().any(|other| other.pid.is_some() && Some(&other.id) != own),
         };
         ClusterChanges { cursor: format!("{view}{}", self.feed.end()), update }
     }
 
-    fn capacity(&self, agent: &Agent, own: Option<&FrameworkId>, is_region_aware: bool) -> Capacity {
-        let used = self.used_on(&agent.id).into_iter().filter(|((owner, _), _)| Some(owner) != own);
+    fn capacity(&self, agent: &Agent, own: Option<&FrameworkId>, is_region_aware: bool) -> AgentCapacity {
+        let used = self
+            .agents
+            .used_on(&self.frameworks, &agent.id)
+            .into_iter()
+            .filter(|((owner, _), _)| Some(owner) != own);
         // The framework has been told that its orphans have ended.
         let orphans = agent.orphans.iter().filter(|((owner, _), _)| Some(owner) == own);
         let orphans = orphans.map(|(_, orphan)| orphan.resources.clone());
@@ -189,7 +241,7 @@ impl Master {
         let domains = agent.info.domain.as_ref().zip(self.config.domain.as_ref());
         let is_remote = domains.is_some_and(|(theirs, home)| theirs.region != home.region);
         let is_leaving = agent.connected && agent.leaving;
-        Capacity {
+        AgentCapacity {
             info: agent.info.clone(),
             address: agent.pid.address().to_string(),
             protocol: agent.version.protocol,
@@ -225,38 +277,6 @@ impl Master {
             preemptible: self.config.preemptible_roles.clone(),
             preemption_notice: self.config.preemption_notice,
         }
-    }
-
-    fn quota_use_of_others(&mut self, own: Option<&FrameworkId>) -> BTreeMap<Role, Resources> {
-        self.update_role_usage();
-        let mut by_role: BTreeMap<Role, Resources> = BTreeMap::new();
-        for ((_, role), used) in self.feed.usage.sums.iter().filter(|((owner, _), _)| Some(owner) != own) {
-            for limited in role.with_ancestors().filter(|role| self.quotas().contains_key(role)) {
-                *by_role.entry(limited).or_default() += used;
-            }
-        }
-        by_role
-    }
-
-    fn update_role_usage(&mut self) {
-        let mut usage = std::mem::take(&mut self.feed.usage);
-        if self.quotas().is_empty() {
-            return;
-        }
-        let all = || self.agents().keys().chain(usage.by_agent.keys()).cloned().collect();
-        for id in self.feed.changed_agents(usage.position, None).unwrap_or_else(all) {
-            for (user, amounts) in usage.by_agent.remove(&id).unwrap_or_default() {
-                *usage.sums.entry(user).or_default() -= &amounts;
-            }
-            for (user, resources) in self.used_on(&id) {
-                let amounts = quota_amounts(&resources);
-                *usage.sums.entry(user.clone()).or_default() += &amounts;
-                *usage.by_agent.entry(id.clone()).or_default().entry(user).or_default() += amounts;
-            }
-        }
-        usage.sums.retain(|_, amounts| !amounts.is_empty());
-        usage.position = Some(self.feed.end());
-        self.feed.usage = usage;
     }
 }
 

@@ -16,11 +16,14 @@
 //! | `inverse_offers`: [`InverseOffers`] | agents with scheduled maintenance, and the answers of their frameworks |
 //! | `gangs`: [`Gangs`] | gangs that wait for resources, holds of planning frameworks, and the tasks that are preempted for them |
 //! | `feed`: [`ClusterFeed`] | recent changes of agents and roles, for planning frameworks |
-//! | `recovery` | the hold after a restore, and the ledgers of the agents |
+//! | `pace`: [`Pace`] | the times of allocations, and their pause after a failover |
+//! | `permissions`: [`Permissions`] | the access policy, and the use that teams make of their limits |
+//! | `recovery`: [`RecoveryState`] | the hold after a restore, the stamps, and the ledgers of the agents |
 //! | `requests`: [`PendingRequests`] | requests that wait for the registry |
 //! | [`Allocator`] | allocated resources by framework and role, filters, shares |
 //!
-//! An owner keeps its tables private, and its methods reach no other owner. The states of an agent are drawn
+//! An owner keeps its tables private, and its methods reach only the owners that their caller lends them.
+//! The states of an agent are drawn
 //! in [`agents::table`], those of a framework in [`frameworks::table`]: these two files contain all transitions.
 //! Whatever concerns several owners, such as rescinding the offers of an agent that leaves, is a method of
 //! [`Master`] in the folder of the owner that it is mostly about.
@@ -51,7 +54,6 @@
 //! Source of the behaviour: Mesos 1.11, `src/master/master.cpp`. `check` has the invariants that hold between
 //! the owners.
 
-mod access;
 pub mod agents;
 mod bounded_map;
 mod calls;
@@ -70,19 +72,18 @@ pub mod offers;
 pub mod operations;
 mod operator;
 mod output;
+mod permissions;
 mod quotas;
 mod recovery;
 mod requests;
-mod task_memory;
 pub mod tasks;
-mod teams;
 mod turn;
 mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ::access::{AccessPolicy, Subject};
+use access::{AccessPolicy, Subject};
 use libactor::{Machine, Random, Time, Timers};
 use protocol::messages::MasterInfo;
 use protocol::resources::Interner;
@@ -95,10 +96,11 @@ use explain::Sampler;
 use feed::ClusterFeed;
 use frameworks::table::Frameworks;
 use gangs::Gangs;
-use offers::{InverseOffers, Offers};
+use offers::{InverseOffers, Offers, Pace};
+use operations::OperationIds;
+use permissions::Permissions;
+use recovery::RecoveryState;
 use requests::PendingRequests;
-use task_memory::TaskMemory;
-use teams::ReservationCounts;
 use turn::Turn;
 
 pub use config::{Bounds, MasterConfig};
@@ -113,8 +115,7 @@ pub struct Master {
     started_at: Time,
     /// Committed state of the registry. Shared with the replica until one of the two applies an operation.
     registry: Arc<registry::State>,
-    /// The rules of this master, with the latest teams and users.
-    policy: AccessPolicy,
+    permissions: Permissions,
     /// Newer than the table in `registry`, which lacks the changes of administrators.
     hosts: Arc<registry::AgentHosts>,
     /// The newest protocol version that all masters understand.
@@ -125,23 +126,19 @@ pub struct Master {
     frameworks: Frameworks,
     offers: Offers,
     inverse_offers: InverseOffers,
+    pace: Pace,
     gangs: Gangs,
     feed: ClusterFeed,
-    recovery: recovery::RecoveryState,
+    recovery: RecoveryState,
     /// Recent resources of agents and tasks.
     interner: Interner,
     sampler: Sampler,
-    reservation_counts: ReservationCounts,
-    task_memory: TaskMemory,
     allocator: Box<dyn Allocator>,
     timers: Timers<Timer>,
     counters: Counters,
     /// Host names whose agents are offered. Absent: all are.
     whitelist: Option<BTreeSet<String>>,
-    /// First half of the UUIDs of operations.
-    uuid_prefix: u64,
-    /// Number of the last operation: the second half of its UUID.
-    last_operation: u64,
+    operation_ids: OperationIds,
 }
 
 /// What is known of a peer whose link has ended.
@@ -202,37 +199,38 @@ impl Master {
             registry: Arc::default(),
             hosts: Arc::default(),
             masters_protocol: protocol::version::PROTOCOL,
-            policy: AccessPolicy { rules: config.rules.clone(), ..AccessPolicy::default() },
+            permissions: Permissions::new(AccessPolicy {
+                rules: config.rules.clone(),
+                ..AccessPolicy::default()
+            }),
             next_ticket: Ticket::default(),
             requests: PendingRequests::default(),
             agents: Agents::default(),
             frameworks: Frameworks::new(config.max_completed_frameworks),
             offers: Offers::default(),
             inverse_offers: InverseOffers::default(),
+            pace: Pace::new(config.allocation_interval),
             gangs: Gangs::default(),
             feed: ClusterFeed::default(),
-            recovery: recovery::RecoveryState::default(),
+            recovery: RecoveryState::default(),
             interner: Interner::default(),
-            reservation_counts: ReservationCounts::default(),
-            task_memory: TaskMemory::default(),
             sampler: Sampler::default(),
             allocator,
             timers,
             counters: Counters::default(),
             // No agent is offered before the file was read.
             whitelist: config.whitelist.is_some().then(BTreeSet::new),
-            uuid_prefix: random.next_u64(),
-            last_operation: 0,
+            operation_ids: OperationIds::new(random.next_u64()),
             config,
         };
-        master.schedule_regular_allocation(now);
+        master.pace.schedule_regular_allocation(&mut master.timers, now);
         master
     }
 
     /// Takes over the state of the registry, before the first input. Its agents have the reregistration
     /// timeout to return.
     pub fn recover(&mut self, now: Time, registry: Arc<registry::State>) {
-        self.policy.directory = registry.access.policy.directory.clone();
+        self.permissions.set_directory(registry.access.policy.directory.clone());
         self.agents.recover(&registry);
         self.hosts = registry.hosts.clone();
         self.masters_protocol = registry.common_protocol();
@@ -247,11 +245,20 @@ impl Master {
             self.config.weights.clear();
         }
         self.registry = registry;
-        self.load_recovery();
+        self.recovery.load(&self.registry);
         self.allocator.set_weights(&self.weights());
         self.allocator.set_quotas(&self.registry.quotas);
         self.inverse_offers.set_schedule(&self.registry.maintenance);
-        self.pause_offers(now);
+        self.pace.pause_offers(&self.config, &self.registry, now);
+    }
+
+    /// Applies what follows from any turn. `earlier` is the number of outputs before the turn.
+    fn finish_turn(&mut self, turn: &mut Turn<'_>, earlier: usize) {
+        self.finish_drains(turn);
+        self.permissions.limit_task_memory(&mut self.frameworks, turn);
+        self.next_ticket = turn.next_ticket;
+        self.apply_executor_limit(turn.now, &turn.out[earlier..]);
+        self.record_changes(&turn.out[earlier..]);
     }
 }
 
@@ -269,7 +276,7 @@ impl Machine for Master {
             }
             Input::Agent { from, node, call } => self.agent_call(turn, from, node, call),
             Input::UnauthorizedAgent { from } => {
-                self.reject_agent(turn, from, access::UNAUTHORIZED_AGENT.to_owned());
+                self.reject_agent(turn, from, permissions::UNAUTHORIZED_AGENT.to_owned());
             }
             Input::Call { request_id, subject, framework_id, stream_id, call } => {
                 turn.subject = subject;
@@ -289,7 +296,7 @@ impl Machine for Master {
             }
             Input::Applied { ticket, operation } => self.commit(turn, ticket, operation),
             Input::Explain { request_id, subject, question } => {
-                let response = match self.explain(now, &subject, &question) {
+                let response = match self.explainer().explain(now, &subject, &question) {
                     Ok(explanations) => Response::Explained(explanations),
                     Err((kind, reason)) => Response::Rejected(kind, reason),
                 };
@@ -302,21 +309,17 @@ impl Machine for Master {
                 turn.respond(request_id, self.read_feed(subject, &query))
             }
             Input::RecoveryStatus { request_id } => {
-                turn.respond(request_id, Response::Recovery(self.recovery_report()))
+                turn.respond(request_id, Response::Recovery(self.comparison().recovery_report()))
             }
             Input::SchedulerWrote { revision } => self.scheduler_wrote(now, revision),
             Input::Hosts(hosts) => self.update_hosts(turn, hosts),
             Input::MastersProtocol(version) => self.masters_protocol = version,
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
-            Input::Rules(rules) => self.policy.rules = rules,
+            Input::Rules(rules) => self.permissions.set_rules(rules),
             Input::Directory(directory) => self.update_directory(turn, directory),
             Input::Inspect => {}
         }
-        self.finish_drains(turn);
-        self.limit_task_memory(turn);
-        self.next_ticket = turn.next_ticket;
-        self.apply_executor_limit(now, &out[earlier..]);
-        self.record_changes(&out[earlier..]);
+        self.finish_turn(turn, earlier);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -347,11 +350,7 @@ impl Machine for Master {
                 Timer::Offer(id) => self.rescind(turn, &id),
                 Timer::Heartbeat(id) => self.heartbeat(turn, &id),
             }
-            self.finish_drains(turn);
-            self.limit_task_memory(turn);
-            self.next_ticket = turn.next_ticket;
-            self.apply_executor_limit(now, &out[earlier..]);
-            self.record_changes(&out[earlier..]);
+            self.finish_turn(turn, earlier);
         }
     }
 

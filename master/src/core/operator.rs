@@ -18,7 +18,9 @@ impl Master {
         request_id: RequestId,
         request: OperatorRequest,
     ) {
-        if let Err(response) = self.authorize_operator(&turn.subject, &request) {
+        if let Err(response) =
+            self.permissions.authorize_operator(&self.frameworks, &self.agents, &turn.subject, &request)
+        {
             return turn.respond(request_id, response);
         }
         match request {

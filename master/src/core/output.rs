@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use api::explain::OfferExplanation;
 use libactor::Pid;
 use protocol::messages::{AgentEvent, Event};
 use protocol::{AgentId, FrameworkId, FrameworkInfo, OfferId, Task, TaskId, TaskStatus};
 
-use super::explain::Explanation;
 use super::offers::MaintenanceStatus;
 use super::{RequestId, Ticket};
 use registry::Operation;
@@ -41,7 +41,7 @@ pub enum Response {
     /// The change has been made.
     Done,
     /// The answer to a [`Question`](super::explain::Question).
-    Explained(Vec<Explanation>),
+    Explained(Vec<OfferExplanation>),
     /// The changes of the cluster.
     Cluster(Box<api::cluster::ClusterChanges>),
     /// The state of a recovery.

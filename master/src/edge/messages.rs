@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use protocol::messages::MasterInfo;
+use protocol::wire::common::AGENT_CAPABILITIES;
 use protocol::wire::convert::{self, EventContext};
 use protocol::wire::v1;
 use protocol::wire::v1::master::response::{get_agents, get_executors, get_frameworks};
@@ -12,7 +13,6 @@ use protocol::{TaskState, TaskStatus, UnixTime};
 
 use super::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot};
 use super::usage::AgentUsage;
-use super::v0::slaves::CAPABILITIES;
 use crate::core::Master;
 use crate::core::offers::OfferRecord;
 use registry::drain_info;
@@ -69,7 +69,7 @@ pub(crate) fn agent(view: &AgentView, usage: &AgentUsage) -> get_agents::Agent {
 /// Returns the capabilities of our agents.
 fn capabilities() -> Vec<v1::agent_info::Capability> {
     let number = |name| v1::agent_info::capability::Type::from_str_name(name).map(i32::from);
-    CAPABILITIES.into_iter().map(|name| v1::agent_info::Capability { r#type: number(name) }).collect()
+    AGENT_CAPABILITIES.into_iter().map(|name| v1::agent_info::Capability { r#type: number(name) }).collect()
 }
 
 /// Converts a framework with its resources and offers.

@@ -2,11 +2,11 @@
 
 use std::fmt::Display;
 
+use api::explain::OfferExplanations;
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::wire::negotiate;
 
 use super::admin::maintenance_status;
-use super::scheduler::explanations;
 use crate::core::{RejectionKind, Response};
 use libactor::RequestError;
 
@@ -74,7 +74,7 @@ pub(crate) fn respond(answer: Response) -> HttpResponse {
     match answer {
         Response::Accepted => HttpResponse::empty(StatusCode::ACCEPTED),
         Response::Done => HttpResponse::empty(StatusCode::OK),
-        Response::Explained(explanations) => HttpResponse::json(&explanations::page(explanations)),
+        Response::Explained(explanations) => HttpResponse::json(&OfferExplanations { explanations }),
         Response::Cluster(changes) => HttpResponse::json(&api::cluster::ClusterPage::from(*changes)),
         Response::Recovery(report) => HttpResponse::json(&report),
         Response::Maintenance(status) => maintenance_status::status_json(&status),

@@ -130,7 +130,7 @@ impl StoreServer {
                 transaction.validate()?;
                 match self.ask(MembersRequest::WriteStore(StoreWrite { owner, quota, transaction })).await {
                     ReplicaResponse::Written(result) => result?,
-                    other => return Err(unavailable(other)),
+                    other => return Err(other.into_store_error()),
                 }
             }
         };
@@ -146,7 +146,7 @@ impl StoreServer {
     async fn read(&self, owner: &str) -> Result<Arc<Keyspace>, StoreError> {
         match self.ask(MembersRequest::Registry).await {
             ReplicaResponse::Registry(state) => Ok(state.store.get(owner).cloned().unwrap_or_default()),
-            other => Err(unavailable(other)),
+            other => Err(other.into_store_error()),
         }
     }
 
@@ -299,11 +299,4 @@ impl From<TransactionBody> for Transaction {
 fn number(request: &HttpRequest, name: &str) -> Result<Option<u64>, StoreError> {
     let invalid = |_| StoreError::Invalid(format!("the parameter '{name}' must be a whole number"));
     request.query.get(name).map(|text| text.parse().map_err(invalid)).transpose()
-}
-
-fn unavailable(response: ReplicaResponse) -> StoreError {
-    StoreError::Unavailable(match response {
-        ReplicaResponse::Rejected(reason) => reason,
-        _ => "this master does not lead".to_owned(),
-    })
 }

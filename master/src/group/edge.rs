@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::access::AccessPublisher;
 use super::handle::TerminationReason;
-use super::master_actor::MasterActor;
+use super::master_actor::{MasterActor, report_end};
 use super::metrics::ReplicaMetrics;
 use super::resolver::Resolver;
 use crate::edge::admin::masters::ReplicaRequests;
@@ -87,15 +87,6 @@ impl GroupEdge {
             self.metrics.leader_changed(&disposition);
         }
     }
-}
-
-/// Reports why the process must end. The first reason counts.
-pub(super) fn report_end(end: &watch::Sender<Option<TerminationReason>>, why: TerminationReason) {
-    end.send_if_modified(|before| {
-        let first = before.is_none();
-        before.get_or_insert(why);
-        first
-    });
 }
 
 fn replace<T: PartialEq>(before: &mut T, now: T) -> bool {

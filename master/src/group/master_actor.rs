@@ -10,7 +10,6 @@ use libactor::sync::lock;
 use libactor::{Metrics, Random, ShellHandle, SpawnError};
 use tokio::sync::watch;
 
-use super::edge::report_end;
 use super::handle::TerminationReason;
 use super::handoff::HandoffQueue;
 use super::metrics::RegistryMetrics;
@@ -173,3 +172,12 @@ fn publish_queue(metrics: &Metrics, committed: HandoffQueue<Operation>) {
 
 #[cfg(test)]
 mod tests;
+
+/// Reports why the process must end. The first reason counts.
+pub(super) fn report_end(end: &watch::Sender<Option<TerminationReason>>, why: TerminationReason) {
+    end.send_if_modified(|before| {
+        let first = before.is_none();
+        before.get_or_insert(why);
+        first
+    });
+}

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::core::MasterConfig;
 use crate::edge::NAME;
 use crate::edge::events::MAX_SUBSCRIBERS;
-use crate::edge::scheduler::hooks::Hook;
+use crate::edge::hook::Hook;
 use crate::edge::scheduler::rate_limits::RateLimits;
 use crate::edge::web::WebSettings;
 use registry::disk::{DiskEvent, Memory, Storage};

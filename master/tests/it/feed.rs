@@ -1,8 +1,7 @@
 //! A reader of the cluster's changes, which follows every script.
 
-use api::cluster::{ClusterChanges, ClusterPage, ClusterQuery};
+use api::cluster::{ClusterChanges, ClusterPage, ClusterQuery, ClusterUpdate};
 use master::core::Master;
-use protocol::planning::ClusterUpdate;
 
 /// The picture that the first framework has from incremental updates alone.
 #[derive(Default)]

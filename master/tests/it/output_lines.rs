@@ -1,8 +1,8 @@
 //! Formats outputs of the master for golden scripts.
 
+use api::explain::{OfferExplanation, OfferObstacle};
 use libactor::{Pid, Time};
 use master::core::Change;
-use master::core::explain::{Cause, Explanation};
 use protocol::messages::{AgentEvent, Event};
 use protocol::{AgentInfo, InverseOffer, ResourceChange, Source, TaskStatus, Unavailability};
 use registry::{MachineId, MaintenanceWindow, Operation};
@@ -90,12 +90,12 @@ fn status_text(status: &TaskStatus) -> String {
     text
 }
 
-pub(crate) fn explanation_lines(explanation: &Explanation) -> Vec<String> {
-    let cause = |cause: &Cause| {
+pub(crate) fn explanation_lines(explanation: &OfferExplanation) -> Vec<String> {
+    let cause = |cause: &OfferObstacle| {
         let seconds = cause.seconds.map(|seconds| format!(" {seconds}s")).unwrap_or_default();
         format!(
             "  {} for {}: {} {}{seconds} {}",
-            explanation.framework_id, explanation.role, cause.agents, cause.kind, cause.text
+            explanation.framework_id, explanation.role, cause.agents, cause.cause, cause.text
         )
     };
     explanation.causes.iter().map(cause).collect()

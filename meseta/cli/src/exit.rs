@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use api::ErrorCode;
 use client::membership::MembershipError;
 use client::{ClientError, ContextError};
+use tokio::signal::unix::SignalKind;
 
 use crate::output::snippets::FaultyJobFile;
 use crate::output::streams::print_error;
@@ -103,6 +104,14 @@ pub fn report(command: &str, error: &anyhow::Error) -> ExitCode {
         None => print_error(command, &format!("{error:#}")),
     }
     ExitCode::from(status_of(error))
+}
+
+/// Returns whether this process ignores a signal. If that is unknown, it does not.
+pub fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
+    mask >> (kind.as_raw_value() - 1) & 1 == 1
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //! | `manual` | help, manual pages and completion, all derived from the tree of commands |
 //! | [`output`] | lists in all formats, progress, and the escaping of texts from others |
 //! | [`tasks`] | the commands that run and inspect jobs and tasks |
-//! | `tui` | the full-screen views |
+//! | `tui` | the parts that the full-screen views share |
 //!
 //! The program joins [`UserCommand`] and the commands of the daemons in one tree. It reads its arguments with
 //! [`CommandLine`], and passes the whole tree back in an [`Installation`], so that the help covers all commands.

@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, anyhow};
 use cli::doctor::{HostDaemon, ProcessState};
 use host_network::network_folder;
 use libactor::security::read_certificate;
+use linux::if_present;
 use nix::unistd::{AccessFlags, access, geteuid};
 
 use crate::config::{self, DaemonKind};
@@ -107,10 +108,7 @@ fn missing_cgroups(root: &Path) -> BTreeMap<String, String> {
 }
 
 fn process_state(lock_file: &Path) -> io::Result<ProcessState> {
-    let file = match File::open(lock_file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ProcessState::NeverStarted),
-        file => file?,
-    };
+    let Some(file) = if_present(File::open(lock_file))? else { return Ok(ProcessState::NeverStarted) };
     // A daemon that starts at this moment waits for the lock.
     match file.try_lock_shared() {
         Ok(()) => Ok(ProcessState::Stopped),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use api::cluster::ClusterQuery;
+use api::cluster::{ClusterQuery, ClusterUpdate};
 use clap::Args;
 use futures_util::future::LocalBoxFuture;
 use jobs::delivery::{AllowedTarget, Courier, MailError, Mailer};
@@ -13,7 +13,6 @@ use jobs::secrets::{SecretReader, SecretVault, VaultEntry, VaultFailure};
 use libactor::Node;
 use master::GroupHandle;
 use protocol::Owner;
-use protocol::planning::ClusterUpdate;
 use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
 
 use crate::flags::parsers::{Names, SecretFile, items};

@@ -85,8 +85,11 @@ impl ShareFlags {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct CommonSchedulerFlags {
-    #[command(flatten)]
-    pub place: WorkplaceFlag,
+    /// Where batch jobs from the command line work by default: 'shared' (the submitter's directory and environment,
+    /// on a shared file system), 'upload' (a copy of the project) or 'sandbox' (an empty directory) (default:
+    /// sandbox; for 'meseta local', shared).
+    #[arg(long, value_name = "PLACE")]
+    pub workplace: Option<Workplace>,
     #[command(flatten)]
     shares: ShareFlags,
     /// Partition for the batch jobs that name none (default: all agents).
@@ -97,16 +100,6 @@ pub struct CommonSchedulerFlags {
     cluster_network: Option<ClusterRange>,
     #[command(flatten)]
     disks: DiskFlags,
-}
-
-/// The flag for the place in which batch jobs work.
-#[derive(Debug, Args)]
-pub struct WorkplaceFlag {
-    /// Where batch jobs from the command line work by default: 'shared' (the submitter's directory and environment,
-    /// on a shared file system), 'upload' (a copy of the project) or 'sandbox' (an empty directory) (default:
-    /// sandbox; for 'meseta local', shared).
-    #[arg(long, value_name = "PLACE")]
-    pub workplace: Option<Workplace>,
 }
 
 /// Flags of a master for the scheduler that it runs.
@@ -148,29 +141,15 @@ impl EmbeddedSchedulerFlags {
                 "the scheduler sends the notifications; give their flags to 'meseta jobs'",
             ));
         }
-        if self.common.default_partition.is_some() && !self.jobs {
-            return Err(invalid(
-                "default_partition",
-                "the scheduler places the jobs; give the flag to 'meseta jobs'",
-            ));
-        }
-        if self.common.cluster_network.is_some() && !self.jobs {
-            return Err(invalid(
-                "cluster_network",
-                "the scheduler assigns the addresses; give the flag to 'meseta jobs'",
-            ));
-        }
-        if !self.common.disks.profiles()?.is_empty() && !self.jobs {
-            return Err(invalid(
-                "disk_profiles",
-                "the scheduler manages the disks; give the flag to 'meseta jobs'",
-            ));
-        }
-        if !self.jobs && self.common.place.workplace.is_some() {
-            return Err(invalid(
-                "workplace",
-                "the scheduler publishes the default; give the flag to 'meseta jobs'",
-            ));
+        for (flag, is_set, duty) in [
+            ("default_partition", self.common.default_partition.is_some(), "places the jobs"),
+            ("cluster_network", self.common.cluster_network.is_some(), "assigns the addresses"),
+            ("disk_profiles", !self.common.disks.profiles()?.is_empty(), "manages the disks"),
+            ("workplace", self.common.workplace.is_some(), "publishes the default"),
+        ] {
+            if is_set && !self.jobs {
+                return Err(invalid(flag, format!("the scheduler {duty}; give the flag to 'meseta jobs'")));
+            }
         }
         self.notifications.courier(None).map(drop)
     }
@@ -211,12 +190,9 @@ impl EmbeddedSchedulerFlags {
             RouteActor::spawn(node, routes)?;
             return Ok(());
         }
-        let service = install(
-            node,
-            &self.common.disks,
-            config(node.address().to_string(), self.jobs_history, &self.common, master.policy(), courier),
-            routes,
-        )?;
+        let config =
+            config(node.address().to_string(), self.jobs_history, &self.common, master.policy(), courier)?;
+        let service = install(node, config, routes)?;
         crate::job_secrets::connect(master, service.clone());
         service.accept_uploads(self.uploads.config(master, work_dir))?;
         if let Some(policy) = logins {
@@ -267,15 +243,14 @@ async fn lead(service: &JobsService, own: &OwnMaster, accepts_tokens: bool) -> I
 /// Installs the scheduler with its disk profiles and the range of its network.
 fn install(
     node: &Node,
-    flags: &DiskFlags,
+
     config: JobsConfig,
     routes: impl FnOnce(&mut Install<RouteActor>),
 ) -> Result<Arc<JobsService>> {
-    let disk_profiles = flags.profiles()?;
-    if !disk_profiles.is_empty() {
+    if !config.disk_profiles.is_empty() {
         disks::report_calls(node);
     }
-    Ok(JobsService::install(node, JobsConfig { disk_profiles, ..config }, routes)?)
+    Ok(JobsService::install(node, config, routes)?)
 }
 
 fn config(
@@ -284,19 +259,19 @@ fn config(
     flags: &CommonSchedulerFlags,
     policy: SharedPolicy,
     courier: Arc<Courier>,
-) -> JobsConfig {
-    JobsConfig {
+) -> Result<JobsConfig, InvalidFlag> {
+    Ok(JobsConfig {
         shares: flags.shares.settings(),
         default_partition: flags.default_partition.clone(),
-        defaults: JobDefaults { workplace: flags.place.workplace.unwrap_or_default() },
+        defaults: JobDefaults { workplace: flags.workplace.unwrap_or_default() },
         masters,
         history,
         policy,
         courier,
-        disk_profiles: Default::default(),
+        disk_profiles: flags.disks.profiles()?,
         cluster_range: flags.cluster_network.unwrap_or_default(),
         adapters: marathon::adapters(),
-    }
+    })
 }
 
 async fn changes_over_http(client: Client, query: ClusterQuery) -> Result<ClusterChanges> {
@@ -394,7 +369,7 @@ impl SchedulerFlags {
             || self.common.shares.settings() != ShareSettings::default()
             || self.notifications.are_set()
             || self.common.disks.disk_profiles.is_some()
-            || self.common.place.workplace.is_some()
+            || self.common.workplace.is_some()
             || self.insecure
             || self.permissions.acls.is_some()
             || self.log.output.file("jobs").is_some()
@@ -430,7 +405,7 @@ impl SchedulerFlags {
             &self.common,
             policy.clone(),
             self.notifications.courier(None)?,
-        );
+        )?;
         let mut signals = TerminationSignals::listen()?;
         let node = self.listen_config(&client)?.bind("", &program.version).await?;
         let login = client.clone();
@@ -450,7 +425,7 @@ impl SchedulerFlags {
                 requirement.check(&policy.current(), &subject).err()?,
             ))
         });
-        let service = install(&node, &self.common.disks, config, |_| {})?;
+        let service = install(&node, config, |_| {})?;
         tracing::info!("scheduler listening on {}", node.address());
         let mut has_failed = false;
         let changes = async |query| {

@@ -11,7 +11,7 @@ use api::usage::UsageFilter;
 use clap::Args;
 use cli::connection::ConnectionArgs;
 use cli::exit::usage;
-use cli::output::{JsonArgs, Listing, print, print_json, print_progress, units};
+use cli::output::{JsonArgs, Listing, print_progress, units};
 use protocol::wire::convert;
 use protocol::{Resources, Scalar};
 use simulator::{RecordedWorkload, ReplayReport, SimulatedCluster};
@@ -112,11 +112,7 @@ impl SimulateFlags {
             &format!("replaying {} jobs on {} agents", workload.jobs.len(), cluster.agents.len()),
         );
         let report = cluster.replay(&workload)?;
-        if self.output.json {
-            print_json(&report);
-        } else {
-            print(&[summary(&report), periods(&report), teams(&report)].join("\n"));
-        }
+        self.output.print(&report, &[summary(&report), periods(&report), teams(&report)].join("\n"));
         Ok(ExitCode::SUCCESS)
     }
 

@@ -50,19 +50,12 @@ impl AccountingFlags {
 
 struct OwnRegistry(GroupHandle);
 
-fn unavailable(response: ReplicaResponse) -> StoreError {
-    StoreError::Unavailable(match response {
-        ReplicaResponse::Rejected(reason) => reason,
-        _ => "this master does not lead".to_owned(),
-    })
-}
-
 impl ReplicatedStore for OwnRegistry {
     async fn read(&self) -> Result<RegistryView, StoreError> {
         // The replica copies a state that is shared when it changes it, so nothing waits while this one is held.
         let state = match self.0.request(MembersRequest::Registry).await {
             ReplicaResponse::Registry(state) => state,
-            other => return Err(unavailable(other)),
+            other => return Err(other.into_store_error()),
         };
         let keys = state.store.get(ADMINISTRATORS).cloned().unwrap_or_default();
         let mut all = keys.list(PREFIX, "");
@@ -78,7 +71,7 @@ impl ReplicatedStore for OwnRegistry {
         // find no peer, and report the earlier records as lost.
         let status = match self.0.request(MembersRequest::Status).await {
             ReplicaResponse::Status(status) => status,
-            other => return Err(unavailable(other)),
+            other => return Err(other.into_store_error()),
         };
         // The learners of a recovered cluster may not run for a long time, and must not count for a majority.
         let others = status
@@ -98,7 +91,7 @@ impl ReplicatedStore for OwnRegistry {
         let write = StoreWrite { owner: ADMINISTRATORS.to_owned(), quota: u64::MAX, transaction };
         match self.0.request(MembersRequest::WriteStore(write)).await {
             ReplicaResponse::Written(result) => result,
-            other => Err(unavailable(other)),
+            other => Err(other.into_store_error()),
         }
     }
 }

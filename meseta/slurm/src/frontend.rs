@@ -36,7 +36,7 @@ pub trait Frontend {
     fn connect(&self) -> Result<Client>;
 
     /// Returns the request for a job with the account, the directory and the environment of this process.
-    fn submission(&self, job: &JobSpec, export: &Export) -> Result<SubmitRequest>;
+    fn submission(&self, job: JobSpec, export: &Export) -> Result<SubmitRequest>;
 
     /// Waits for the end of a job, and returns its exit status.
     fn wait(&self, client: &Client, job: &JobId) -> Result<ExitCode>;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::features::MissingFeatures;
 use protocol::gpus::GpuStock;
-use protocol::planning::{Capacity, ClusterUpdate, RolePolicy};
+use protocol::planning::RolePolicy;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role, Unavailability};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -24,6 +24,25 @@ pub struct ClusterQuery {
     /// The cursor from the previous response. If it is omitted or no longer valid, the full state is
     /// returned.
     pub after: Option<String>,
+}
+
+/// The changes of the cluster since a framework's last update.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClusterUpdate {
+    /// Whether `agents` lists all registered agents, rather than the changed ones.
+    pub is_complete: bool,
+    /// The agents by ID. An agent that is no longer registered has no value.
+    pub agents: BTreeMap<AgentId, Option<AgentCapacity>>,
+    /// The settings of all roles; absent if they have not changed.
+    pub roles: Option<RolePolicy>,
+    /// The scalar resources that other frameworks use in each role that has a quota, with the roles below it.
+    pub used_by_others: BTreeMap<Role, Resources>,
+    /// Whether any other framework is connected.
+    pub has_rivals: bool,
+    /// The newest protocol version that all masters understand. Absent if the source of the update has no masters.
+    pub masters_protocol: Option<u32>,
+    /// For administrators: the tasks that the records of the built-in scheduler may lack.
+    pub recovery: Option<protocol::recovery::RecoveryUpdate>,
 }
 
 /// An update with its cursor. [`ClusterPage`] is its form in JSON.
@@ -68,7 +87,7 @@ pub struct ClusterPage {
 pub struct AgentCapacity {
     /// The host name, attributes and total resources.
     #[schema(value_type = Object)]
-    pub info: AgentInfo,
+    pub info: Arc<AgentInfo>,
     /// The address of the agent as `ip:port`.
     pub address: String,
     /// The newest protocol version that the agent understands.
@@ -103,70 +122,22 @@ pub struct AgentCapacity {
     pub network: Option<protocol::directory::NetworkAbility>,
 }
 
-impl From<Capacity> for AgentCapacity {
-    fn from(capacity: Capacity) -> Self {
-        let Capacity {
-            info,
-            address,
-            protocol,
-            program,
-            used_by_others,
-            connected,
-            deactivated,
-            draining,
-            unavailability,
-            missing_features,
-            gpus,
-            network,
-        } = capacity;
-        let info = Arc::unwrap_or_clone(info);
+impl AgentCapacity {
+    /// Describes an active agent that no other framework uses.
+    pub fn idle(info: Arc<AgentInfo>, address: String) -> Self {
         Self {
             info,
             address,
-            protocol,
-            program,
-            used_by_others,
-            connected,
-            deactivated,
-            draining,
-            unavailability,
-            missing_features,
-            gpus,
-            network,
-        }
-    }
-}
-
-impl From<AgentCapacity> for Capacity {
-    fn from(agent: AgentCapacity) -> Self {
-        let AgentCapacity {
-            info,
-            address,
-            protocol,
-            program,
-            used_by_others,
-            connected,
-            deactivated,
-            draining,
-            unavailability,
-            missing_features,
-            gpus,
-            network,
-        } = agent;
-        let info = Arc::new(info);
-        Self {
-            info,
-            address,
-            protocol,
-            program,
-            used_by_others,
-            connected,
-            deactivated,
-            draining,
-            unavailability,
-            missing_features,
-            gpus,
-            network,
+            protocol: protocol::version::PROTOCOL,
+            program: protocol::version::AgentProgram::Meseta,
+            missing_features: MissingFeatures::default(),
+            gpus: Vec::new(),
+            network: None,
+            used_by_others: Resources::new(),
+            connected: true,
+            deactivated: false,
+            draining: false,
+            unavailability: None,
         }
     }
 }
@@ -182,7 +153,6 @@ impl From<ClusterChanges> for ClusterPage {
             masters_protocol,
             recovery,
         } = update;
-        let agents = agents.into_iter().map(|(id, agent)| (id, agent.map(Into::into))).collect();
         Self { cursor, is_complete, agents, roles, used_by_others, has_rivals, masters_protocol, recovery }
     }
 }
@@ -199,7 +169,6 @@ impl From<ClusterPage> for ClusterChanges {
             masters_protocol,
             recovery,
         } = page;
-        let agents = agents.into_iter().map(|(id, agent)| (id, agent.map(Into::into))).collect();
         Self {
             cursor,
             update: ClusterUpdate {

@@ -3,9 +3,7 @@
 //! These paths have no version. They are served by a master's replica, which answers before the master
 //! belongs to a cluster, and by which clients and masters of every version find the leader.
 
-use std::fmt;
-use std::str::FromStr;
-
+pub use protocol::MemberId;
 use protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
@@ -17,33 +15,6 @@ pub const NO_LEADER: &str =
 pub const STATUS: &str = "/masters/status";
 /// The value of [`ReplaceMaster::disk`] for a master without a registered disk.
 pub const NO_DISK: &str = "none";
-
-/// Number of a master within its cluster (`--id`). Never zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct MemberId(pub u64);
-
-impl fmt::Display for MemberId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-/// The text is not the number of a master.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected the number of a master: a whole number above zero")]
-pub struct InvalidMemberId;
-
-impl FromStr for MemberId {
-    type Err = InvalidMemberId;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.parse() {
-            Ok(0) | Err(_) => Err(InvalidMemberId),
-            Ok(number) => Ok(Self(number)),
-        }
-    }
-}
 
 /// Status of one master, in its own view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,33 +98,6 @@ pub enum MemberRole {
     Learner,
 }
 
-/// A change of the members or of the leader. It is posted to its [`path`](Self::path), and answered when it
-/// is complete.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(untagged)]
-pub enum MembersChange {
-    /// Adds a master that was started with `--join`.
-    Add(AddMaster),
-    /// Removes a master for good.
-    Remove(RemoveMaster),
-    /// Adds a master and removes another one in a single step.
-    Replace(ReplaceMaster),
-    /// Lets another master lead.
-    Transfer(TransferLeadership),
-}
-
-impl MembersChange {
-    /// Returns the path that accepts this change.
-    pub const fn path(&self) -> &'static str {
-        match self {
-            Self::Add(_) => "/masters/add",
-            Self::Remove(_) => "/masters/remove",
-            Self::Replace(_) => "/masters/replace",
-            Self::Transfer(_) => "/masters/transfer",
-        }
-    }
-}
-
 /// Body of `POST /masters/add`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -214,26 +158,5 @@ mod tests {
         assert_eq!((status.id, status.leader, status.applied), (MemberId(2), Some(MemberId(1)), 8));
         assert_eq!(status.masters[0].role, MemberRole::Leader);
         assert!(serde_json::from_str::<MasterStatus>(&page.replace("0123abcd", "0123")).is_err());
-    }
-
-    #[test]
-    fn changes_are_requested_as_the_masters_expect_them() {
-        let address = || "host:5050".to_owned();
-        let add = MembersChange::Add(AddMaster { id: MemberId(4), address: address() });
-        let remove = MembersChange::Remove(RemoveMaster { id: MemberId(1) });
-        let replace = ReplaceMaster { old: MemberId(1), new: MemberId(4), address: address(), disk: None };
-        for (change, path, body) in [
-            (add, "/masters/add", r#"{"id":4,"address":"host:5050"}"#),
-            (remove, "/masters/remove", r#"{"id":1}"#),
-            (
-                MembersChange::Replace(replace),
-                "/masters/replace",
-                r#"{"old":1,"new":4,"address":"host:5050"}"#,
-            ),
-            (MembersChange::Transfer(TransferLeadership::default()), "/masters/transfer", r#"{"to":null}"#),
-        ] {
-            assert_eq!(change.path(), path);
-            assert_eq!(serde_json::to_string(&change).unwrap(), body);
-        }
     }
 }

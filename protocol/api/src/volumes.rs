@@ -119,14 +119,7 @@ pub enum VolumeState {
 
 impl fmt::Display for VolumeState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::InUse => "in_use",
-            Self::Idle => "idle",
-            Self::Unclaimed => "unclaimed",
-            Self::Unreachable => "unreachable",
-            Self::Missing => "missing",
-            Self::Removing => "removing",
-        })
+        self.serialize(f)
     }
 }
 

@@ -105,3 +105,25 @@ impl ConnectionError {
         ClientError::Connection { address: address.to_owned(), error: self }
     }
 }
+
+/// Turns the error for a missing object into `None`.
+///
+/// # Errors
+/// Any other error.
+pub fn if_found<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns `None` for a part that the masters do not have, such as the scheduler with `--no-jobs`.
+///
+/// # Errors
+/// Any other error.
+pub fn if_served<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(None),
+        result => result.map(Some),
+    }
+}

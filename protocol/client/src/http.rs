@@ -36,7 +36,7 @@ pub struct Request {
     /// The path with its encoded parameters.
     pub(crate) target: String,
     /// Absent for `GET`.
-    body: Option<Vec<u8>>,
+    pub(crate) body: Option<Vec<u8>>,
     /// The format of the body, and of the response.
     format: Format,
     /// The type of a body that does not have this format.

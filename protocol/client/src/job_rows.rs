@@ -47,7 +47,10 @@ impl Client {
             })?;
         }
         if filter.states.is_empty() || filter.states.iter().any(|state| state.has_ended()) {
-            match collect_pages(filter, &mut all, |query| self.ask_accounting(api::usage::JOBS, query)) {
+            let ended = collect_pages(filter, &mut all, |query| {
+                self.ask_accounting(Request::get(api::usage::JOBS).with_query(query))
+            });
+            match ended {
                 // The token's own job has not ended, so the scheduler has listed it.
                 Err(error)
                     if error.is_denied() && self.login().job_token().is_some() && !all.rows.is_empty() => {}

@@ -16,7 +16,7 @@ use api::notifications::{self, NotificationList, RuleChange, RuleReceipt};
 use api::{ApiError, ErrorCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::{Client, ClientError, Request};
+use crate::{Client, ClientError, Request, if_served};
 
 const NO_SCHEDULER: &str =
     "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
@@ -41,13 +41,8 @@ impl Client {
     }
 
     pub(crate) fn ask_scheduler<T: DeserializeOwned>(&self, request: &Request) -> Result<T, ClientError> {
-        match self.send(request) {
-            Ok(response) => response.json(),
-            Err(error) if error.code() == ErrorCode::UnknownEndpoint => {
-                Err(ApiError::new(ErrorCode::UnknownEndpoint, NO_SCHEDULER).into())
-            }
-            Err(error) => Err(error),
-        }
+        let absent = || ApiError::new(ErrorCode::UnknownEndpoint, NO_SCHEDULER);
+        if_served(self.send(request))?.ok_or_else(absent)?.json()
     }
 
     /// Returns whether the masters run the scheduler of jobs.

@@ -151,6 +151,23 @@ impl Client {
         thread::sleep(RETRY_INTERVAL);
     }
 
+    /// Reads a value again for as long as it may change. After `patience`, returns the last one.
+    pub fn poll<T>(
+        &self,
+        patience: Duration,
+        mut read: impl FnMut() -> T,
+        may_change: impl Fn(&T) -> bool,
+    ) -> T {
+        let start = self.clock.now();
+        loop {
+            let value = read();
+            if !may_change(&value) || self.clock.now().since(start) >= patience {
+                return value;
+            }
+            self.pause();
+        }
+    }
+
     /// Requests a JSON document.
     ///
     /// # Errors
@@ -222,11 +239,6 @@ impl Client {
         let (sender, answers) = sync_channel(1);
         self.request_status(address, sender)?;
         answers.recv_timeout(STATUS_TIMEOUT).map_err(|_| ConnectionError::Timeout(STATUS_TIMEOUT))?.result
-    }
-
-    /// Explains why no master accepts connections, if that is so.
-    pub fn unreachable_reason(&self) -> Option<ClientError> {
-        self.survey(|_| true).err().filter(|error| matches!(error, ClientError::NoMaster(_)))
     }
 
     /// Returns the address of the master that has served the last request, or else looks for the leader once.

@@ -60,7 +60,7 @@ mod volumes;
 
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ContextError, Selection};
-pub use error::{ClientError, ConnectionError};
+pub use error::{ClientError, ConnectionError, if_found, if_served};
 pub use http::{Request, Response};
 pub use leader::Client;
 pub use login::ExportedTrust;

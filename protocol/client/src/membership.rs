@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use api::ApiError;
 use api::masters::{
-    AddMaster, MasterStatus, Member, MemberId, MemberRole, MembersChange, NO_DISK, RemoveMaster,
-    ReplaceMaster, TransferLeadership,
+    AddMaster, MasterStatus, Member, MemberId, MemberRole, NO_DISK, RemoveMaster, ReplaceMaster,
+    TransferLeadership,
 };
 use libactor::Time;
 use ureq::http::StatusCode;
@@ -55,16 +55,15 @@ pub enum Change {
 impl Change {
     /// Returns the request for this change. `disk` is the one that is replaced.
     fn request(&self, disk: Option<&str>) -> Request {
-        let body = match self.clone() {
-            Self::Add { id, address } => MembersChange::Add(AddMaster { id, address }),
-            Self::Remove { id } => MembersChange::Remove(RemoveMaster { id }),
+        match self.clone() {
+            Self::Add { id, address } => Request::post("/masters/add", &AddMaster { id, address }),
+            Self::Remove { id } => Request::post("/masters/remove", &RemoveMaster { id }),
             Self::Replace { old, new, address } => {
                 let disk = disk.filter(|_| old == new).map(str::to_owned);
-                MembersChange::Replace(ReplaceMaster { old, new, address, disk })
+                Request::post("/masters/replace", &ReplaceMaster { old, new, address, disk })
             }
-            Self::Transfer { to } => MembersChange::Transfer(TransferLeadership { to }),
-        };
-        Request::post(body.path(), &body)
+            Self::Transfer { to } => Request::post("/masters/transfer", &TransferLeadership { to }),
+        }
     }
 }
 
@@ -136,18 +135,11 @@ impl Client {
     /// # Errors
     /// No master answers.
     pub fn status_after_election(&self, patience: Duration) -> Result<ClusterStatus, ClientError> {
-        let end = self.clock().now() + patience;
-        loop {
-            let status = self.status();
-            let is_electing = match &status {
-                Ok(cluster) => cluster.leaderless_reason().is_some(),
-                Err(error) => matches!(error, ClientError::NoLeader(_)),
-            };
-            if !is_electing || self.clock().now() >= end {
-                return status;
-            }
-            self.pause();
-        }
+        let is_electing = |status: &Result<ClusterStatus, ClientError>| match status {
+            Ok(cluster) => cluster.leaderless_reason().is_some(),
+            Err(error) => matches!(error, ClientError::NoLeader(_)),
+        };
+        self.poll(patience, || self.status(), is_electing)
     }
 
     /// Asks the leader for a change of the members, and waits for it. `report` receives the progress.

@@ -7,7 +7,7 @@ use api::{ApiError, Empty, ErrorCode};
 use protocol::upload::ChunkHash;
 use serde::de::DeserializeOwned;
 
-use crate::{Client, ClientError, Request};
+use crate::{Client, ClientError, Request, if_served};
 
 /// Time for one request, which may cross a slow link and then wait for the disks of several masters.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -44,11 +44,7 @@ impl Client {
         owner: &UploadQuery,
         request: Request,
     ) -> Result<T, ClientError> {
-        match self.send(&request.with_query(owner).with_timeout(TIMEOUT)) {
-            Err(error) if error.code() == ErrorCode::UnknownEndpoint => {
-                Err(ApiError::new(ErrorCode::UnknownEndpoint, NO_UPLOADS).into())
-            }
-            response => response?.json(),
-        }
+        let response = if_served(self.send(&request.with_query(owner).with_timeout(TIMEOUT)))?;
+        response.ok_or_else(|| ApiError::new(ErrorCode::UnknownEndpoint, NO_UPLOADS))?.json()
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use api::usage::{self, EndedTaskPage, TaskCursor, UsageFilter, UsageGrouping, UsageReport};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::{Client, ClientError, Request};
@@ -11,22 +10,9 @@ use crate::{Client, ClientError, Request};
 /// Time for a response. A report may read the records of a whole year.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A filter with the further parameters of an endpoint.
-#[derive(Serialize)]
-struct FilteredQuery<'a, T> {
-    #[serde(flatten)]
-    filter: &'a UsageFilter,
-    #[serde(flatten)]
-    further: T,
-}
-
 impl Client {
-    pub(crate) fn ask_accounting<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &impl Serialize,
-    ) -> Result<T, ClientError> {
-        self.send(&Request::get(path).with_query(query).with_timeout(REPORT_TIMEOUT))?.json()
+    pub(crate) fn ask_accounting<T: DeserializeOwned>(&self, request: Request) -> Result<T, ClientError> {
+        self.send(&request.with_timeout(REPORT_TIMEOUT))?.json()
     }
 
     /// Returns the sums of the ended tasks that this client may see.
@@ -38,29 +24,19 @@ impl Client {
         filter: &UsageFilter,
         grouping: UsageGrouping,
     ) -> Result<UsageReport, ClientError> {
-        self.ask_accounting(usage::REPORT, &FilteredQuery { filter, further: grouping })
+        self.ask_accounting(Request::get(usage::REPORT).with_query(filter).with_query(&grouping))
     }
 
-    /// Returns a page of the ended tasks that this client may see. `after` is the field `next` of the previous page.
-    ///
-    /// # Errors
-    /// See [`Client::send`].
-    pub fn ended_task_page(
-        &self,
-        filter: &UsageFilter,
-        after: Option<String>,
-    ) -> Result<EndedTaskPage, ClientError> {
-        self.ask_accounting(usage::TASKS, &FilteredQuery { filter, further: TaskCursor { after } })
-    }
-
-    /// Returns all pages of [`Self::ended_task_page`] as one.
+    /// Returns the ended tasks that this client may see, as one page.
     ///
     /// # Errors
     /// See [`Client::send`].
     pub fn ended_tasks(&self, filter: &UsageFilter) -> Result<EndedTaskPage, ClientError> {
-        let mut all = self.ended_task_page(filter, None)?;
+        let request = Request::get(usage::TASKS).with_query(filter);
+        let page_after = |after| self.ask_accounting(request.clone().with_query(&TaskCursor { after }));
+        let mut all: EndedTaskPage = page_after(None)?;
         while all.next.is_some() {
-            let page = self.ended_task_page(filter, all.next)?;
+            let page = page_after(all.next)?;
             all.tasks.extend(page.tasks);
             all.warnings.extend(page.warnings);
             all.next = page.next;

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Epoch;
-use crate::planning::PLANNING_LABEL;
 use crate::{FrameworkInfo, Task, UnixTime};
 
 /// Maximum length of the name of a job together with its tag, in bytes.
@@ -55,9 +54,7 @@ impl FrameworkInfo {
     /// Reports whether this is a framework of the built-in scheduler. Where logins are needed, only an administrator
     /// can subscribe without a principal.
     pub fn is_built_in(&self) -> bool {
-        self.name == "jobs"
-            && self.principal.is_none()
-            && self.labels.iter().any(|label| label.key == PLANNING_LABEL)
+        self.name == "jobs" && self.principal.is_none() && self.planning
     }
 }
 

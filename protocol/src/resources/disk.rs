@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
-use super::{Resource, Value};
+use super::{Reservation, Resource, Value};
 use crate::limits::MAX_RESERVATIONS;
 use crate::validate;
 
@@ -161,9 +161,7 @@ impl Resource {
         if self.reservations.len() > MAX_RESERVATIONS {
             return Err(Invalid(format!("more than {MAX_RESERVATIONS} reservations")));
         }
-        for reservation in &self.reservations {
-            validate::role(&reservation.role)?;
-        }
+        self.reservations.iter().try_for_each(Reservation::check)?;
         if self.reservations.iter().any(|one| one.role.is_default()) {
             return Err(Invalid("a resource is reserved for the role '*'".to_owned()));
         }
@@ -193,6 +191,7 @@ pub(crate) fn check_unique(resources: &[Resource]) -> Result<(), Invalid> {
 #[cfg(test)]
 mod tests {
     use crate::Resources;
+    use crate::wire::v0::V0Full;
 
     fn parse(text: &str) -> Resources {
         text.parse().unwrap()
@@ -209,7 +208,7 @@ mod tests {
         ] {
             let resources = parse(text);
             assert_eq!(resources.to_string(), text);
-            let from_json = Resources::parse(&resources.to_json().to_string()).unwrap();
+            let from_json = Resources::parse(&serde_json::json!(V0Full::of(&resources)).to_string()).unwrap();
             assert_eq!((from_json.to_string().as_str(), &from_json), (text, &resources));
         }
     }

@@ -8,7 +8,7 @@
 //! | format | example | limitations |
 //! |---|---|---|
 //! | text ([`FromStr`](std::str::FromStr), [`Display`](std::fmt::Display)) | `cpus:4;cpus(prod):8;ports:[1-3]`, `disk(db, DYNAMIC, ops)[id:path]:64` | at most one reservation per entry, without labels |
-//! | JSON ([`Resources::from_json`], [`Resources::to_json`]) | `[{"name":"cpus","type":"SCALAR","scalar":{"value":4}}]` | none |
+//! | JSON ([`Resources::from_json`], [`V0Full`](crate::wire::v0::V0Full)) | `[{"name":"cpus","type":"SCALAR","scalar":{"value":4}}]` | none |
 //! | either ([`Resources::parse`]) | the value of `--resources` | |
 
 mod arithmetic;
@@ -27,6 +27,7 @@ mod scalar;
 mod shared;
 pub(crate) mod text;
 mod value;
+mod volume_tag;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,12 +43,12 @@ pub(crate) use disk::check_unique;
 pub use disk::{Disk, DiskSource, PersistentVolume};
 pub use interner::Interner;
 pub use json::ParseJsonResourcesError;
-pub(crate) use json::{disk_to_json, reservation_to_json};
 pub use ranges::Ranges;
 pub use resource::{Reservation, ReservationKind, Resource};
 pub use scalar::{ParseScalarError, Scalar};
 pub use text::ParseResourcesError;
 pub use value::{Value, bounded};
+pub use volume_tag::{ClaimKind, VolumeTag};
 
 /// The error for invalid resources in either format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::*;
 use crate::limits::{MAX_RANGES, MAX_SCALAR_MILLIS, MAX_SET_ITEMS};
+use crate::wire::v0::V0Full;
 
 /// Resources that are not in canonical form, as a malicious peer may send them.
 #[derive(Clone, Debug, Serialize)]
@@ -144,6 +145,7 @@ fn reservation(kind: ReservationKind, role: &str) -> Reservation {
         role: role.into(),
         principal: (kind == ReservationKind::Dynamic).then(|| "ops".into()),
         labels: Vec::new(),
+        volume: None,
     }
 }
 
@@ -301,8 +303,8 @@ proptest! {
 
     #[test]
     fn all_formats_are_parsed_back(all in any_resources()) {
-        prop_assert_eq!(&Resources::from_json(&all.to_json().to_string()), &Ok(all.clone()));
-        prop_assert_eq!(&Resources::parse(&all.to_json().to_string()), &Ok(all.clone()));
+        prop_assert_eq!(&Resources::from_json(&serde_json::json!(V0Full::of(&all)).to_string()), &Ok(all.clone()));
+        prop_assert_eq!(&Resources::parse(&serde_json::json!(V0Full::of(&all)).to_string()), &Ok(all.clone()));
         prop_assert_eq!(&decode(&encode(&all)).unwrap(), &all);
         let plain = all.filtered(|one| {
             !one.revocable && matches!(one.reservations.as_slice(), [] | [Reservation { kind: ReservationKind::Static, .. }])

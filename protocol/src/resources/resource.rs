@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Disk, Scalar, Value, name};
+use super::{Disk, Scalar, Value, VolumeTag, name};
+use crate::invalid::Invalid;
 use crate::{Label, Role};
 
 /// A named quantity of an agent, such as 4 CPUs.
@@ -47,12 +48,46 @@ pub struct Reservation {
     /// Labels for other tools, sorted. Resources with different labels are different resources.
     #[serde(default)]
     pub labels: Vec<Label>,
+    /// Present if the built-in scheduler has reserved the space for a volume.
+    #[serde(default)]
+    pub volume: Option<Arc<VolumeTag>>,
 }
 
 impl Reservation {
     /// Creates the reservation of an agent's `--resources` for a role.
     pub fn fixed(role: Role) -> Self {
-        Self { kind: ReservationKind::Static, role, principal: None, labels: Vec::new() }
+        Self { kind: ReservationKind::Static, role, principal: None, labels: Vec::new(), volume: None }
+    }
+
+    /// Creates a reservation from Mesos's fields, in which a label stands for the tag of a volume.
+    pub fn from_mesos(
+        kind: ReservationKind,
+        role: Role,
+        principal: Option<String>,
+        mut labels: Vec<Label>,
+    ) -> Self {
+        let position = labels.iter().position(|label| VolumeTag::from_label(label).is_some());
+        let volume = position.and_then(|at| VolumeTag::from_label(&labels.remove(at))).map(Arc::new);
+        Self { kind, role, principal, labels, volume }
+    }
+
+    /// Returns the labels that [`Reservation::from_mesos`] reads.
+    pub fn mesos_labels(&self) -> Vec<Label> {
+        self.labels.iter().cloned().chain(self.volume.as_deref().map(VolumeTag::to_label)).collect()
+    }
+
+    /// Checks the role, and that the reservation returns unchanged from Mesos's fields.
+    pub(super) fn check(&self) -> Result<(), Invalid> {
+        crate::validate::role(&self.role)?;
+        let mut ids = self.volume.iter().flat_map(|tag| tag.adds_to.iter().chain([&tag.claim_id]));
+        if ids.any(|id| id.contains('/'))
+            || self.labels.iter().any(|one| VolumeTag::from_label(one).is_some())
+        {
+            return Err(
+                "the label meseta.volume of a reservation is reserved for the built-in scheduler".into()
+            );
+        }
+        Ok(())
     }
 }
 

@@ -92,6 +92,7 @@ impl Resources {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::v0::V0Full;
     use crate::{ResourceChange, Scalar};
 
     const VOLUME: &str = "disk(db)[a:p]<SHARED>:64";
@@ -125,7 +126,12 @@ mod tests {
     #[test]
     fn shared_and_revocable_resources_are_printed_and_parsed_back() {
         for text in [VOLUME, "cpus:1;cpus{REV}:2;cpus(db){REV}:3"] {
-            assert_eq!(Resources::parse(&parse(text).to_json().to_string()).unwrap().to_string(), text);
+            assert_eq!(
+                Resources::parse(&serde_json::json!(V0Full::of(&parse(text))).to_string())
+                    .unwrap()
+                    .to_string(),
+                text
+            );
         }
         assert!("disk[PATH:/d]<SHARED>:1".parse::<Resources>().is_err());
     }

@@ -115,7 +115,7 @@ pub fn resources_size(resources: &Resources) -> usize {
     };
     let reservations = |resource: &Resource| {
         list(&resource.reservations, |one| {
-            one.role.as_str().len() + text(one.principal.as_ref()) + labels(&one.labels)
+            one.role.as_str().len() + text(one.principal.as_ref()) + labels(&one.mesos_labels())
         })
     };
     let disk = |disk: &Disk| {

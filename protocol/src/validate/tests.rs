@@ -205,6 +205,7 @@ fn resources_must_be_unambiguous() {
             role: "-x".into(),
             principal: None,
             labels: Vec::new(),
+            volume: None,
         }],
         ..Resource::scalar("cpus", Scalar::from_units(1))
     };

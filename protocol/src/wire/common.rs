@@ -6,6 +6,17 @@ use serde::Serialize;
 
 use super::{API_VERSION, v1};
 
+/// Capabilities of our agents. Source of the names: Mesos `AgentInfo.Capability`.
+pub const AGENT_CAPABILITIES: [&str; 7] = [
+    "MULTI_ROLE",
+    "HIERARCHICAL_ROLE",
+    "RESERVATION_REFINEMENT",
+    "RESIZE_VOLUME",
+    "AGENT_OPERATION_FEEDBACK",
+    "AGENT_DRAINING",
+    "TASK_RESOURCE_LIMITS",
+];
+
 /// The version of a program. Its JSON is the response of `/version`; `/state` has the same fields.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct VersionInfo {

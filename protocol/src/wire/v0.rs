@@ -2,17 +2,17 @@
 //! that its names and rules differ from the mapping of messages. Each type here wraps a value, borrowed or owned, and
 //! serializes it in that format.
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 
-use serde::ser::{Error as _, Serialize, SerializeMap, SerializeSeq, Serializer};
+use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
 
-use super::{WireMessage, to_json, v1};
+use super::{WireMessage, convert, to_json, v1};
 
 use crate::attribute::AttributeValue;
-use crate::resources::{ReservationKind, Value, disk_to_json, reservation_to_json};
-use crate::{Attributes, Carried, Label, Resource, Resources, Role, Scalar, Task, TaskStatus};
+use crate::resources::Value;
+use crate::{Attributes, Carried, Label, Resources, Role, Scalar, Task, TaskStatus};
 
 /// Resources that are always printed, with 0 if there are none. Source: Mesos `json(ObjectWriter*, const
 /// Resources&)`.
@@ -25,44 +25,42 @@ pub struct V0Resources<R>(pub R);
 
 impl<R: Borrow<Resources>> Serialize for V0Resources<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut scalars: BTreeMap<(&str, bool), Scalar> = BTreeMap::new();
-        let mut texts: BTreeMap<(&str, bool), Value> = BTreeMap::new();
-        for resource in self.0.borrow() {
-            let key = (&*resource.name, resource.revocable);
-            match &resource.value {
-                Value::Scalar(amount) => {
-                    let sum = scalars.entry(key).or_default();
-                    *sum = *sum + *amount;
-                }
-                Value::Ranges(ranges) => match texts.get_mut(&key) {
-                    Some(Value::Ranges(all)) => all.add(ranges),
-                    _ => drop(texts.insert(key, resource.value.clone())),
-                },
-                Value::Set(set) => match texts.get_mut(&key) {
-                    Some(Value::Set(all)) => all.extend(set.iter().cloned()),
-                    _ => drop(texts.insert(key, resource.value.clone())),
-                },
-            }
-        }
         let mut map = serializer.serialize_map(None)?;
-        for name in ALWAYS {
-            map.serialize_entry(name, &scalars.remove(&(name, false)).unwrap_or_default().as_f64())?;
-        }
-        for (key, amount) in scalars {
-            map.serialize_entry(&printed_name(key), &amount.as_f64())?;
-        }
-        for (key, value) in texts {
-            map.serialize_entry(&printed_name(key), &text(&value))?;
+        for (name, sum) in sums(self.0.borrow()) {
+            match sum {
+                Value::Scalar(amount) => map.serialize_entry(&name, &amount.as_f64())?,
+                Value::Ranges(_) | Value::Set(_) => map.serialize_entry(&name, &text(&sum))?,
+            }
         }
         map.end()
     }
 }
 
-fn printed_name((name, revocable): (&str, bool)) -> String {
-    if revocable { format!("{name}_revocable") } else { name.to_owned() }
+/// Returns the names and sums that [`V0Resources`] prints. The usual names need no allocation.
+pub fn sums(resources: &Resources) -> impl Iterator<Item = (Cow<'_, str>, Value)> {
+    let mut usual = ALWAYS.map(|name| (Cow::Borrowed(name), Value::Scalar(Scalar::ZERO)));
+    let mut others: BTreeMap<Cow<'_, str>, Value> = BTreeMap::new();
+    for resource in resources {
+        let mut name = Cow::Borrowed(&*resource.name);
+        if resource.revocable {
+            name += "_revocable";
+        }
+        let sum = usual.iter_mut().find(|(other, _)| *other == name).map(|(_, sum)| sum);
+        match (sum.or_else(|| others.get_mut(&name)), &resource.value) {
+            (Some(Value::Scalar(sum)), Value::Scalar(amount)) => *sum = *sum + *amount,
+            (Some(Value::Ranges(all)), Value::Ranges(ranges)) => all.add(ranges),
+            (Some(Value::Set(all)), Value::Set(set)) => all.extend(set.iter().cloned()),
+            (Some(_), _) => {}
+            (None, value) => {
+                others.insert(name, value.clone());
+            }
+        }
+    }
+    usual.into_iter().chain(others)
 }
 
-fn text(value: &Value) -> String {
+/// Returns a value as text, such as `[1-4, 9-9]` or `{a, b}`.
+pub fn text(value: &Value) -> String {
     match value {
         Value::Scalar(amount) => amount.to_string(),
         Value::Ranges(ranges) => ranges.to_string(),
@@ -94,11 +92,11 @@ impl<R: Borrow<Resources>> Serialize for V0ReservedFull<R> {
     }
 }
 
-fn reserved(resources: &Resources) -> BTreeMap<String, Resources> {
+/// Returns the reserved resources by role.
+pub fn reserved(resources: &Resources) -> BTreeMap<Role, Resources> {
     let mut roles = BTreeMap::new();
     for resource in resources.iter().filter(|resource| !resource.reservations.is_empty()) {
-        *roles.entry(resource.role_name().to_owned()).or_insert_with(Resources::new) +=
-            &resource.clone().into();
+        *roles.entry(resource.role()).or_insert_with(Resources::new) += &resource.clone().into();
     }
     roles
 }
@@ -127,61 +125,8 @@ impl<R> V0Full<R> {
 
 impl<R: Borrow<Resources>> Serialize for V0Full<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let resources = self.resources.borrow();
-        let mut all = serializer.serialize_seq(Some(resources.len()))?;
-        for resource in resources {
-            all.serialize_element(&FullResource { resource, allocated_to: self.allocated_to.as_ref() })?;
-        }
-        all.end()
-    }
-}
-
-struct FullResource<'a> {
-    resource: &'a Resource,
-    allocated_to: Option<&'a Role>,
-}
-
-impl Serialize for FullResource<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        use serde_json::json;
-        let resource = self.resource;
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("name", &*resource.name)?;
-        let (kind, key, value) = match &resource.value {
-            Value::Scalar(amount) => ("SCALAR", "scalar", json!({ "value": amount.as_f64() })),
-            Value::Ranges(ranges) => {
-                let range = |(begin, end)| json!({ "begin": begin, "end": end });
-                ("RANGES", "ranges", json!({ "range": ranges.iter().map(range).collect::<Vec<_>>() }))
-            }
-            Value::Set(set) => ("SET", "set", json!({ "item": set })),
-        };
-        map.serialize_entry("type", kind)?;
-        map.serialize_entry(key, &value)?;
-        if let [] | [_] = &resource.reservations[..] {
-            map.serialize_entry("role", resource.role_name())?;
-        }
-        if let [only] = &resource.reservations[..]
-            && only.kind == ReservationKind::Dynamic
-        {
-            map.serialize_entry("reservation", &reservation_to_json(only, true))?;
-        }
-        if !resource.reservations.is_empty() {
-            let all = resource.reservations.iter().map(|one| reservation_to_json(one, false));
-            map.serialize_entry("reservations", &all.collect::<Vec<_>>())?;
-        }
-        if let Some(disk) = &resource.disk {
-            map.serialize_entry("disk", &disk_to_json(disk))?;
-        }
-        if resource.volume().is_some_and(|volume| volume.shared) {
-            map.serialize_entry("shared", &json!({}))?;
-        }
-        if resource.revocable {
-            map.serialize_entry("revocable", &json!({}))?;
-        }
-        if let Some(role) = self.allocated_to {
-            map.serialize_entry("allocation_info", &json!({ "role": role.as_str() }))?;
-        }
-        map.end()
+        V0List(convert::resources_to_endpoint(self.resources.borrow(), self.allocated_to.as_ref()))
+            .serialize(serializer)
     }
 }
 
@@ -257,6 +202,11 @@ impl Serialize for V0Task<'_> {
         map.serialize_entry("slave_id", task.agent_id.as_str())?;
         map.serialize_entry("state", task.state.name())?;
         map.serialize_entry("resources", &V0Resources(&task.resources))?;
+        let details = task.details.as_ref().map(Carried::read).unwrap_or_default();
+        if !details.limits.is_empty() {
+            let limits = details.limits.iter().map(|(name, limit)| (name, V0Limit(limit.value)));
+            map.serialize_entry("limits", &limits.collect::<BTreeMap<_, _>>())?;
+        }
         if let Some(role) = self.role {
             map.serialize_entry("role", role.as_str())?;
         }
@@ -266,11 +216,6 @@ impl Serialize for V0Task<'_> {
         }
         if !task.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&task.labels))?;
-        }
-        let details = task.details.as_ref().map(Carried::read).unwrap_or_default();
-        if !details.limits.is_empty() {
-            let limits = details.limits.iter().map(|(name, limit)| (name, V0Limit(limit.value)));
-            map.serialize_entry("limits", &limits.collect::<BTreeMap<_, _>>())?;
         }
         if let Some(discovery) = &details.discovery {
             map.serialize_entry("discovery", &V0Message(discovery))?;
@@ -311,6 +256,16 @@ impl<M: WireMessage> Serialize for V0Message<'_, M> {
     }
 }
 
+/// Serializes v1 messages as an array.
+#[derive(Clone, Debug)]
+pub struct V0List<M>(pub Vec<M>);
+
+impl<M: WireMessage> Serialize for V0List<M> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(V0Message))
+    }
+}
+
 struct Statuses<'a>(&'a [TaskStatus]);
 
 impl Serialize for Statuses<'_> {
@@ -328,10 +283,8 @@ impl Serialize for V0Status<'_> {
         let status = self.0;
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("state", status.state.name())?;
-        if let Some(timestamp) = status.timestamp {
-            map.serialize_entry("timestamp", &timestamp.as_secs_f64())?;
-        }
-        let labels = super::convert::status_labels(status);
+        map.serialize_entry("timestamp", &status.timestamp.unwrap_or_default().as_secs_f64())?;
+        let labels = convert::status_labels(status);
         if !labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&labels))?;
         }
@@ -351,7 +304,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::TaskInfo;
+    use crate::{Resource, TaskInfo};
 
     fn json_of(value: impl Serialize) -> serde_json::Value {
         serde_json::to_value(value).unwrap()
@@ -425,7 +378,7 @@ mod tests {
             (&json!("t"), &json!({"cpus": "Infinity", "mem": 64.0}))
         );
         assert_eq!(value["discovery"], json!({"visibility": "FRAMEWORK", "name": "web"}));
-        let status = json!({"state": "TASK_RUNNING", "container_status": {"container_id": {"value": "c"}}});
+        let status = json!({"state": "TASK_RUNNING", "timestamp": 0.0, "container_status": {"container_id": {"value": "c"}}});
         assert_eq!(value["statuses"], json!([status]));
     }
 }

@@ -38,11 +38,6 @@ impl DecodeError {
         DecodeError { message, cause: Cause::Protobuf }
     }
 
-    /// Whether the body should be JSON and is not.
-    pub fn is_syntax(&self) -> bool {
-        matches!(self.cause, Cause::Syntax(_))
-    }
-
     /// Returns the reason only, such as `Missing required fields: windows[0].unavailability`.
     pub fn reason(&self) -> &str {
         match &self.cause {

@@ -176,16 +176,6 @@ pub fn to_json_list<M: WireMessage>(messages: &[M], out: &mut Vec<u8>) {
     out.push(b']');
 }
 
-/// Appends a text as a JSON string, escaped as in messages.
-pub fn to_json_string(text: &str, out: &mut Vec<u8>) {
-    json::print::string(text.as_bytes(), out);
-}
-
-/// Appends a floating-point number as in messages: `15.0`, `1795199959.246962`, `1e30`.
-pub fn to_json_double(number: f64, out: &mut Vec<u8>) {
-    json::print::double(number, out);
-}
-
 fn from_parsed<M: WireMessage>(read: &Parsed) -> Result<M, JsonError> {
     if read.may_lack_fields {
         let missing = check::missing(M::TABLE, &read.bytes).unwrap_or_default();

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::team::{Privilege, Right, Team, User};
 
+/// Maximum number of users, including removed ones. Every agent receives the list.
+pub(crate) const MAX_USERS: usize = 20_000;
+
 /// Lowest port that a team can claim without a grant.
 const FIRST_FREE_PORT: u16 = 1024;
 

@@ -6,15 +6,13 @@ use std::sync::Arc;
 use protocol::{Role, TeamName};
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{Directory, covers_host_name, is_ordinary_account};
+use crate::directory::{Directory, MAX_USERS, covers_host_name, is_ordinary_account};
 use crate::policy::{AccessPolicy, Rules};
 use crate::provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
 use crate::team::{QueueLimits, Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
 pub const MAX_TEAMS: usize = 2000;
-/// Maximum number of users, including removed ones. Every agent receives the list.
-pub const MAX_USERS: usize = 20_000;
 /// Maximum number of members of a team. Larger teams use the groups of an identity provider.
 pub const MAX_MEMBERS: usize = 1000;
 /// Maximum length of the name of a user, in bytes.

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use libactor::login::SecretHash;
-use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::is_ordinary_account;
-use crate::policy_change::MAX_USERS;
+use crate::directory::{MAX_USERS, is_ordinary_account};
+use crate::provider_identity::{IssuedLogin, ProviderIdentity};
 use crate::{AccessToken, Directory, PolicyRejection};
 
 /// End of the names that people may have chosen themselves. Such a name proves nothing, so only a login creates the
@@ -22,26 +20,6 @@ const LOGIN_WINDOW: Duration = Duration::from_secs(600);
 const MAX_USERS_FROM_LOGINS: usize = MAX_USERS - 1000;
 /// Maximum size of those groups of a user that no team names yet, in bytes.
 const MAX_UNUSED_GROUP_BYTES: usize = 256;
-
-/// A person at an identity provider: the hash of issuer and subject, which is shorter than the two.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProviderIdentity(String);
-
-impl ProviderIdentity {
-    /// Identifies a subject of an issuer.
-    pub fn new(issuer: &str, subject: &str) -> Self {
-        let hash = SecretHash::of(&format!("{}:{issuer}{subject}", issuer.len()));
-        Self(hash.as_bytes()[..16].iter().map(|byte| format!("{byte:02x}")).collect())
-    }
-}
-
-/// A token that a user has received for a login.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct IssuedLogin {
-    pub token_id: String,
-    pub at: UnixTime,
-}
 
 /// A login that the identity provider has confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

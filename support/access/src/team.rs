@@ -5,14 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
 use protocol::validate::Invalid;
-use protocol::{JobClass, Owner, Ranges, Role};
+use protocol::{JobClass, Ranges, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::directory::Directory;
-use crate::provider_login::{IssuedLogin, ProviderIdentity};
+use crate::provider_identity::{IssuedLogin, ProviderIdentity};
 
 /// The right of a member in a team. Each right includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -110,44 +108,6 @@ impl QueueLimits {
     /// Reports whether no limit is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-}
-
-/// The times for which the jobs of one submitter in one team may be idle. An absent value means no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct IdleLimits {
-    /// The limit for interactive sessions.
-    pub session: Option<Duration>,
-    /// The limit for the GPUs of batch jobs.
-    pub gpus: Option<Duration>,
-}
-
-impl IdleLimits {
-    /// Returns the stricter ones of the team's and the submitter's limits.
-    pub fn of(directory: &Directory, owner: &Owner) -> Self {
-        let of_team = (!owner.team.is_default()).then(|| directory.team(&owner.team).queue);
-        let of_user =
-            owner.submitter.as_ref().and_then(|name| directory.users.get(name)).map(|user| user.queue);
-        Self::strictest(of_team.into_iter().chain(of_user))
-    }
-
-    /// Returns the strictest limits that any team or user has.
-    pub fn of_anyone(directory: &Directory) -> Self {
-        let personal = directory.users.values().filter_map(|user| user.personal_team.as_deref());
-        let teams = directory.teams.values().chain(personal).chain([&directory.personal_defaults]);
-        Self::strictest(teams.map(|team| team.queue).chain(directory.users.values().map(|user| user.queue)))
-    }
-
-    /// Returns the shorter one of the two limits.
-    pub fn shortest(self) -> Option<Duration> {
-        self.session.into_iter().chain(self.gpus).min()
-    }
-
-    fn strictest(all: impl Iterator<Item = QueueLimits> + Clone) -> Self {
-        Self {
-            session: all.clone().filter_map(|limits| limits.idle_session_secs).min().map(Duration::from_secs),
-            gpus: all.filter_map(|limits| limits.idle_gpu_secs).min().map(Duration::from_secs),
-        }
     }
 }
 

@@ -1,17 +1,14 @@
 //! HTTP endpoints for files, compatible with those of Mesos.
 
 use std::fmt::Write;
-use std::future::Future;
-use std::pin::Pin;
 
-use actix::Actor;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::{FileInfo, Files, FilesError, ReadFile, list};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::shell::ShellInstall;
-use libactor::{Context, Edge, Install, Machine};
+use libactor::{Edge, Machine};
 
 /// Endpoints below `/files`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,36 +69,14 @@ pub fn install<M: Machine + 'static, E: Edge<M>>(files: &Files, install: &mut Sh
 where
     M::Input: Send,
 {
-    for (path, help, handler) in routes(files) {
-        install.route(path, help, handler);
-    }
-}
-
-/// Serves the files as `/files/...` of any actor.
-///
-/// # Panics
-/// As [`install`].
-pub fn install_in<A: Actor<Context = Context<A>>>(files: &Files, install: &mut Install<A>) {
-    for (path, help, handler) in routes(files) {
-        install.route(path, help, handler);
-    }
-}
-
-fn routes(
-    files: &Files,
-) -> impl Iterator<Item = (&'static str, &'static str, impl Fn(HttpRequest) -> Answering + Send + Sync + 'static)>
-{
-    Endpoint::ALL.into_iter().flat_map(move |(endpoint, paths, help)| {
-        paths.map(|path| (path, help, handler(files.clone(), endpoint)))
-    })
-}
-
-type Answering = Pin<Box<dyn Future<Output = HttpResponse> + Send>>;
-
-fn handler(files: Files, endpoint: Endpoint) -> impl Fn(HttpRequest) -> Answering + Send + Sync + 'static {
-    move |request| {
-        let files = files.clone();
-        Box::pin(async move { endpoint.answer(&files, &request).await })
+    for (endpoint, paths, help) in Endpoint::ALL {
+        for path in paths {
+            let files = files.clone();
+            install.route(path, help, move |request| {
+                let files = files.clone();
+                async move { endpoint.answer(&files, &request).await }
+            });
+        }
     }
 }
 

@@ -43,7 +43,7 @@ use tokio::time::timeout;
 
 pub use content::{Download, ReadFile};
 pub use error::{AttachError, FilesError};
-pub use http::{Endpoint, ReadQuery, install, install_in};
+pub use http::{Endpoint, ReadQuery, install};
 pub use list::FileInfo;
 
 use libactor::sync::{read, write};

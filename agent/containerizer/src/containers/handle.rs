@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libactor::{Node, SpawnError};
 use protocol::{ContainerId, Resources};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::actor::ContainerActor;
 use super::config::ProcessConfig;
@@ -17,7 +17,7 @@ use super::ledger::UsageLedger;
 use super::message::ContainerMessage;
 use super::meter::{self, ContainerMeter};
 use super::records::ContainerRecords;
-use super::shared::{ContainerParts, Turns};
+use super::shared::ContainerParts;
 use super::steps::PendingSteps;
 use crate::event::ContainerEvent;
 use crate::fetcher::actor::FetcherActor;
@@ -127,7 +127,9 @@ impl ProcessContainerizer {
             steps: PendingSteps::default(),
             zygote,
             fetcher: actors.fetcher.fetcher(),
-            turns: Turns::new(concurrent_starts, MAX_CONCURRENT_TEARDOWNS),
+            starting: Semaphore::new(concurrent_starts),
+            starting_nested: Semaphore::new(concurrent_starts),
+            stopping: Arc::new(Semaphore::new(MAX_CONCURRENT_TEARDOWNS)),
             actor: Address::new(),
             events,
         });

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use libactor::sync::lock;
@@ -106,17 +106,13 @@ impl ContainerRecords {
         Ok(Self { log: Mutex::new(log), boot_id: boot_id() })
     }
 
-    fn log(&self) -> MutexGuard<'_, Log> {
-        lock(&self.log)
-    }
-
     /// Stores a record, in place of an earlier one of the same container.
     ///
     /// # Errors
     /// The file cannot be written; the previous record, if any, remains.
     pub(super) fn write(&self, record: &ContainerRecord) -> io::Result<()> {
         let line = encode(&Line::Container(Cow::Borrowed(record)))?;
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         log.append(&line)?;
         log.records.insert(record.container_id.clone(), line);
         Ok(())
@@ -125,7 +121,7 @@ impl ContainerRecords {
     /// Deletes the record of a container that has terminated. If the file cannot be written, the next agent
     /// process finds out by itself that the container has terminated.
     pub(super) fn remove(&self, container_id: &ContainerId) {
-        let mut log = self.log();
+        let mut log = lock(&self.log);
         if log.records.remove(container_id).is_none() {
             return;
         }
@@ -142,7 +138,7 @@ impl ContainerRecords {
 
     /// Returns the records of all containers.
     pub(super) fn all(&self) -> Vec<ContainerRecord> {
-        let log = self.log();
+        let log = lock(&self.log);
         parse(&log.path, &text_of(&log.records)).into_values().collect()
     }
 }
@@ -391,7 +387,7 @@ mod tests {
         let runtime_dir = tempfile::tempdir().unwrap();
         let records = ContainerRecords::open(runtime_dir.path()).unwrap();
         records.write(&record("a")).unwrap();
-        records.log().file = File::options().append(true).open("/dev/full").unwrap();
+        lock(&records.log).file = File::options().append(true).open("/dev/full").unwrap();
         let error = records.write(&record("b")).unwrap_err();
         assert!(matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::InvalidInput), "{error}");
         assert_eq!(records.all(), [record("a")]);

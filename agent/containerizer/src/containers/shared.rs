@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::ContainerId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 
 use super::config::ProcessConfig;
 use super::family::table::Family;
@@ -35,7 +34,12 @@ pub(crate) struct ContainerParts {
     pub(super) steps: PendingSteps,
     pub(super) zygote: Arc<Zygote>,
     pub(super) fetcher: Fetcher,
-    pub(super) turns: Turns,
+    /// Limits the number of concurrent starts.
+    pub(super) starting: Semaphore,
+    /// For containers within others, so that pods and sessions need not wait for a burst of new executors.
+    pub(super) starting_nested: Semaphore,
+    /// Limits the number of concurrent teardowns.
+    pub(super) stopping: Arc<Semaphore>,
     /// The actor through which all requests reach the containers.
     pub(super) actor: Address<ContainerMessage>,
     pub(super) events: mpsc::Sender<ContainerEvent>,
@@ -51,30 +55,6 @@ impl ContainerParts {
     pub(super) async fn report(&self, event: ContainerEvent) {
         // Fails only if the agent has stopped receiving events.
         let _ = self.events.send(event).await;
-    }
-}
-
-/// Limits the numbers of concurrent starts and teardowns.
-pub(super) struct Turns {
-    starting: Semaphore,
-    /// For containers within others, so that pods and sessions need not wait for a burst of new executors.
-    starting_nested: Semaphore,
-    stopping: Arc<Semaphore>,
-}
-
-impl Turns {
-    pub(super) fn new(starts: usize, teardowns: usize) -> Self {
-        let stopping = Arc::new(Semaphore::new(teardowns));
-        Self { starting: Semaphore::new(starts), starting_nested: Semaphore::new(starts), stopping }
-    }
-
-    pub(super) async fn start(&self, container_id: &ContainerId) -> SemaphorePermit<'_> {
-        let queue = if container_id.parent().is_some() { &self.starting_nested } else { &self.starting };
-        queue.acquire().await.expect("the semaphore is never closed")
-    }
-
-    pub(super) async fn stop(&self) -> OwnedSemaphorePermit {
-        self.stopping.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 }
 

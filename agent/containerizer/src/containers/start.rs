@@ -83,7 +83,8 @@ async fn try_start(
     }
     let (spec, provision) = Box::pin(provision(parts, spec, control)).await?;
     parts.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
-    let permit = parts.turns.start(&spec.container_id).await;
+    let queue = if spec.container_id.parent().is_some() { &parts.starting_nested } else { &parts.starting };
+    let permit = queue.acquire().await.expect("the semaphore is never closed");
     let ForkedContainer { record, registered, launch_spec, stream, logger } = {
         let parts = parts.clone();
         run_blocking(move || fork(&parts, spec, provision)).await?

@@ -127,7 +127,7 @@ async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: O
             parts.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
         );
     }
-    let permit = parts.turns.stop().await;
+    let permit = parts.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
     let (exceeded, removed, failures) = {
         let parts = parts.clone();
         let container_id = container_id.clone();

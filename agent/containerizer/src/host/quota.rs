@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use libactor::sync::lock;
+use linux::if_present;
 use linux::task_dir::TaskDir;
 
 use super::syscalls::{self, QuotaRecord};
@@ -52,10 +53,7 @@ pub(crate) fn check_support(disk: &TaskDir) -> Result<(), NoQuotas> {
 }
 
 fn read(file: &File, id: u32) -> io::Result<QuotaRecord> {
-    match syscalls::project_quota(file.as_fd(), id) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(QuotaRecord::default()),
-        record => record,
-    }
+    if_present(syscalls::project_quota(file.as_fd(), id)).map(Option::unwrap_or_default)
 }
 
 fn assign(file: &File, id: u32) -> io::Result<()> {

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
+use linux::if_present;
 use linux::task_dir::{Create, FileStatus, TaskDir};
 use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 
@@ -324,10 +325,9 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
     if root.status_of(directory.upload_records()).is_ok() {
         root.remove_tree(directory.upload_records())?;
     }
-    match root.resolve(&directory.below, Create::Nothing) {
-        // The volume was erased before a restart.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        found => drop(found?),
+    // The volume was erased before a restart.
+    if if_present(root.resolve(&directory.below, Create::Nothing))?.is_none() {
+        return Ok(());
     }
     let erased = root.resolve(ERASED, Create::Directories)?.into_directory()?;
     // An erased volume with the same ID may still be there.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use linux::if_present;
 use linux::task_dir::{FileKind, TaskDir};
 
 /// Maximum depth of a tree. Each level needs two descriptors.
@@ -37,11 +38,8 @@ fn descend(directory: &TaskDir, visit: &dyn Fn(&File) -> io::Result<()>, depth: 
         }
     };
     for name in directory.names()? {
-        match visit_entry(Path::new(&name?)) {
-            // A running task has removed the file.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            visited => visited?,
-        }
+        // A running task has removed the file.
+        if_present(visit_entry(Path::new(&name?)))?;
     }
     Ok(())
 }

@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use linux::task_dir::{MAX_OPEN_DEPTH, MAX_QUEUED_DIRECTORIES, TaskDir, TreeUsage};
 use protocol::{ContainerId, Reason, Resource, Resources};
 use serde_json::Value;
@@ -120,7 +121,7 @@ impl DiskIsolator {
         let volumes = self.limited_volumes(container_id, resources);
         let sandbox =
             Sandbox { path: path.to_owned(), limit_bytes: limit(resources), used_bytes: None, volumes };
-        self.inner.lock().insert(container_id.clone(), sandbox);
+        lock(&self.inner.containers).insert(container_id.clone(), sandbox);
     }
 }
 
@@ -146,7 +147,7 @@ impl Isolator for DiskIsolator {
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        if let Some(sandbox) = self.inner.lock().get_mut(container_id) {
+        if let Some(sandbox) = lock(&self.inner.containers).get_mut(container_id) {
             sandbox.limit_bytes = limit(resources);
             sandbox.volumes = self.limited_volumes(container_id, resources);
         }
@@ -154,7 +155,7 @@ impl Isolator for DiskIsolator {
     }
 
     fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
-        if let Some(sandbox) = self.inner.lock().get(container_id) {
+        if let Some(sandbox) = lock(&self.inner.containers).get(container_id) {
             usage.disk_used_bytes = sandbox.used_bytes;
             usage.disk_limit_bytes = sandbox.limit_bytes;
             usage.volumes = sandbox.volumes.iter().map(|volume| volume.space.clone()).collect();
@@ -162,19 +163,14 @@ impl Isolator for DiskIsolator {
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        self.inner.lock().remove(container_id);
+        lock(&self.inner.containers).remove(container_id);
         Ok(())
     }
 }
 
 impl DiskWatch {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Sandbox>> {
-        libactor::sync::lock(&self.containers)
-    }
-
     fn scan_volumes(&self, pacer: &Pacer) {
-        let paths: BTreeSet<PathBuf> = self
-            .lock()
+        let paths: BTreeSet<PathBuf> = lock(&self.containers)
             .values()
             .flat_map(|sandbox| &sandbox.volumes)
             .map(|volume| volume.directory.path())
@@ -191,7 +187,7 @@ impl DiskWatch {
 
     fn report_volume(&self, path: &Path, used: &TreeUsage) {
         let mut exceeded = Vec::new();
-        for (container_id, sandbox) in self.lock().iter_mut() {
+        for (container_id, sandbox) in lock(&self.containers).iter_mut() {
             for volume in sandbox.volumes.iter_mut().filter(|volume| volume.directory.path() == path) {
                 volume.space.used_bytes = Some(used.bytes);
                 exceeded.extend(
@@ -207,7 +203,7 @@ impl DiskWatch {
 
     fn scan(&self, pacer: &Pacer) {
         let all: Vec<(ContainerId, PathBuf)> =
-            self.lock().iter().map(|(id, sandbox)| (id.clone(), sandbox.path.clone())).collect();
+            lock(&self.containers).iter().map(|(id, sandbox)| (id.clone(), sandbox.path.clone())).collect();
         for (container_id, path) in all {
             let TreeUsage { bytes: mut used, mut incomplete, .. } = match usage(&path, pacer) {
                 Ok(used) => used,
@@ -223,7 +219,7 @@ impl DiskWatch {
                 used += changes.bytes;
                 incomplete |= changes.incomplete;
             }
-            let mut containers = self.lock();
+            let mut containers = lock(&self.containers);
             let Some(sandbox) = containers.get_mut(&container_id) else { continue };
             sandbox.used_bytes = Some(used);
             let exceeded = sandbox.limit_bytes.and_then(|limit| limitation(used, incomplete, limit));

@@ -11,9 +11,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use linux::if_present;
 use linux::task_dir::{Create, TaskDir, TaskFile};
 use nix::unistd::{getegid, geteuid, setfsgid, setfsuid};
-use protocol::ContainerId;
 use protocol::container::is_time_zone_volume;
 use protocol::resources::PersistentVolume;
 use protocol::wire::v1;
@@ -39,7 +39,7 @@ const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];
 /// Maximum depth of a created host path below the directory of the operator. Nothing removes such paths.
 const MAX_CREATED_LEVELS: usize = 16;
 
-/// Mounts the volumes of containers.
+/// Mounts the volumes of containers. The kernel unmounts them when the last process of the mount namespace exits.
 pub struct FilesystemIsolator {
     settings: FilesystemSettings,
     work_dir: PathBuf,
@@ -104,8 +104,7 @@ impl FilesystemIsolator {
 impl Isolator for FilesystemIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if self.settings.private_tmp && !container.has_image() {
-            let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
-            private_tmp(container.sandbox, plan).map_err(failed)?;
+            private_tmp(container.sandbox, plan).during("cannot create a private /tmp")?;
         }
         for requested in &container.info().volumes {
             let resolved = if is_time_zone_volume(requested) {
@@ -118,30 +117,19 @@ impl Isolator for FilesystemIsolator {
             let mount = self
                 .create_host_path(volume, container)
                 .and_then(|()| volume_mount(volume, container))
-                .and_then(|mount| self.check_links(mount, container));
-            let mount = mount.map_err(|reason| {
-                IsolationError(format!(
-                    "invalid volume '{}' of the container: {reason}",
-                    volume.container_path
-                ))
-            })?;
+                .and_then(|mount| self.check_links(mount, container))
+                .during(format_args!("invalid volume '{}' of the container", volume.container_path))?;
             add(mount, container, plan);
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
             if container.leaves_to_task(volume) {
                 continue;
             }
-            let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {
-                IsolationError(format!("cannot mount the persistent volume '{}': {reason}", volume.id))
-            })?;
+            let mount = persistent_volume_mount(volume, &directory, container)
+                .during(format_args!("cannot mount the persistent volume '{}'", volume.id))?;
             add(mount, container, plan);
         }
         Ok(Value::Null)
-    }
-
-    /// Does nothing: the kernel unmounts everything when the last process of the mount namespace exits.
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }
 
@@ -360,9 +348,8 @@ fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf
 /// Creates the missing directories of a path in a sandbox, and gives them to a user.
 fn create_for(owner: Option<&Account>, sandbox: &Path, below: &Path) -> io::Result<()> {
     let mut current = TaskDir::open(sandbox)?;
-    match current.resolve(below, Create::Nothing) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        found => return found.map(drop),
+    if if_present(current.resolve(below, Create::Nothing))?.is_some() {
+        return Ok(());
     }
     for name in below {
         current = match current.directory(name) {

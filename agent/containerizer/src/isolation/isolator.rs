@@ -75,11 +75,7 @@ impl NewContainer<'_> {
     ) -> Result<(), VolumeError> {
         // A borrowed volume keeps its owners, because its own task may be running.
         if self.borrows(volume) {
-            let mut named = self
-                .spec
-                .resources
-                .iter()
-                .filter(|one| one.reservation_label(protocol::volumes::NAME_LABEL).is_some());
+            let mut named = self.spec.resources.iter().filter(|one| one.is_named_volume());
             // A named volume has no such task. With an image, the provisioner has chosen its owner.
             if let Some(user) = user
                 && !self.has_image()
@@ -141,8 +137,7 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// The container is killed.
-    fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
-        let _ = (container_id, pid);
+    fn started(&self, _container_id: &ContainerId, _pid: u32) -> Result<(), IsolationError> {
         Ok(())
     }
 
@@ -150,8 +145,7 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// The container can no longer be isolated. It is killed.
-    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        let _ = container;
+    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
         Ok(())
     }
 
@@ -159,32 +153,25 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// The resources cannot be provided. The container is killed.
-    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        let _ = (container_id, resources);
+    fn update(&self, _container_id: &ContainerId, _resources: &Resources) -> Result<(), IsolationError> {
         Ok(())
     }
 
     /// Returns the limit that a container has exceeded, if that is why it has terminated.
-    fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
-        let _ = container_id;
+    fn limitation(&self, _container_id: &ContainerId) -> Option<Limitation> {
         None
     }
 
     /// Adds the statistics that this isolator has.
-    fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
-        let _ = (container_id, usage);
-    }
+    fn usage(&self, _container_id: &ContainerId, _usage: &mut Usage) {}
 
     /// Returns the highest use of memory since the start of a container, in bytes, if this isolator counts it.
-    fn peak_memory(&self, container_id: &ContainerId) -> Option<u64> {
-        let _ = container_id;
+    fn peak_memory(&self, _container_id: &ContainerId) -> Option<u64> {
         None
     }
 
     /// Adds what this isolator knows to the status of a container.
-    fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
-        let _ = (container_id, status);
-    }
+    fn status(&self, _container_id: &ContainerId, _status: &mut ContainerStatus) {}
 
     /// Removes everything that this isolator has created for a container whose processes have all exited.
     /// Must accept containers that it does not know, has prepared only partially, or has not recovered after
@@ -192,8 +179,7 @@ pub trait Isolator: Send + Sync + 'static {
     ///
     /// # Errors
     /// Something could not be removed. The error is logged and reported.
-    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        let _ = container_id;
+    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
         Ok(())
     }
 }

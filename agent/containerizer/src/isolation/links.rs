@@ -4,17 +4,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer};
 use super::parent_paths::{ensure_link, find_link, is_single_name};
+use crate::host::context::During;
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::LaunchPlan;
 
-/// Links the persistent volumes of containers into their sandboxes.
+/// Links the persistent volumes of containers into their sandboxes, with which the links are removed.
 pub struct LinkIsolator {
     work_dir: PathBuf,
 }
@@ -39,19 +39,10 @@ impl Isolator for LinkIsolator {
             {
                 continue;
             }
-            link(volume, &directory, container).map_err(|error| {
-                IsolationError(format!(
-                    "cannot link the persistent volume '{}' into the sandbox: {error}",
-                    volume.id
-                ))
-            })?;
+            link(volume, &directory, container)
+                .during(format_args!("cannot link the persistent volume '{}' into the sandbox", volume.id))?;
         }
         Ok(Value::Null)
-    }
-
-    /// Does nothing: the links are removed with the sandbox.
-    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
-        Ok(())
     }
 }
 

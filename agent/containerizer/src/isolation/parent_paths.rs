@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use linux::if_present;
 use linux::task_dir::{Create, TaskDir};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::source::sandbox_path;
@@ -34,9 +35,8 @@ pub(super) fn prepare(
     }
     let create = |below: &Path, mode| {
         let base = TaskDir::open(sandbox)?;
-        match base.resolve(below, Create::Nothing) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            found => return found.map(drop),
+        if if_present(base.resolve(below, Create::Nothing))?.is_some() {
+            return Ok(());
         }
         // The tasks of a pod may have different users.
         base.resolve(below, Create::Directories)?.into_directory()?.set_mode(mode)

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
+use linux::if_present;
 use linux::task_dir::TaskDir;
 use protocol::{ContainerId, Resources};
 use serde_json::Value;
@@ -162,10 +163,7 @@ impl QuotaIsolator {
                 project.add_directory(&changes)?;
             }
         }
-        match TaskDir::open(&own) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            own => project.add_directory(&own?),
-        }
+        if_present(TaskDir::open(&own))?.map_or(Ok(()), |own| project.add_directory(&own))
     }
 }
 
@@ -231,9 +229,7 @@ impl Isolator for QuotaIsolator {
             // The parent is about to lose the `disk` of this task.
             nested.map_or(Ok(()), |sandbox| quota::release_tree(&open_nested(&project, &sandbox)?))
         };
-        match released {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            released => Ok(released.during("cannot remove the quota of the sandbox")?),
-        }
+        if_present(released).during("cannot remove the quota of the sandbox")?;
+        Ok(())
     }
 }

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::wire::v1::r_limit_info::r_limit::Type;
 use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer};
-use crate::plan::LaunchPlan;
+use crate::plan::{LaunchPlan, RLIMITS};
 
 /// Applies the `rlimit_info` of a container.
 pub struct RlimitsIsolator;
@@ -20,29 +19,6 @@ impl RlimitsIsolator {
     }
 }
 
-/// Returns the value of the kernel's `RLIMIT_*` constant.
-fn number(kind: Type) -> Option<u32> {
-    Some(match kind {
-        Type::Unknown => return None,
-        Type::RlmtCpu => 0,
-        Type::RlmtFsize => 1,
-        Type::RlmtData => 2,
-        Type::RlmtStack => 3,
-        Type::RlmtCore => 4,
-        Type::RlmtRss => 5,
-        Type::RlmtNproc => 6,
-        Type::RlmtNofile => 7,
-        Type::RlmtMemlock => 8,
-        Type::RlmtAs => 9,
-        Type::RlmtLocks => 10,
-        Type::RlmtSigpending => 11,
-        Type::RlmtMsgqueue => 12,
-        Type::RlmtNice => 13,
-        Type::RlmtRtprio => 14,
-        Type::RlmtRttime => 15,
-    })
-}
-
 impl Isolator for RlimitsIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let info = container.info().rlimit_info.unwrap_or_default();
@@ -52,7 +28,9 @@ impl Isolator for RlimitsIsolator {
             let invalid = |reason: &str| {
                 Err(IsolationError(format!("invalid rlimit {name} of the container: {reason}")))
             };
-            let Some(number) = number(limit.r#type()) else { return invalid("unknown type") };
+            let Some((number, _)) = (0..).zip(RLIMITS).find(|(_, kind)| *kind == limit.r#type()) else {
+                return invalid("unknown type");
+            };
             if !seen.insert(number) {
                 return invalid("it is set twice");
             }

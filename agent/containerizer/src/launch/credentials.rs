@@ -8,7 +8,7 @@ use nix::unistd;
 use super::confinement::OpenConfinement;
 use crate::host::account::{Account, AccountError};
 use crate::host::{rootless, syscalls};
-use crate::plan::{Capabilities, LaunchPlan};
+use crate::plan::{Capabilities, LaunchPlan, RLIMITS};
 
 /// `CAP_AUDIT_READ`, the highest capability of Linux 3.16.
 const KNOWN_CAPABILITY: u8 = 37;
@@ -124,25 +124,7 @@ fn set_limit(number: u32, soft: Option<u64>, hard: Option<u64>) -> Result<(), Cr
 
 /// Returns Mesos's name of a resource limit.
 pub(super) fn limit_name(number: u32) -> String {
-    const NAMES: [&str; 16] = [
-        "CPU",
-        "FSIZE",
-        "DATA",
-        "STACK",
-        "CORE",
-        "RSS",
-        "NPROC",
-        "NOFILE",
-        "MEMLOCK",
-        "AS",
-        "LOCKS",
-        "SIGPENDING",
-        "MSGQUEUE",
-        "NICE",
-        "RTPRIO",
-        "RTTIME",
-    ];
-    NAMES.get(number as usize).map_or_else(|| number.to_string(), |name| format!("RLMT_{name}"))
+    RLIMITS.get(number as usize).map_or_else(|| number.to_string(), |kind| kind.as_str_name().to_owned())
 }
 
 /// Sets the capabilities and changes the user in between, because shrinking the bounding set needs a

@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Component, Path};
 
+use linux::if_present;
 use linux::task_dir::{Create, Mounts, TaskDir, TaskFile};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -398,9 +399,8 @@ pub(super) fn replace_proc(plan: &LaunchPlan) -> io::Result<()> {
     let mut covers = Vec::new();
     for name in protected.filter(|name| !plan.tuning.privileged && !name.starts_with('/')) {
         let path = format!("/proc/{name}");
-        match files::locate(Path::new(&path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            cover => covers.push((syscalls::clone_mount(cover?.as_fd())?, path)),
+        if let Some(cover) = if_present(files::locate(Path::new(&path)))? {
+            covers.push((syscalls::clone_mount(cover.as_fd())?, path));
         }
     }
     let proc = NewFileSystem::open(c"proc")?;
@@ -413,10 +413,6 @@ pub(super) fn replace_proc(plan: &LaunchPlan) -> io::Result<()> {
 
 /// Mounts `/proc`, and with `masks` protects parts of it and of `/sys`. Changes the working directory.
 fn mount_proc(masks: Option<&Masks>, borrowed: Option<&BorrowedMounts>) -> io::Result<()> {
-    let ignore_missing = |result: io::Result<()>| match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    };
     match borrowed {
         Some(borrowed) => attach_at(&borrowed.proc, "/proc")?,
         None => mount_new("proc", "/proc", ONLY_DATA, "")?,
@@ -425,16 +421,16 @@ fn mount_proc(masks: Option<&Masks>, borrowed: Option<&BorrowedMounts>) -> io::R
     std::env::set_current_dir("/proc")?;
     // Bind mounts inherit the flags of their source.
     make_read_only(".", ONLY_DATA)?;
-    READ_ONLY.map(Path::new).into_iter().try_for_each(|path| ignore_missing(bind(path, path)))?;
+    READ_ONLY.map(Path::new).into_iter().try_for_each(|path| if_present(bind(path, path)).map(drop))?;
     mount_new("none", ".", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
     let [null, empty] =
         [&masks.null, &masks.empty_directory].map(|file| format!("self/fd/{}", file.as_fd().as_raw_fd()));
     let hide = |path, mask: &str| {
         io::Result::Ok(mount(Some(mask), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
     };
-    MASKED_FILES.into_iter().try_for_each(|path| ignore_missing(hide(path, &null)))?;
+    MASKED_FILES.into_iter().try_for_each(|path| if_present(hide(path, &null)).map(drop))?;
     MASKED_DIRECTORIES.into_iter().try_for_each(|path| {
-        ignore_missing(hide(path, &empty).and_then(|()| make_read_only(path, ONLY_DATA)))
+        if_present(hide(path, &empty).and_then(|()| make_read_only(path, ONLY_DATA))).map(drop)
     })
 }
 

@@ -1,13 +1,14 @@
 //! The launcher's loop, which forks one process per container.
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
-use nix::sys::socket::{ControlMessageOwned, MsgFlags, RecvMsg, recvmsg, send};
+use nix::sys::socket::{MsgFlags, send};
 
 use super::inherited;
+use crate::host::terminal::receive_descriptors;
 use crate::host::{os, syscalls};
 
 /// The kind of a process that the launcher forks.
@@ -105,23 +106,13 @@ pub(super) fn serve() -> io::Result<Served> {
 /// Receives the next request, or `None` if the agent has exited.
 fn receive(control: &OwnedFd) -> io::Result<Option<LaunchRequest>> {
     let mut flags = [0; 8];
-    let mut rights = nix::cmsg_space!([i32; 2]);
-    let mut parts = [IoSliceMut::new(&mut flags)];
-    let message: RecvMsg<'_, '_, ()> =
-        recvmsg(control.as_raw_fd(), &mut parts, Some(&mut rights), MsgFlags::MSG_CMSG_CLOEXEC)?;
-    if message.bytes == 0 {
+    let (length, descriptors) = receive_descriptors(control, &mut flags)?;
+    if length == 0 {
         return Ok(None);
     }
-    let mut descriptors = Vec::new();
-    for part in message.cmsgs()? {
-        if let ControlMessageOwned::ScmRights(received) = part {
-            descriptors.extend(received.into_iter().map(syscalls::own_received));
-        }
-    }
-    let complete = message.bytes == 8;
     let mut descriptors = descriptors.into_iter();
     match descriptors.next() {
-        Some(stream) if complete => {
+        Some(stream) if length == flags.len() => {
             Ok(Some(LaunchRequest { flags: u64::from_le_bytes(flags), stream, cgroup: descriptors.next() }))
         }
         _ => Err(io::ErrorKind::InvalidData.into()),

@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use protocol::Command;
+use protocol::wire::v1::r_limit_info::r_limit;
 use serde::{Deserialize, Serialize};
 
 /// Directory with the mounts of cgroups, on the host and in an image.
@@ -351,3 +352,23 @@ impl fmt::Display for DeviceRule {
         }
     }
 }
+
+/// The resource limits. The index of each is the value of the kernel's `RLIMIT_*` constant.
+pub(crate) const RLIMITS: [r_limit::Type; 16] = [
+    r_limit::Type::RlmtCpu,
+    r_limit::Type::RlmtFsize,
+    r_limit::Type::RlmtData,
+    r_limit::Type::RlmtStack,
+    r_limit::Type::RlmtCore,
+    r_limit::Type::RlmtRss,
+    r_limit::Type::RlmtNproc,
+    r_limit::Type::RlmtNofile,
+    r_limit::Type::RlmtMemlock,
+    r_limit::Type::RlmtAs,
+    r_limit::Type::RlmtLocks,
+    r_limit::Type::RlmtSigpending,
+    r_limit::Type::RlmtMsgqueue,
+    r_limit::Type::RlmtNice,
+    r_limit::Type::RlmtRtprio,
+    r_limit::Type::RlmtRttime,
+];

@@ -14,7 +14,7 @@ mod usage;
 
 pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation, PreparationError};
 pub(crate) use launch::{
-    CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, SourceInMemory, hierarchy, outlives_agent,
+    CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, RLIMITS, SourceInMemory, hierarchy, outlives_agent,
 };
 pub use launch::{
     Capabilities, Confinement, DeviceFile, DeviceRule, KernelTuning, LaunchPlan, Mount, Namespaces, Overlay,

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::Path;
 
+use linux::if_present;
 use linux::task_dir::{Create, TaskDir};
 
 use super::admit::Provision;
@@ -85,10 +86,7 @@ fn write_in_etc(overlay: &Overlay, name: &str, content: &[u8]) -> io::Result<()>
     etc.set_mode(0o755)?;
     etc.set_owner(overlay.first_id, Some(overlay.first_id))?;
     // Only a copied image has the file here.
-    match etc.remove_file(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        removed => removed?,
-    }
+    if_present(etc.remove_file(name))?;
     let mut file = etc.create_file(name, 0o644)?;
     file.set_permissions(Permissions::from_mode(0o644))?;
     fchown(&file, Some(overlay.first_id), Some(overlay.first_id))?;

@@ -10,7 +10,6 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use protocol::container_options::SeedSource;
 use protocol::upload::ChunkHash;
-use protocol::volumes::NAME_LABEL;
 
 use super::admit::{Provision, host_user};
 use super::error::ProvisionError;
@@ -63,7 +62,7 @@ impl Provisioner {
                 Account::from_numbers(user, first_id).numbers()
             }),
         };
-        let named = spec.resources.filtered(|one| one.reservation_label(NAME_LABEL).is_some());
+        let named = spec.resources.filtered(|one| one.is_named_volume());
         for seed in &options.seeds {
             let path = Path::new(&seed.directory);
             let found = volumes::all(&self.config.work_dir, &named)

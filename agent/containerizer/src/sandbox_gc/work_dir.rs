@@ -2,12 +2,12 @@
 #![expect(clippy::disallowed_methods, reason = "only the agent writes above the outermost sandbox")]
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::Time;
+use linux::if_present;
 use linux::task_dir::TaskDir;
 use protocol::ContainerId;
 
@@ -30,11 +30,8 @@ fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 pub(super) fn record_end(sandbox: &Path, now: Time) {
     let opened = TaskDir::open(sandbox);
     let at = Duration::from_nanos(now.as_nanos());
-    match opened.and_then(|directory| directory.set_modified(at)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::debug!(sandbox = %sandbox.display(), %error, "cannot record the end of a run in its sandbox");
-        }
-        _ => {}
+    if let Err(error) = if_present(opened.and_then(|directory| directory.set_modified(at))) {
+        tracing::debug!(sandbox = %sandbox.display(), %error, "cannot record the end of a run in its sandbox");
     }
 }
 

@@ -44,7 +44,7 @@ fn unknown_fields_of_newer_versions_are_skipped() {
         panic!("expected the agent's record")
     };
     let newer = NewerRecord::Agent(Newer { info, boot_id, colour: Some(vec![1, 2]) });
-    let bytes = codec::encode_any(&newer).unwrap();
+    let bytes = codec::encode(&newer).unwrap();
     assert_eq!(codec::decode(&RecordKey::Agent, &bytes).unwrap(), agent());
 }
 

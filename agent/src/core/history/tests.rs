@@ -151,7 +151,9 @@ fn total_history_is_bounded() {
             harness.run_and_fail(&framework_id, "e");
         }
     }
-    assert_eq!(harness.agent.workloads.completed_executor_count(), MAX_COMPLETED_EXECUTORS);
+    let of_active = harness.agent.frameworks().values().map(|one| one.completed_executors.len());
+    let of_completed = harness.agent.completed_frameworks().iter().map(|one| one.completed_executors.len());
+    assert_eq!(of_active.chain(of_completed).sum::<usize>(), MAX_COMPLETED_EXECUTORS);
     assert!(!harness.detached.is_empty());
     harness.agent.check();
 

@@ -71,8 +71,11 @@ impl Agent {
         if let ResourceChange::Create { volumes } = change {
             self.offered.check_missing_volumes(volumes)?;
         }
-        let unused = self.check_unused(change);
-        self.offered.apply(change, &mut self.config.info.resources, unused)?;
+        // An impossible change must not be reported as one of used resources.
+        change.apply(&self.config.info.resources)?;
+        change.apply(self.latest_total())?;
+        self.check_unused(change)?;
+        self.offered.apply(change, &mut self.config.info.resources)?;
         self.persist_agent();
         Ok(())
     }

@@ -122,7 +122,7 @@ impl Agent {
             },
             VolumeChangeKind::Erase => ResourceChange::Create { volumes: change.volumes.clone() },
         };
-        match self.offered.apply(&inverse, &mut self.config.info.resources, Ok(())) {
+        match self.offered.apply(&inverse, &mut self.config.info.resources) {
             Ok(()) => self.persist_agent(),
             Err(error) => {
                 tracing::error!(%error, volumes = %change.volumes, "cannot restore the resources of a failed operation")

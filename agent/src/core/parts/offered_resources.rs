@@ -55,17 +55,10 @@ impl OfferedResources {
         self.pending_total.take_if(|total| total.contains(used))
     }
 
-    /// Applies a change to the total in effect and to the pending one. After an error, both are unchanged. `check`
-    /// can still reject a change that both totals allow.
-    pub(crate) fn apply(
-        &mut self,
-        change: &ResourceChange,
-        total: &mut Resources,
-        check: Result<(), Invalid>,
-    ) -> Result<(), Invalid> {
+    /// Applies a change to the total in effect and to the pending one. After an error, both are unchanged.
+    pub(crate) fn apply(&mut self, change: &ResourceChange, total: &mut Resources) -> Result<(), Invalid> {
         let changed_total = change.apply(total)?;
         let pending = self.pending_total.as_ref().map(|pending| change.apply(pending)).transpose()?;
-        check?;
         *total = changed_total;
         self.pending_total = pending;
         Ok(())

@@ -27,36 +27,32 @@ use super::file_rights::ClientFiles;
 use super::tickets::RequestSender;
 
 /// Handles a request.
-pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    respond(&api, &request).await.unwrap_or_else(HttpResponse::from)
-}
-
-async fn respond(api: &Arc<Api>, request: &HttpRequest) -> Result<HttpResponse, ErrorResponse> {
+pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
     let content = negotiate::agent_request(
         request.method.as_str(),
         request.header("content-type"),
         request.header("message-content-type"),
     )?;
     let accept = negotiate::agent_response(request.header("accept"), request.header("message-accept"))?;
-    let (mut call, further) = decode_call(api, content, request).await?;
+    let (mut call, further) = decode_call(&api, content, &request).await?;
     let kind = validate::call(&call).map_err(|reason| {
         ErrorResponse::bad_request(format_args!("Failed to validate agent::Call: {reason}"))
     })?;
     validate::streaming(kind, content, accept)?;
     let on_container = ContainerCall::take(&mut call)?;
-    let sender = RequestSender::of(&api.policy, request);
+    let sender = RequestSender::of(&api.policy, &request);
     sender.check_call(kind, on_container.as_ref().map(|call| &call.id))?;
-    let client = ContainerClient::indirect(request).unwrap_or(ContainerClient::Direct(sender.subject));
+    let client = ContainerClient::indirect(&request).unwrap_or(ContainerClient::Direct(sender.subject));
     if let Some(call) = on_container {
         request.call.get_or_init(|| kind.as_str_name());
-        return containers::respond(api, &client, call, accept, further).await;
+        return containers::respond(&api, &client, call, accept, further).await;
     }
     let ContainerClient::Direct(subject) = client else {
         let text = "403 Forbidden. Executors and clients of a master can only make calls on containers";
         return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     };
-    rights::check(api, &subject, &call)?;
-    dispatch(api, &subject, kind, call, accept.format()).await
+    rights::check(&api, &subject, &call)?;
+    dispatch(&api, &subject, kind, call, accept.format()).await
 }
 
 /// Decodes the call of a request. In a stream of records, that is the first one, and the others are returned too.
@@ -90,31 +86,26 @@ async fn dispatch(
     match kind {
         Type::Unknown => Err(ErrorResponse::not_implemented()),
         Type::GetHealth => respond(Response {
-            r#type: Some(response::Type::GetHealth.into()),
             get_health: Some(response::GetHealth { healthy: true }),
-            ..Default::default()
+            ..responses::empty(kind)
         }),
         Type::GetFlags => respond(Response {
-            r#type: Some(response::Type::GetFlags.into()),
             get_flags: Some(response::GetFlags { flags: common::flags(&api.flags) }),
-            ..Default::default()
+            ..responses::empty(kind)
         }),
         Type::GetVersion => respond(Response {
-            r#type: Some(response::Type::GetVersion.into()),
             get_version: Some(response::GetVersion { version_info: (&api.version).into() }),
-            ..Default::default()
+            ..responses::empty(kind)
         }),
         Type::GetMetrics => respond(Response {
-            r#type: Some(response::Type::GetMetrics.into()),
             get_metrics: Some(response::GetMetrics {
                 metrics: common::metrics(api.node.metrics().snapshot()),
             }),
-            ..Default::default()
+            ..responses::empty(kind)
         }),
         Type::GetLoggingLevel => respond(Response {
-            r#type: Some(response::Type::GetLoggingLevel.into()),
             get_logging_level: Some(response::GetLoggingLevel { level: api.node.log_level() }),
-            ..Default::default()
+            ..responses::empty(kind)
         }),
         Type::SetLoggingLevel => set_logging_level(api, call.set_logging_level),
         Type::PruneImages => super::images::prune(api, call.prune_images).await,
@@ -201,9 +192,8 @@ async fn list_files(
     let path = call.map(|call| call.path).unwrap_or_default();
     let infos = ClientFiles::at(api, subject, &path)?.files.browse(&path).await?;
     Ok(Response {
-        r#type: Some(response::Type::ListFiles.into()),
         list_files: Some(response::ListFiles { file_infos: infos.iter().map(v1::FileInfo::from).collect() }),
-        ..Default::default()
+        ..responses::empty(Type::ListFiles)
     })
 }
 
@@ -225,8 +215,7 @@ async fn read_file(
         return Err(ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, message));
     }
     Ok(Response {
-        r#type: Some(response::Type::ReadFile.into()),
         read_file: Some(response::ReadFile { size: content.size, data: content.data }),
-        ..Default::default()
+        ..responses::empty(Type::ReadFile)
     })
 }

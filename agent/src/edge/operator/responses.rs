@@ -14,6 +14,14 @@ use protocol::{ContainerId, Role, Task, TaskState};
 use super::super::snapshot::{ExecutorRun, FrameworkView, Snapshot};
 use super::super::statistics;
 
+/// Returns a response that has only its type. That has the name of the call, but another number.
+pub(super) fn empty(kind: Type) -> Response {
+    Response {
+        r#type: response::Type::from_str_name(kind.as_str_name()).map(Into::into),
+        ..Default::default()
+    }
+}
+
 /// Creates the response to GET_CONTAINERS.
 pub(super) fn containers(
     snapshot: &Snapshot,
@@ -34,42 +42,24 @@ pub(super) fn containers(
         }
     };
     let containers = containers.into_iter().map(container).chain(further).collect();
-    Response {
-        r#type: Some(response::Type::GetContainers.into()),
-        get_containers: Some(response::GetContainers { containers }),
-        ..Default::default()
-    }
+    Response { get_containers: Some(response::GetContainers { containers }), ..empty(Type::GetContainers) }
 }
 
 /// Encodes the response to a call that needs only a snapshot.
 pub(super) fn encode_snapshot_response(kind: Type, snapshot: &Snapshot, format: Format) -> Vec<u8> {
-    let mut response = Response::default();
-    let response_type = match kind {
-        Type::GetTasks => {
-            response.get_tasks = Some(tasks(snapshot));
-            response::Type::GetTasks
-        }
-        Type::GetExecutors => {
-            response.get_executors = Some(executors(snapshot));
-            response::Type::GetExecutors
-        }
-        Type::GetFrameworks => {
-            response.get_frameworks = Some(frameworks(snapshot));
-            response::Type::GetFrameworks
-        }
-        Type::GetOperations => {
-            response.get_operations = Some(response::GetOperations::default());
-            response::Type::GetOperations
-        }
+    let mut response = empty(kind);
+    match kind {
+        Type::GetTasks => response.get_tasks = Some(tasks(snapshot)),
+        Type::GetExecutors => response.get_executors = Some(executors(snapshot)),
+        Type::GetFrameworks => response.get_frameworks = Some(frameworks(snapshot)),
+        Type::GetOperations => response.get_operations = Some(response::GetOperations::default()),
         Type::GetResourceProviders => {
-            response.get_resource_providers = Some(response::GetResourceProviders::default());
-            response::Type::GetResourceProviders
+            response.get_resource_providers = Some(response::GetResourceProviders::default())
         }
         Type::GetAgent => {
             let info = protocol::AgentInfo { id: snapshot.id.clone(), ..snapshot.config.info.clone() };
             let agent_info = Some(convert::agent_info_to_wire(&info, true));
             response.get_agent = Some(response::GetAgent { agent_info, ..Default::default() });
-            response::Type::GetAgent
         }
         _ => {
             response.get_state = Some(response::GetState {
@@ -77,13 +67,11 @@ pub(super) fn encode_snapshot_response(kind: Type, snapshot: &Snapshot, format: 
                 get_executors: Some(executors(snapshot)),
                 get_frameworks: Some(frameworks(snapshot)),
             });
-            response::Type::GetState
         }
-    };
-    response.r#type = Some(response_type.into());
+    }
     match format {
         Format::Protobuf => wire::encode(format, &response),
-        Format::Json => with_empty_lists(response_type, &response),
+        Format::Json => with_empty_lists(response.r#type(), &response),
     }
 }
 

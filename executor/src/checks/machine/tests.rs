@@ -62,9 +62,9 @@ fn describe(output: &Output) -> String {
         Output::Probe { kind, timeout: Some(timeout) } => format!("probe {kind:?} timeout={timeout:?}"),
         Output::Probe { kind, timeout: None } => format!("probe {kind:?} timeout=none"),
         Output::Cancel { kind } => format!("cancel {kind:?}"),
-        Output::ReportHealth { healthy, message } => format!("healthy={healthy} {message:?}"),
-        Output::ReportCheck { status } => format!("{status:?}"),
-        Output::Kill { message } => format!("kill {message:?}"),
+        Output::Report(CheckReport::Health { healthy, message }) => format!("healthy={healthy} {message:?}"),
+        Output::Report(CheckReport::Check(status)) => format!("{status:?}"),
+        Output::Report(CheckReport::Kill { message }) => format!("kill {message:?}"),
     }
 }
 
@@ -235,19 +235,19 @@ fn invariants_hold_for_random_results() {
                 match output {
                     Output::Probe { kind, .. } => {
                         let slot = usize::from(kind == CheckKind::General);
-                        assert!(
-                            !std::mem::replace(&mut running[slot], true),
-                            "seed {seed}: two probes run at a time"
-                        );
+                        let was_running = std::mem::replace(&mut running[slot], true);
+                        assert!(!was_running, "seed {seed}: two probes run at a time");
                     }
-                    Output::ReportHealth { .. } if failures < max_failures.max(1) => {
+                    Output::Report(CheckReport::Health { .. }) if failures < max_failures.max(1) => {
                         assert_rate_limit(now, &mut next_report[0], seed);
                     }
-                    Output::ReportCheck { .. } => {
-                        assert_rate_limit(now, &mut next_report[1], seed);
+                    Output::Report(CheckReport::Check(_)) => {
+                        assert_rate_limit(now, &mut next_report[1], seed)
                     }
-                    Output::Kill { .. } => assert!(failures >= max_failures.max(1), "seed {seed}"),
-                    Output::ReportHealth { .. } | Output::Cancel { .. } => {}
+                    Output::Report(CheckReport::Kill { .. }) => {
+                        assert!(failures >= max_failures.max(1), "seed {seed}")
+                    }
+                    Output::Report(CheckReport::Health { .. }) | Output::Cancel { .. } => {}
                 }
             }
         }

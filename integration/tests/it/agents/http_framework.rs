@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use libactor::Clock;
 use protocol::Resources;
+use protocol::wire::v0::V0Full;
 use serde_json::{Value, json};
 
 use super::test_cluster::TestCluster;
@@ -15,7 +16,7 @@ pub(super) fn parse(text: &str) -> Resources {
 
 /// Converts resources from text to Mesos's JSON.
 pub(super) fn list(text: &str) -> Value {
-    parse(text).to_json()
+    json!(V0Full::of(parse(text)))
 }
 
 /// Returns the resources of an offer.

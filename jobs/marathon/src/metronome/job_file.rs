@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::ApiCall;
 use crate::chronos::time_zone;
 use crate::json::{items, read, read_each, text};
+use crate::restarts::fixed_delay;
 use crate::shape::{conform, template};
 use crate::v2::{
     Fault, command_line, constraints, docker_settings, environment, fetch, network, resources, unknown_word,
@@ -91,7 +92,9 @@ pub(super) fn job_spec(job: &Value) -> Result<JobSpec, Fault> {
     let rules: Vec<Value> = items(&run["placement"]["constraints"]).iter().map(placement_rule).collect();
     spec.placement.constraints = constraints(&rules)?;
     let schedule = Box::new(trigger(job)?);
-    let run = BatchSpec { retry: retries(run, &mut spec.lifecycle.restart)?, ..BatchSpec::default() };
+    let (retry, restart) = retries(run)?;
+    spec.lifecycle.restart = restart.into();
+    let run = BatchSpec { retry, ..BatchSpec::default() };
     Ok(JobSpec { workload: Workload::Scheduled { schedule, run }, ..spec })
 }
 
@@ -117,21 +120,17 @@ fn trigger(job: &Value) -> Result<Schedule, Fault> {
     }
 }
 
-/// Returns the retries, and sets their delay. Jobs limit retries by their number, so a deadline becomes the
+/// Returns the retries and their delay. Jobs limit retries by their number, so a deadline becomes the
 /// number of delays that fit into it.
-fn retries(run: &Value, restart: &mut RestartPolicy) -> Result<RetryPolicy, Fault> {
+fn retries(run: &Value) -> Result<(RetryPolicy, RestartPolicy), Fault> {
     let deadline = run["restart"]["activeDeadlineSeconds"].as_u64().unwrap_or(u32::MAX.into());
     let delay = run["maxLaunchDelay"].as_u64().unwrap_or(RETRY_SECONDS).min(deadline).clamp(1, RETRY_SECONDS);
     match text(&run["restart"]["policy"]) {
         "ON_FAILURE" if deadline > 0 => {
-            restart.delay = delay.to_string().parse()?;
-            restart.factor = "1".parse()?;
-            Ok(RetryPolicy {
-                retries: (deadline / delay).try_into().unwrap_or(u32::MAX),
-                retry_on: Vec::new(),
-            })
+            let retries = (deadline / delay).try_into().unwrap_or(u32::MAX);
+            Ok((RetryPolicy { retries, retry_on: Vec::new() }, fixed_delay(delay)?))
         }
-        "ON_FAILURE" | "NEVER" => Ok(RetryPolicy::default()),
+        "ON_FAILURE" | "NEVER" => Ok(Default::default()),
         _ => Err(unknown_word("/run/restart/policy")),
     }
 }

@@ -19,10 +19,6 @@ use crate::json::{merged, text};
 use crate::v2::{Answered, Fault};
 use crate::{ApiCall, document};
 
-fn conflict(message: impl Into<String>) -> Fault {
-    Fault::new(StatusCode::CONFLICT, message)
-}
-
 fn require_same_id(object: &Value, id: &str) -> Result<(), Fault> {
     if object["id"] == id { Ok(()) } else { Err(Fault::invalid("/id", "must be the same as in the path")) }
 }
@@ -128,7 +124,7 @@ impl ApiCall<'_> {
         let name = self.key(text(&job["id"]));
         self.caller.may_change(&name)?;
         if self.caller.jobs.is_active(&name) {
-            return Err(conflict(format!("A job with the ID '{}' already exists", name.base())));
+            return Err(Fault::conflict(format!("A job with the ID '{}' already exists", name.base())));
         }
         self.store_job(&name, &job)
     }
@@ -156,12 +152,17 @@ impl ApiCall<'_> {
         self.caller.may_stop(name)?;
         if let Some(child) = self.caller.jobs.children(name).iter().find(|child| self.is_metronome_job(child))
         {
-            return Err(conflict(format!("The job '{}' depends on this job; remove it first", child.base())));
+            return Err(Fault::conflict(format!(
+                "The job '{}' depends on this job; remove it first",
+                child.base()
+            )));
         }
         if !self.switch("stopCurrentJobRuns", false)
             && !self.caller.jobs.tables().active_runs(name).is_empty()
         {
-            return Err(conflict("The job has active runs; wait for them, or add stopCurrentJobRuns=true"));
+            return Err(Fault::conflict(
+                "The job has active runs; wait for them, or add stopCurrentJobRuns=true",
+            ));
         }
         let job = self.metronome_job(name);
         self.caller.jobs.remove(name);
@@ -171,7 +172,7 @@ impl ApiCall<'_> {
     fn add_schedule(&mut self, name: &JobId) -> Answered {
         let schedule = self.read_schedule(&self.body()?, "")?;
         if self.schedules_of(name).get(0).is_some() {
-            return Err(conflict("The job already has a schedule, and can have only one"));
+            return Err(Fault::conflict("The job already has a schedule, and can have only one"));
         }
         self.set_schedule(name, Some(schedule))?;
         self.reply(&self.schedules_of(name)[0])

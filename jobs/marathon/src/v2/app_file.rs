@@ -14,6 +14,7 @@ use super::{Fault, resolve};
 use crate::ApiCall;
 use crate::json::{fields, items, merged, read, read_each, text};
 use crate::limits::MAX_SECRET_SOURCE_BYTES;
+use crate::restarts::backoff;
 use crate::shape::{conform, template};
 
 static APP: LazyLock<Value> = LazyLock::new(|| template(include_str!("app.json")));
@@ -305,9 +306,8 @@ fn job(app: &Value, name: &str, network: Option<String>) -> Result<JobSpec, Faul
     job.placement.role = app["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
     job.placement.constraints = constraints(items(&app["constraints"]))?;
     job.lifecycle.single = app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] == "true";
-    job.lifecycle.restart.delay = read(&app["backoffSeconds"])?;
-    job.lifecycle.restart.factor = read(&app["backoffFactor"])?;
-    job.lifecycle.restart.max_delay = read(&app["maxLaunchDelaySeconds"])?;
+    job.lifecycle.restart =
+        backoff(&app["backoffSeconds"], &app["backoffFactor"], &app["maxLaunchDelaySeconds"])?.into();
     let service = ServiceSpec {
         scale: Scale::Fixed(read(&app["instances"])?),
         readiness: app["readinessChecks"].get(0).map(readiness).transpose()?,

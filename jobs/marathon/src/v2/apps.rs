@@ -73,7 +73,7 @@ impl ApiCall<'_> {
             }
             (&Method::DELETE, [id @ .., "tasks", task]) => {
                 if self.caller.jobs.tasks(&self.existing_app(id)?).all(|own| own.id.as_str() != *task) {
-                    return Err(Fault::new(StatusCode::NOT_FOUND, format!("Task '{task}' does not exist")));
+                    return Err(Fault::unknown(format!("Task '{task}' does not exist")));
                 }
                 self.kill(&[TaskId::from(*task)].into(), |tasks| json!({ "task": tasks.first() }))
             }
@@ -116,10 +116,7 @@ impl ApiCall<'_> {
         let submission = self.read_app(&modernize(self.body()?)?, "", "", DefaultUser::Submitter(None))?;
         let name = submission.spec.name.clone();
         if self.caller.jobs.is_active(&name) {
-            return Err(Fault::new(
-                StatusCode::CONFLICT,
-                format!("An app with id [{}] already exists.", app_id(&name)),
-            ));
+            return Err(Fault::conflict(format!("An app with id [{}] already exists.", app_id(&name))));
         }
         let response = self
             .deploy(submission.into(), false)?
@@ -186,12 +183,7 @@ impl ApiCall<'_> {
 
     pub(super) fn version_at(&self, name: &JobId, time: &str) -> Result<&JobVersion, Fault> {
         let at = timestamp(time)?;
-        let missing = || {
-            Fault::new(
-                StatusCode::NOT_FOUND,
-                format!("App '{}' does not exist in version {time}", app_id(name)),
-            )
-        };
+        let missing = || Fault::unknown(format!("App '{}' does not exist in version {time}", app_id(name)));
         self.versions(name).find(|version| version.at == at).ok_or_else(missing)
     }
 

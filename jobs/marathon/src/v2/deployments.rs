@@ -122,7 +122,7 @@ impl ApiCall<'_> {
                            '/v2/deployments/<DEPLOYMENT_ID>'.";
             let rest =
                 format!(r#","deployments":{}"#, ids.iter().map(|id| json!({ "id": id })).collect::<Value>());
-            return Err(Fault { rest, ..Fault::new(StatusCode::CONFLICT, message) });
+            return Err(Fault { rest, ..Fault::conflict(message) });
         }
         Ok(names
             .iter()
@@ -293,7 +293,7 @@ impl ApiCall<'_> {
 
     /// Ends a deployment. Without `force`, its services return to their previous versions.
     pub(super) fn cancel_deployment(&mut self, id: &str) -> Answered {
-        let missing = || Fault::new(StatusCode::NOT_FOUND, format!("DeploymentPlan {id} does not exist"));
+        let missing = || Fault::unknown(format!("DeploymentPlan {id} does not exist"));
         let mut previous =
             self.caller.jobs.tables().deployments.get(&self.key(id)).ok_or_else(missing)?.jobs.clone();
         previous.retain(|name, _| self.caller.jobs.tables().jobs.contains_key(name));
@@ -390,10 +390,7 @@ impl ApiCall<'_> {
 
     pub(super) fn reset_delay(&mut self, name: &JobId) -> Answered {
         if !self.is_app(name) && !self.is_pod(name) {
-            return Err(Fault::new(
-                StatusCode::NOT_FOUND,
-                format!("Application {} not found in tasks queue.", app_id(name)),
-            ));
+            return Err(Fault::unknown(format!("Application {} not found in tasks queue.", app_id(name))));
         }
         self.caller.may_change(name)?;
         self.caller.jobs.reset_backoff(name);

@@ -9,7 +9,7 @@ use jobs::core::{AppGroup, JobOrigin, JobVersion};
 use jobs::http::DefaultUser;
 use jobs::time::format_time;
 use libactor::Time;
-use libactor::http::{Method, StatusCode};
+use libactor::http::Method;
 use serde_json::{Value, json};
 
 use super::app_file::modernize;
@@ -180,10 +180,7 @@ impl ApiCall<'_> {
         if content.is_empty()
             || delete.iter().any(|name| self.versions(name).all(|version| version.number > 1))
         {
-            return Err(Fault::new(
-                StatusCode::NOT_FOUND,
-                format!("Group '/{group}' does not exist in version {time}"),
-            ));
+            return Err(Fault::unknown(format!("Group '/{group}' does not exist in version {time}")));
         }
         self.update(
             ChangeSet { put: content.into_iter().map(Into::into).collect(), delete, ..ChangeSet::default() },
@@ -198,10 +195,9 @@ impl ApiCall<'_> {
             if is_post || base.is_empty() { resolve(base, text(&body["id"]))? } else { base.to_owned() };
         let exists = self.existing_group(&[&group]).is_ok();
         if is_post && exists {
-            return Err(Fault::new(
-                StatusCode::CONFLICT,
-                format!("Group /{group} is already created. Use PUT to change this group."),
-            ));
+            return Err(Fault::conflict(format!(
+                "Group /{group} is already created. Use PUT to change this group."
+            )));
         }
         if let Some(time) =
             body["version"].as_str().filter(|_| body["apps"].is_null() && body["groups"].is_null())

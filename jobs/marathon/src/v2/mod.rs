@@ -61,14 +61,22 @@ impl Fault {
         Self { status, message: message.into(), rest: String::new() }
     }
 
+    pub(super) fn conflict(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, message)
+    }
+
+    pub(super) fn unknown(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
+    }
+
     fn missing(noun: &str, name: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, format!("{noun} '/{name}' does not exist"))
+        Self::unknown(format!("{noun} '/{name}' does not exist"))
     }
 
     /// Reports an unknown ID in the form of Metronome.
     pub(super) fn not_found(noun: &str, id: &str) -> Self {
         let rest = format!(r#","id":{}"#, json!(id));
-        Self { rest, ..Self::new(StatusCode::NOT_FOUND, format!("{noun} not found")) }
+        Self { rest, ..Self::unknown(format!("{noun} not found")) }
     }
 
     pub(super) fn into_response(self) -> HttpResponse {
@@ -77,7 +85,7 @@ impl Fault {
     }
 
     pub(super) fn no_route() -> Self {
-        Self::new(StatusCode::NOT_FOUND, "URI not found")
+        Self::unknown("URI not found")
     }
 
     pub(super) fn invalid(path: &str, problem: &str) -> Self {
@@ -105,6 +113,13 @@ impl From<ShapeError> for Fault {
     fn from(error: ShapeError) -> Self {
         Self { message: "Invalid JSON".to_owned(), ..Self::invalid(&error.path, &error.problem) }
     }
+}
+
+fn require_at_most(count: usize, max: usize, things: &str) -> Result<(), Fault> {
+    if count > max {
+        return Err(Fault::invalid("/", &format!("a request can have at most {max} {things}")));
+    }
+    Ok(())
 }
 
 fn ok(body: Value) -> Answered {
@@ -223,22 +238,10 @@ impl ApiCall<'_> {
             rest: format!(r#","details":{}"#, json!(error.to_string())),
             ..Fault::new(StatusCode::BAD_REQUEST, "Invalid JSON")
         })?;
-        if count_values(&body) > MAX_JSON_VALUES {
-            let problem =
-                format!("a request can have at most {MAX_JSON_VALUES} values: send several requests");
-            return Err(Fault::invalid("/", &problem));
-        }
-        if count_constraints(&body) > MAX_CONSTRAINTS {
-            return Err(Fault::invalid(
-                "/",
-                &format!("a request can have at most {MAX_CONSTRAINTS} constraints"),
-            ));
-        }
-        if count_objects(&body) > MAX_OBJECTS && !self.caller.subject.is_admin() {
-            return Err(Fault::invalid(
-                "/",
-                &format!("a request can have at most {MAX_OBJECTS} apps and groups"),
-            ));
+        require_at_most(count_values(&body), MAX_JSON_VALUES, "values: send several requests")?;
+        require_at_most(count_constraints(&body), MAX_CONSTRAINTS, "constraints")?;
+        if !self.caller.subject.is_admin() {
+            require_at_most(count_objects(&body), MAX_OBJECTS, "apps and groups")?;
         }
         Ok(body)
     }

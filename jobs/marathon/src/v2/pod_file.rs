@@ -16,6 +16,7 @@ use super::{Fault, resolve};
 use crate::ApiCall;
 use crate::json::{items, merged, read, read_each, text};
 use crate::limits::MAX_SIDECARS_BYTES;
+use crate::restarts::backoff;
 use crate::shape::{conform, template};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
@@ -170,9 +171,9 @@ impl ApiCall<'_> {
         let rules: Vec<Value> = items(&scheduling["placement"]["constraints"]).iter().map(words).collect();
         job.placement.constraints = constraints(&rules)?;
         job.placement.role = pod["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
-        job.lifecycle.restart.delay = read(&scheduling["backoff"]["backoff"])?;
-        job.lifecycle.restart.factor = read(&scheduling["backoff"]["backoffFactor"])?;
-        job.lifecycle.restart.max_delay = read(&scheduling["backoff"]["maxLaunchDelay"])?;
+        let delays = &scheduling["backoff"];
+        job.lifecycle.restart =
+            backoff(&delays["backoff"], &delays["backoffFactor"], &delays["maxLaunchDelay"])?.into();
         let scale = Scale::Fixed(read(&pod["scaling"]["instances"])?);
         let service = ServiceSpec { scale, ..ServiceSpec::default() };
         let job = with_strategies(job, service, &scheduling["upgrade"], &scheduling["unreachableStrategy"])?;

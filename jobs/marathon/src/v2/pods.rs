@@ -44,7 +44,7 @@ impl ApiCall<'_> {
                     .filter(|task| items(&wanted).iter().any(|id| id == task.id.as_str()));
                 let (ids, mut shown): (_, Vec<_>) =
                     tasks.map(|task| (task.id.clone(), self.pod_instance(name, task))).unzip();
-                let missing = || Fault::new(StatusCode::NOT_FOUND, format!("Task '{id}' does not exist"));
+                let missing = || Fault::unknown(format!("Task '{id}' does not exist"));
                 let body = if id.is_empty() { shown.into() } else { shown.pop().ok_or_else(missing)? };
                 self.kill(&ids, |_| body)
             }
@@ -59,10 +59,7 @@ impl ApiCall<'_> {
         let name = key.base();
         let status = match in_path {
             "" if self.is_pod(&key) => {
-                return Err(Fault::new(
-                    StatusCode::CONFLICT,
-                    format!("A pod with id [/{name}] already exists."),
-                ));
+                return Err(Fault::conflict(format!("A pod with id [/{name}] already exists.")));
             }
             "" => StatusCode::CREATED,
             _ if name == in_path => StatusCode::OK,

@@ -22,9 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use api::cluster::AgentCapacity;
 use api::job_file::{Constraint, Rule};
 use libactor::Time;
-use protocol::planning::Capacity;
 use protocol::{AgentId, AgentInfo, Resources};
 
 pub(super) use bookings::{Booking, BookingKey, NEVER, UNKNOWN};
@@ -40,7 +40,7 @@ use super::store::TaskKey;
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) id: AgentId,
-    pub(super) capacity: Capacity,
+    pub(super) capacity: AgentCapacity,
     /// The bookings in the order of their ends.
     pub(super) bookings: Vec<Arc<Booking>>,
     booked: Resources,
@@ -255,10 +255,10 @@ impl Fleet {
     }
 
     /// Adds, replaces or removes an agent. Its bookings stay.
-    pub(super) fn set(&mut self, id: &AgentId, capacity: Option<Capacity>) {
+    pub(super) fn set(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) {
         if let Some(new) = &capacity
             && let Some(old) = self.hosts.get(id).map(|host| &host.capacity)
-            && *old == (Capacity { used_by_others: old.used_by_others.clone(), ..new.clone() })
+            && *old == (AgentCapacity { used_by_others: old.used_by_others.clone(), ..new.clone() })
         {
             self.edit(id, |host| host.capacity.used_by_others = new.used_by_others.clone());
             return;
@@ -277,7 +277,7 @@ impl Fleet {
         }
     }
 
-    fn remove(&mut self, id: &AgentId) -> Option<Capacity> {
+    fn remove(&mut self, id: &AgentId) -> Option<AgentCapacity> {
         self.index_description(id, IndexChange::Remove);
         self.index_bookings(id, IndexChange::Remove);
         let host = self.hosts.remove(id)?;
@@ -287,7 +287,7 @@ impl Fleet {
         Some(host.capacity)
     }
 
-    fn insert(&mut self, id: &AgentId, capacity: Capacity) {
+    fn insert(&mut self, id: &AgentId, capacity: AgentCapacity) {
         let mut bookings = self.away.remove(id).unwrap_or_default();
         bookings.sort_by_key(|booking| booking.end);
         let is_active = capacity.connected && !capacity.deactivated && !capacity.draining;
@@ -406,7 +406,7 @@ impl Fleet {
         self.epoch += 1;
     }
 
-    pub(super) fn agent(&self, id: &AgentId) -> Option<&Capacity> {
+    pub(super) fn agent(&self, id: &AgentId) -> Option<&AgentCapacity> {
         self.get(id).map(|host| &host.capacity)
     }
 

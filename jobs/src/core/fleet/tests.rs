@@ -1,7 +1,7 @@
 //! Tests of the indexes, and a sample fleet for the tests of the higher parts.
 
+use api::cluster::AgentCapacity;
 use protocol::AgentInfo;
-use protocol::planning::Capacity;
 
 use super::{Fleet, HostOrder, Load};
 
@@ -20,7 +20,7 @@ impl Fleet {
                 domain: None,
                 id: None,
             };
-            fleet.set(&name.into(), Some(Capacity::idle(info.into(), format!("10.0.0.{number}:5051"))));
+            fleet.set(&name.into(), Some(AgentCapacity::idle(info.into(), format!("10.0.0.{number}:5051"))));
         }
         fleet
     }

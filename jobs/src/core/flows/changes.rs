@@ -118,16 +118,14 @@ impl Jobs {
         let spec = &self.tables.current(name).spec;
         if spec.task.docker.is_some() {
             return Err(Refusal::Conflict(format!(
-                "{} is not forwarded to tasks in Docker; use 'meseta exec' to signal a task",
-                signal.name()
+                "{signal} is not forwarded to tasks in Docker; use 'meseta exec' to signal a task"
             )));
         }
+        let signal = signal.to_string();
         let order = match scope {
-            SignalScope::Steps if spec.steps().is_some() => ServerOrder::SignalSteps(signal.name()),
-            SignalScope::Script if spec.steps().is_some() => ServerOrder::SignalScript(signal.name()),
-            SignalScope::Steps | SignalScope::Script | SignalScope::All => {
-                ServerOrder::SignalAll(signal.name())
-            }
+            SignalScope::Steps if spec.steps().is_some() => ServerOrder::SignalSteps(&signal),
+            SignalScope::Script if spec.steps().is_some() => ServerOrder::SignalScript(&signal),
+            SignalScope::Steps | SignalScope::Script | SignalScope::All => ServerOrder::SignalAll(&signal),
         };
         for task in self.tables.tasks(name) {
             if task.state != TaskState::Unreachable && part.contains(spec, task.position) {

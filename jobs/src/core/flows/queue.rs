@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cluster::{AgentCapacity, ClusterUpdate};
 use api::job_file::JobId;
 use api::scaling::AgentDemand;
 use libactor::Time;
 use protocol::AgentId;
-use protocol::planning::{Capacity, ClusterUpdate};
 
 use crate::core::alarms::Alarm;
 use crate::core::fleet::Standing;
@@ -38,7 +38,7 @@ impl PassHost for Jobs {
 
 impl Jobs {
     /// Returns an agent that is registered.
-    pub fn agent(&self, id: &AgentId) -> Option<&Capacity> {
+    pub fn agent(&self, id: &AgentId) -> Option<&AgentCapacity> {
         self.fleet.agent(id)
     }
 
@@ -176,7 +176,7 @@ impl Jobs {
         }
     }
 
-    pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) {
+    pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) {
         let change = self.queue_editor().replace_agent(id, capacity);
         self.stale.extend(change.affected);
         if change.has_new_state {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use api::cluster::ClusterUpdate;
 use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
 use protocol::messages::Call;
-use protocol::planning::ClusterUpdate;
 use protocol::recovery::HoldCause;
 use protocol::{Reason, TaskState, TaskStatus};
 

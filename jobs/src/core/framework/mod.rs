@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::messages::{Call, ReconcileTask};
-use protocol::planning::PLANNING_LABEL;
-use protocol::{Capability, FrameworkId, FrameworkInfo, Label, Role};
+use protocol::{Capability, FrameworkId, FrameworkInfo, Role};
 
 pub(super) use roles::RoleUse;
 
@@ -113,7 +112,7 @@ impl Subscription {
             checkpoint: true,
             capabilities: [GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState]
                 .into(),
-            labels: vec![Label { key: PLANNING_LABEL.to_owned(), value: Some("true".to_owned()) }],
+            planning: true,
             ..FrameworkInfo::new(NAME)
         }
     }

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use api::cluster::AgentCapacity;
 use api::job_file::{JobKind, JobSpec, TaskSize};
 use protocol::Scalar;
-use protocol::planning::Capacity;
 
 use super::Sites;
 use super::placer::Placer;
@@ -42,7 +42,7 @@ fn has_gpu_model(host: &Host, spec: &JobSpec) -> bool {
 }
 
 /// Reports whether two states of an agent lead to the same sizes. Its stocks of GPUs also change with its tasks.
-pub(in crate::core) fn has_same_hardware(old: &Capacity, new: &Capacity) -> bool {
+pub(in crate::core) fn has_same_hardware(old: &AgentCapacity, new: &AgentCapacity) -> bool {
     old.info == new.info
         && old.gpus.iter().map(|stock| &stock.model).eq(new.gpus.iter().map(|stock| &stock.model))
 }

@@ -39,9 +39,10 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api::cluster::AgentCapacity;
 use api::job_file::JobId;
 use libactor::Time;
-use protocol::planning::{Capacity, RolePolicy};
+use protocol::planning::RolePolicy;
 use protocol::{AgentId, Owner, Resources, Role};
 
 pub(super) use bookings::{BookingTerms, KeptPlace};
@@ -224,7 +225,7 @@ impl QueueView<'_> {
 }
 
 impl QueueEditor<'_> {
-    pub(super) fn replace_agent(&mut self, id: &AgentId, capacity: Option<Capacity>) -> AgentChange {
+    pub(super) fn replace_agent(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) -> AgentChange {
         let mut affected = BTreeSet::new();
         let old = self.fleet.agent(id);
         if old == capacity.as_ref() {

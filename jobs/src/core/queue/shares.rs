@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libactor::Time;
 use protocol::planning::RolePolicy;
-use protocol::{Role, Scalar, TeamName};
+use protocol::{DEFAULT_WEIGHT, Role, Scalar, TeamName};
 
 use super::handles::{QueueEditor, QueueView};
 use crate::core::fleet::{Branch, Load, ShareAccount};
@@ -18,8 +18,6 @@ use crate::limits::{FORGOTTEN_AFTER_HALF_LIVES, SHARE_LOOKAHEAD};
 const ONE: u128 = 1 << 48;
 /// The natural logarithm of 2, as such a fraction.
 const LN_2: u128 = 195_103_586_505_167;
-/// The weight of a role for which none is set, in thousandths.
-const DEFAULT_WEIGHT: u64 = 1000;
 /// Maximum length of a person's name within a key of the store, in bytes.
 const MAX_PERSON_BYTES: usize = 200;
 

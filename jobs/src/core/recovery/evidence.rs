@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::cluster::AgentCapacity;
 use api::job_file::JobId;
-use protocol::planning::Capacity;
 use protocol::recovery::{
     AgentInventory, Epoch, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
 };
@@ -34,7 +34,7 @@ pub(in crate::core) struct RecoveryMemory {
 #[derive(Debug)]
 pub(super) struct AgentEvidence {
     /// The agent as the master has described it, which is without the strays.
-    pub(super) capacity: Capacity,
+    pub(super) capacity: AgentCapacity,
     pub(super) inventory: AgentInventory,
     /// The tasks of the inventory, with the terminal updates that have overtaken the next inventory.
     pub(super) listed: BTreeMap<TaskId, Option<TaskStatus>>,
@@ -103,7 +103,7 @@ impl RecoveryMemory {
         Some(old)
     }
 
-    pub(crate) fn insert(&mut self, id: &AgentId, capacity: Capacity, inventory: AgentInventory) {
+    pub(crate) fn insert(&mut self, id: &AgentId, capacity: AgentCapacity, inventory: AgentInventory) {
         if let Some(same) = self.agents.get_mut(id).filter(|old| old.inventory == inventory) {
             same.capacity = capacity;
             return;
@@ -235,7 +235,7 @@ impl RecoveryView<'_> {
     }
 
     /// Returns an agent with its strays as the tasks of others. The master has counted those of other frameworks.
-    pub(in crate::core) fn capacity_with_strays(&self, id: &AgentId) -> Capacity {
+    pub(in crate::core) fn capacity_with_strays(&self, id: &AgentId) -> AgentCapacity {
         let agent = &self.memory.agents[id];
         let mut capacity = agent.capacity.clone();
         for task in &agent.inventory.tasks {

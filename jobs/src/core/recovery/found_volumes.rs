@@ -9,11 +9,11 @@ use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
 use crate::core::store::{RecordKey, Reserver, VolumeClaim, VolumeKey};
-use crate::core::volumes::{INSTANCE_LABEL, claim_of, named_keys};
+use crate::core::volumes::{claim_of, named_keys};
 
 /// The volumes of an instance, or only their reservation.
 pub(super) struct FoundVolume {
-    /// Absent if the reservation has no valid label for its instance.
+    /// Absent if the reservation has a tag with an invalid key.
     pub(super) key: Option<VolumeKey>,
     pub(super) claim: VolumeClaim,
 }
@@ -34,19 +34,18 @@ pub(in crate::core) struct VolumeFindings {
 
 impl RecoveryView<'_> {
     fn read_volume(&self, agent_id: &AgentId, resource: &Resource) -> Option<FoundVolume> {
-        let id = claim_of(resource).filter(|id| is_storable(id))?;
+        let tag = resource.volume_tag().filter(|tag| is_storable(&tag.claim_id))?;
         let reservation =
             resource.reservations.last().filter(|last| last.principal.as_deref().is_none_or(is_storable))?;
-        let label = reservation.labels.iter().find(|label| label.key == INSTANCE_LABEL);
         let claim = VolumeClaim {
-            id: id.to_owned(),
+            id: tag.claim_id.clone(),
             agent_id: agent_id.clone(),
             host: self.fleet.agent(agent_id)?.info.hostname.clone(),
             reserver: Reserver { principal: reservation.principal.clone(), role: reservation.role.clone() },
             created: resource.volume().is_some(),
             released_at: None,
         };
-        Some(FoundVolume { key: label.and_then(|label| VolumeKey::parse(label.value.as_ref()?)), claim })
+        Some(FoundVolume { key: VolumeKey::parse(&tag.key), claim })
     }
 
     pub(super) fn found_volumes(&self) -> Vec<FoundVolume> {
@@ -86,7 +85,7 @@ impl RecoveryView<'_> {
         for FoundVolume { key, claim } in self.found_volumes().into_iter().filter(is_own) {
             let Some(key) = key else { continue };
             let role = &claim.reserver.role;
-            // Any framework can choose the labels of a reservation, but only in the roles of its team.
+            // Any framework can choose the tag of a reservation, but only in the roles of its team.
             let is_genuine = *role == spec.role() || self.policy.directory.team_of_role(role) == name.team();
             let has_other = self
                 .tables

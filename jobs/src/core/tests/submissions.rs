@@ -1,8 +1,8 @@
 //! The warnings and refusals that a user gets at once.
 
+use api::cluster::{AgentCapacity, ClusterUpdate};
 use libactor::Machine;
 use protocol::features::HostFeature;
-use protocol::planning::{Capacity, ClusterUpdate};
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn plan_names_a_feature_only_if_all_agents_lack_it() {
         for lacking in [1, 2] {
             let mut cluster = ModelCluster::new(2);
             let missing_features = [feature].into_iter().collect();
-            let limited = |agent| Capacity { missing_features, ..cluster.capacity(agent) };
+            let limited = |agent| AgentCapacity { missing_features, ..cluster.capacity(agent) };
             let agents =
                 cluster.agents.keys().take(lacking).map(|id| (id.clone(), Some(limited(id)))).collect();
             let update = ClusterUpdate { agents, ..ClusterUpdate::default() };

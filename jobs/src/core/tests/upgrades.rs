@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use api::cluster::{AgentCapacity, ClusterUpdate};
 use bytes::Bytes;
 use libactor::Machine;
 use protocol::messages::Call;
-use protocol::planning::{Capacity, ClusterUpdate};
 use protocol::store::StoreEntry;
 use protocol::version::{AgentProgram, BASELINE_PROTOCOL, PROTOCOL};
 use protocol::{Source, TaskState, TaskStatus, Uuid};
@@ -189,7 +189,7 @@ fn job_is_rejected_until_all_masters_can_read_it() {
 #[test]
 fn job_waits_for_an_agent_that_understands_it() {
     let mut cluster = ModelCluster::new(1);
-    let older = |agent| Capacity { protocol: BASELINE_PROTOCOL - 1, ..cluster.capacity(agent) };
+    let older = |agent| AgentCapacity { protocol: BASELINE_PROTOCOL - 1, ..cluster.capacity(agent) };
     let agents = cluster.agents.keys().map(|agent| (agent.clone(), Some(older(agent)))).collect();
     let update = ClusterUpdate { agents, ..ClusterUpdate::default() };
     cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
@@ -204,7 +204,7 @@ fn job_waits_for_an_agent_that_understands_it() {
 #[test]
 fn agent_of_mesos_gets_only_jobs_without_extensions() {
     let mut cluster = ModelCluster::new(1);
-    let of_mesos = |agent| Capacity { program: AgentProgram::Mesos, ..cluster.capacity(agent) };
+    let of_mesos = |agent| AgentCapacity { program: AgentProgram::Mesos, ..cluster.capacity(agent) };
     let agents = cluster.agents.keys().map(|agent| (agent.clone(), Some(of_mesos(agent)))).collect();
     let update = ClusterUpdate { agents, ..ClusterUpdate::default() };
     cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());

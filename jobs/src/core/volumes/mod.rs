@@ -34,7 +34,7 @@ pub(super) use disks::DiskMemory;
 pub(crate) use disks::DiskStep;
 pub use disks::{DiskCall, DiskProfile, DiskReply};
 pub(super) use named::{VolumeGroup, named_keys};
-pub(super) use persistent::{INSTANCE_LABEL, VolumePlan, claim_of, is_ordinary, plan_volumes};
+pub(super) use persistent::{VolumePlan, claim_of, is_ordinary, plan_volumes};
 
 use super::alarms::Alarm;
 use super::fleet::Fleet;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobSpec};
-use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
-use protocol::volumes::{BorrowedVolume, NAME_LABEL, UNLIMITED_LABEL};
-use protocol::{AgentId, AgentInfo, Label, Operation, Resource, ResourceChange, Resources, Scalar, TeamName};
+use protocol::resources::{ClaimKind, Disk, PersistentVolume, Reservation, ReservationKind, VolumeTag};
+use protocol::volumes::BorrowedVolume;
+use protocol::{AgentId, AgentInfo, Operation, Resource, ResourceChange, Resources, Scalar, TeamName};
 
-use super::persistent::{CLAIM_LABEL, INSTANCE_LABEL, claim_of, new_claim_id, operation, volume_id};
+use super::persistent::{claim_of, new_claim_id, operation, volume_id};
 use super::{VolumeEditor, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
@@ -63,16 +63,15 @@ fn reserved_space(spec: &JobSpec, name: &JobId) -> Resource {
 }
 
 fn reservation(spec: &JobSpec, name: &JobId, claim: &VolumeClaim) -> Resource {
-    let label = |key: &str, value: &str| Label { key: key.to_owned(), value: Some(value.to_owned()) };
-    let mut labels = vec![
-        label(INSTANCE_LABEL, &VolumeKey::Named(name.clone()).to_string()),
-        label(NAME_LABEL, name.base()),
-        label(CLAIM_LABEL, &claim.id),
-    ];
-    labels.extend(requested_size(spec, name).is_none().then(|| label(UNLIMITED_LABEL, "true")));
-    labels.sort();
+    let volume = Some(Arc::new(VolumeTag {
+        key: VolumeKey::Named(name.clone()).to_string(),
+        claim_id: claim.id.clone(),
+        kind: if requested_size(spec, name).is_some() { ClaimKind::Named } else { ClaimKind::Unlimited },
+        adds_to: None,
+    }));
     let Reserver { principal, role } = claim.reserver.clone();
-    let reservations = vec![Reservation { kind: ReservationKind::Dynamic, role, principal, labels }];
+    let reservations =
+        vec![Reservation { kind: ReservationKind::Dynamic, role, principal, labels: Vec::new(), volume }];
     Resource { reservations, ..reserved_space(spec, name) }
 }
 

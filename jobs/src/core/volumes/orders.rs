@@ -9,8 +9,7 @@ use libactor::Time;
 use protocol::notation::ByteSize;
 use protocol::planning::DirectOffer;
 use protocol::resources::{Disk, Value};
-use protocol::volumes::ADDITION_LABEL;
-use protocol::{Label, Resource, ResourceChange, Resources, Scalar};
+use protocol::{Resource, ResourceChange, Resources, Scalar};
 
 use super::persistent::{claim_of, operation};
 use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
@@ -44,9 +43,8 @@ fn space_of(resource: &Resource) -> Resource {
 /// a reservation beside it instead.
 fn growth(volume: &Resource, id: &str, amount: Scalar) -> Vec<ResourceChange> {
     let mut addition = Resource { value: Value::Scalar(amount), ..space_of(volume) };
-    if let Some(reservation) = addition.reservations.last_mut().filter(|_| claim_of(volume).is_some()) {
-        reservation.labels.push(Label { key: ADDITION_LABEL.to_owned(), value: Some(id.to_owned()) });
-        reservation.labels.sort();
+    if let Some(tag) = addition.reservations.last_mut().and_then(|last| last.volume.as_mut()) {
+        Arc::make_mut(tag).adds_to = Some(id.to_owned());
         return vec![ResourceChange::Reserve { resources: addition.into() }];
     }
     let reserve = addition

@@ -8,8 +8,8 @@ use std::time::Duration;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::DirectOffer;
-use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
-use protocol::{Filters, Label, Operation, Resource, ResourceChange, Resources};
+use protocol::resources::{ClaimKind, Disk, PersistentVolume, Reservation, ReservationKind, VolumeTag};
+use protocol::{Filters, Operation, Resource, ResourceChange, Resources};
 
 use super::named::named_keys;
 use super::orders::removal;
@@ -18,11 +18,6 @@ use crate::core::fleet::{Obstacle, ip_of};
 use crate::core::store::{JobVersion, Tables, TaskKey, VolumeClaim, VolumeKey};
 use crate::discovery::dns::team_label;
 use crate::limits::{KILL_INTERVAL, MAX_LISTED_PEERS, RETRY_INTERVAL};
-
-/// The label of a reservation that names its claim.
-pub(in crate::core) const CLAIM_LABEL: &str = "meseta.volume";
-/// The label of a reservation with the [`VolumeKey`] of its instance, by which a job finds it after a recovery.
-pub(in crate::core) const INSTANCE_LABEL: &str = "meseta.instance";
 
 /// The volumes for one launch.
 #[derive(Clone, Debug)]
@@ -34,7 +29,7 @@ pub(in crate::core) struct VolumePlan {
 }
 
 pub(in crate::core) fn claim_of(resource: &Resource) -> Option<&str> {
-    resource.reservation_label(CLAIM_LABEL)
+    Some(&resource.volume_tag()?.claim_id)
 }
 
 /// Returns an ID that no job of another team gets, although the placements of one turn have the same salt.
@@ -69,20 +64,20 @@ pub(in crate::core) fn plan_volumes(
     free: &mut Resources,
 ) -> Result<VolumePlan, Obstacle> {
     let claim_id = claim.map_or_else(|| new_claim_id(&version.spec.name, salt), |claim| claim.id.clone());
-    let labels = vec![
-        Label {
-            key: INSTANCE_LABEL.to_owned(),
-            value: Some(VolumeKey::of_instance(&version.spec.name, position).to_string()),
-        },
-        Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) },
-    ];
+    let tag = VolumeTag {
+        key: VolumeKey::of_instance(&version.spec.name, position).to_string(),
+        claim_id: claim_id.clone(),
+        kind: ClaimKind::Instance,
+        adds_to: None,
+    };
     // A teammate may have submitted a later version.
     let principal = claim.map_or(&version.principal, |claim| &claim.reserver.principal);
     let reservation = Reservation {
         kind: ReservationKind::Dynamic,
         role: version.spec.role(),
         principal: principal.clone(),
-        labels,
+        labels: Vec::new(),
+        volume: Some(tag.into()),
     };
     let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
     for (number, (spec, size)) in version.spec.task.persistent_volumes().enumerate() {

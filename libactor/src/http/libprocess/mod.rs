@@ -24,6 +24,7 @@ use bytes::Bytes;
 pub(super) use inbound::Inbound;
 pub use outbound::Endpoint;
 
+use crate::net::host::is_local;
 use crate::security::{RemoteClient, local};
 use crate::{Identity, Pid};
 
@@ -82,7 +83,7 @@ pub(crate) type Receivers = RwLock<BTreeMap<String, Weak<dyn Receiver>>>;
 
 /// Returns whether two IP addresses are equal, or both belong to this host.
 pub fn is_same_host(one: IpAddr, other: IpAddr) -> bool {
-    one.to_canonical() == other.to_canonical() || (local::is_local(one) && local::is_local(other))
+    one.to_canonical() == other.to_canonical() || (is_local(one) && is_local(other))
 }
 
 /// Returns whether a process of root or of this user listens at an address of this host.
@@ -96,7 +97,7 @@ impl ReceivedMessage {
         let user = self.client.user;
         is_same_host(self.client.address.ip(), address.ip())
             && (self.identity == Identity::Trusted
-                || !local::is_local(address.ip())
+                || !is_local(address.ip())
                 || (user.is_some() && user == local::user_of_listener(address)))
     }
 }

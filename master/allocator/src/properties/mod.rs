@@ -13,7 +13,7 @@ use protocol::{
     Resources, Role, Scalar, Selector,
 };
 
-use super::minimums::is_enough;
+use super::config::is_enough;
 use protocol::{Amounts, Quota};
 
 use super::{

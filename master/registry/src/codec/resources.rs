@@ -112,7 +112,7 @@ fn reservation_to_stored(reservation: &Reservation) -> stored::Reservation {
         kind: kind.into(),
         role: reservation.role.to_string(),
         principal: reservation.principal.clone(),
-        labels: reservation.labels.iter().map(label_to_stored).collect(),
+        labels: reservation.mesos_labels().iter().map(label_to_stored).collect(),
     }
 }
 
@@ -124,7 +124,7 @@ fn reservation(stored: stored::Reservation) -> Decoded<Reservation> {
         Kind::Unknown => return Err(format!("a reservation is of kind {}", stored.kind)),
     };
     let labels = stored.labels.into_iter().map(label).collect();
-    Ok(Reservation { kind, role: Role::from(stored.role), principal: stored.principal, labels })
+    Ok(Reservation::from_mesos(kind, Role::from(stored.role), stored.principal, labels))
 }
 
 pub(super) fn ranges_to_stored(ranges: &Ranges) -> stored::Ranges {

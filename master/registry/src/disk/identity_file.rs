@@ -1,10 +1,8 @@
 //! The replica's identity, in a file beside the journal: `repair` needs it when the journal cannot be read.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
-
-use journal::sync_directory;
 
 use super::cursor::Cursor;
 use super::record::{Part, Record, decode};
@@ -16,12 +14,7 @@ pub(super) fn write(replica: &Path, identity: &Identity) -> io::Result<()> {
     record.identity(identity);
     let mut bytes = crc32fast::hash(record.bytes()).to_le_bytes().to_vec();
     bytes.extend_from_slice(record.bytes());
-    let temporary = replica.join("identity.tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, replica.join("identity"))?;
-    sync_directory(replica)
+    linux::durable::replace(&replica.join("identity"), &bytes)
 }
 
 /// Returns the identity of the replica in this directory, if its file is readable, even if everything else is damaged.

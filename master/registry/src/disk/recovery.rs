@@ -1,10 +1,10 @@
 //! Access to the directory of a stopped replica, for the recovery of a cluster.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 
-use journal::{Fault, sync_directory};
+use journal::Fault;
 use protocol::Uuid;
 
 use super::error::{At, DiskError, IoContext};
@@ -50,10 +50,5 @@ pub fn successor(directory: &Path) -> Result<Option<ClusterId>, DiskError> {
 }
 
 pub(super) fn write_successor(directory: &Path, successor: ClusterId) -> io::Result<()> {
-    let temporary = directory.join(SUCCESSOR).with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(&successor.0.0)?;
-    file.sync_all()?;
-    fs::rename(temporary, directory.join(SUCCESSOR))?;
-    sync_directory(directory)
+    linux::durable::replace(&directory.join(SUCCESSOR), &successor.0.0)
 }

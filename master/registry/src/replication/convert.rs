@@ -3,10 +3,11 @@
 use protobuf::{Message as _, ProtobufEnum};
 use raft::eraftpb::{self, ConfChangeV2, ConfState, MessageType};
 
-use super::input::{Entry, EntryKind, HardState, Membership, SnapshotPosition};
+use super::input::HardState;
 use super::limits::{
     MAX_CHANGE_BYTES, MAX_CONTEXT_BYTES, MAX_COUNT, MAX_ENTRIES_PER_MESSAGE, MAX_ENTRY_BYTES, MAX_MEMBERS,
 };
+use super::log::{Entry, EntryKind, Membership, SnapshotPosition};
 use super::message::RaftMessage;
 
 /// Why a message is dropped.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use libactor::Pid;
 pub use libactor::RequestId;
 use libactor::detect::LeaderAnnouncement;
 use protocol::store::StoreError;
 use serde::{Deserialize, Serialize};
 
+use super::log::{Entry, Membership, SnapshotPosition};
 use super::message::Parcel;
 use crate::{AccessChange, ClusterId, DiskId, MemberId, Operation, State, StoreWrite};
 
@@ -202,6 +202,16 @@ pub enum ReplicaResponse {
     Rejected(String),
 }
 
+impl ReplicaResponse {
+    /// Returns the error for a client of the store that has expected another response.
+    pub fn into_store_error(self) -> StoreError {
+        StoreError::Unavailable(match self {
+            Self::Rejected(reason) => reason,
+            _ => "this master does not lead".to_owned(),
+        })
+    }
+}
+
 /// A member's view of the masters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
@@ -268,55 +278,6 @@ pub struct HardState {
     pub vote: u64,
     /// Last index known to be committed. May lag behind: an update alone does not cause a sync.
     pub commit: u64,
-}
-
-/// Kind of a log entry. Source: Raft.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EntryKind {
-    /// Operations on the registry; empty for the first entry of a new leader.
-    Normal,
-    /// A membership change in the older format of raft 0.7.
-    Change,
-    /// A membership change.
-    ChangeV2,
-}
-
-/// An entry of the log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    pub kind: EntryKind,
-    /// Term of the leader that created the entry.
-    pub term: u64,
-    /// Position in the log.
-    pub index: u64,
-    /// Operations encoded by [`crate::codec`], or a membership change encoded by Raft.
-    pub data: Bytes,
-    /// Encoded operations that belong to a membership change.
-    pub context: Bytes,
-}
-
-/// Members by role, as Raft stores them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Membership {
-    pub voters: Vec<u64>,
-    pub learners: Vec<u64>,
-    /// Voters of the previous configuration during a joint change.
-    pub voters_outgoing: Vec<u64>,
-    /// Members that become learners at the end of a joint change.
-    pub learners_next: Vec<u64>,
-    /// Whether the leader completes the joint change by itself.
-    pub auto_leave: bool,
-}
-
-/// Position of a snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotPosition {
-    /// Last index in the snapshot.
-    pub index: u64,
-    /// Term of the entry at that index.
-    pub term: u64,
-    /// Members at that index.
-    pub members: Membership,
 }
 
 /// The registry at a position of the log.

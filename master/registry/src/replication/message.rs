@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::input::{Entry, SnapshotPosition};
+use super::log::{Entry, SnapshotPosition};
 use crate::{ClusterId, DiskId, MemberId};
 
 /// Envelope of a message between replicas.

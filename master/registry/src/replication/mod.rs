@@ -23,6 +23,7 @@ mod convert;
 mod drain;
 pub mod input;
 pub mod limits;
+mod log;
 pub mod message;
 mod rebuild;
 mod replica;
@@ -35,9 +36,9 @@ pub const NAME: &str = "masters";
 
 pub use config::ReplicaConfig;
 pub use input::{
-    Entry, EntryKind, HardState, Identity, Input, Leadership, MasterRole, MasterStatus, MembersRequest,
-    Membership, NO_DISK, Output, Persist, Recovered, ReplicaResponse, RequestId, Snapshot, SnapshotPosition,
-    Status,
+    HardState, Identity, Input, Leadership, MasterRole, MasterStatus, MembersRequest, NO_DISK, Output,
+    Persist, Recovered, ReplicaResponse, RequestId, Snapshot, Status,
 };
+pub use log::{Entry, EntryKind, Membership, SnapshotPosition};
 pub use message::{Body, Parcel};
 pub use replica::{Replica, ReplicaProblem};

@@ -7,7 +7,7 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::convert;
-use super::input::{Membership, SnapshotPosition};
+use super::log::{Membership, SnapshotPosition};
 
 /// The log and Raft's initial state.
 #[derive(Debug)]

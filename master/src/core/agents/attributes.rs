@@ -46,7 +46,7 @@ impl Master {
     /// Reports whether an agent may change its description, as in Mesos and on the host of the master.
     fn describes_itself(&self, pid: &Pid, node: AgentNode) -> bool {
         let ip = if pid.is_libprocess() { Some(pid.address().ip()) } else { node.ip };
-        !self.policy.separates_teams() || ip.is_some_and(|ip| ip.is_loopback())
+        !self.permissions.policy().separates_teams() || ip.is_some_and(|ip| ip.is_loopback())
     }
 
     /// Applies changed assignments to the registered agents.
@@ -77,7 +77,7 @@ impl Master {
             // Frameworks that have declined the agent may want it now. This removes their filters.
             self.allocator.update_agent(&id, info.resources.clone());
             turn.changed(Change::AgentUpdated(id));
-            self.allocate_soon(turn.now);
+            self.pace.allocate_soon(&mut self.timers, turn.now);
         }
     }
 

@@ -4,7 +4,7 @@ use libactor::Pid;
 use protocol::AgentId;
 use protocol::messages::{AgentCall, AgentEvent, Event};
 
-use super::reregister::Reregistration;
+use super::reregistration::Reregistration;
 use super::validate;
 use crate::core::Master;
 use crate::core::turn::Turn;

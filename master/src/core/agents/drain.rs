@@ -61,7 +61,7 @@ impl Master {
 
     fn has_movable_tasks(&self, agent: &Agent) -> bool {
         agent.tasks.iter().any(|(framework_id, task_id)| {
-            let framework = self.frameworks.get(framework_id).filter(|one| one.scheduling.planning);
+            let framework = self.frameworks.get(framework_id).filter(|one| one.info.planning);
             let record = framework.and_then(|framework| framework.tasks.get(task_id));
             record.is_some_and(|record| record.task.supervision.on_drain == OnDrain::Move)
         })

@@ -31,7 +31,7 @@ impl Master {
             self.allocator.set_agent_active(id, is_offered);
             self.feed.note_agent(id);
             if is_offered {
-                self.allocate_soon(now);
+                self.pace.allocate_soon(&mut self.timers, now);
             }
         }
     }

@@ -157,7 +157,7 @@ impl Master {
         turn.changed(Change::AgentAdded(id.clone()));
         self.ping(turn, &id);
         self.send_stamp(turn, &id);
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
     }
 
     fn withdraw_agent(&mut self, turn: &mut Turn<'_>, id: AgentId) {

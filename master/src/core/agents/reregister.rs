@@ -3,33 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libactor::Pid;
-use protocol::messages::OperationResult;
 use protocol::validate::Invalid;
 use protocol::version::NodeVersion;
-use protocol::{AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Task};
+use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkId, Task};
 
 use super::maintenance::MACHINE_IS_DOWN;
 use super::register::{AGENT_LIMIT, REPLACED};
 use super::removal::MARKED_GONE;
+use super::reregistration::Reregistration;
 use super::{Agent, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
 use registry::{AgentNode, Operation};
-
-/// The message with which an agent returns. Describes everything that runs there.
-#[derive(Clone, Debug)]
-pub(super) struct Reregistration {
-    pub(super) pid: Pid,
-    pub(super) node: Option<AgentNode>,
-    pub(super) info: AgentInfo,
-    pub(super) version: NodeVersion,
-    pub(super) executors: Vec<(FrameworkId, ExecutorInfo)>,
-    pub(super) tasks: Vec<Task>,
-    pub(super) frameworks: Vec<FrameworkInfo>,
-    pub(super) operations: Vec<OperationResult>,
-    pub(super) stamp: Option<protocol::recovery::StateStamp>,
-}
 
 impl Master {
     /// Handles the return of an agent. The agent repeats its call until it is answered.
@@ -86,7 +71,7 @@ impl Master {
         // But no scheduler may learn of the agent before a new hold is committed.
         let admitted = self.admitted_as(&id, &agent.info).is_some()
             && self.knows_node(&id, agent.node)
-            && !self.recovery.is_marking
+            && !self.recovery.is_marking()
             && !self.agents.is_departing(&id);
         let info = (!admitted).then(|| Arc::new(agent.info.clone()));
         let node = agent.node;

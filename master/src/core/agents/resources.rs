@@ -48,7 +48,7 @@ impl Master {
         }
         turn.changed(Change::AgentUpdated(id.clone()));
         self.rescind_excess_offers(turn, id);
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
     }
 
     /// Rescinds the offers that exceed the free resources of an agent.

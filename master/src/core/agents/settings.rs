@@ -137,7 +137,7 @@ impl Master {
         let active = self.agents.get(id).is_some_and(|agent| self.is_offered(agent));
         self.allocator.set_agent_active(id, active);
         if active {
-            self.allocate_soon(turn.now);
+            self.pace.allocate_soon(&mut self.timers, turn.now);
         } else {
             self.rescind_offers_of_agent(turn, id);
         }

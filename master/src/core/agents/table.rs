@@ -43,8 +43,8 @@ use protocol::version::NodeVersion;
 use protocol::{AgentId, AgentInfo, MasterId, UnixTime};
 
 use super::Agent;
-use super::reregister::Reregistration;
-use super::unreachable::RemovalQueue;
+use super::removal_queue::RemovalQueue;
+use super::reregistration::Reregistration;
 use crate::core::bounded_map::BoundedMap;
 use crate::core::limits::MAX_REMOVED_AGENTS;
 use allocator::hashed_map::HashedMap;

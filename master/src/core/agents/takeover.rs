@@ -22,8 +22,10 @@ use protocol::{
 };
 
 use super::Orphan;
-use super::reregister::Reregistration;
+use super::reregistration::Reregistration;
+use super::table::Agents;
 use super::validate::is_usable_framework;
+use crate::core::frameworks::table::Frameworks;
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
@@ -35,6 +37,33 @@ struct Kills {
     tasks: Vec<((FrameworkId, TaskId), Orphan)>,
     /// Killed unless they run another task.
     executors: BTreeSet<(FrameworkId, ExecutorId)>,
+}
+
+impl Agents {
+    /// Returns the resources that are used on an agent, by framework and role.
+    pub(in crate::core) fn used_on(
+        &self,
+        frameworks: &Frameworks,
+        id: &AgentId,
+    ) -> BTreeMap<(FrameworkId, Role), Resources> {
+        let mut used: BTreeMap<(FrameworkId, Role), Resources> = BTreeMap::new();
+        let Some(agent) = self.get(id) else { return used };
+        for (framework_id, task_id) in &agent.tasks {
+            let record = frameworks.get(framework_id).and_then(|framework| framework.tasks.get(task_id));
+            if let Some(record) = record.filter(|record| record.uses_resources()) {
+                *used.entry((framework_id.clone(), record.role.clone())).or_default() +=
+                    &record.task.resources;
+            }
+        }
+        for ((framework_id, _), executor) in &agent.executors {
+            let user = (framework_id.clone(), executor.role.clone());
+            *used.entry(user).or_default() += &executor.info.resources;
+        }
+        for ((framework_id, _), orphan) in &agent.orphans {
+            *used.entry((framework_id.clone(), orphan.role.clone())).or_default() += &orphan.resources;
+        }
+        used
+    }
 }
 
 impl Master {
@@ -67,7 +96,7 @@ impl Master {
         if let Some(agent) = self.agents.get_mut(id) {
             kills.tasks.iter().for_each(|(key, orphan)| agent.add_orphan(key, orphan));
         }
-        let used = self.used_on(id);
+        let used = self.agents.used_on(&self.frameworks, id);
         self.start_allocation(id, &used);
         if new {
             self.apply_settings(turn, id, &OperatorSettings::default());
@@ -97,7 +126,7 @@ impl Master {
         self.discard_ledger(id);
         self.send_stamp(turn, id);
         self.ping(turn, id);
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
     }
 
     /// Tells an agent that it is registered again, and which tasks it has to report.
@@ -170,8 +199,9 @@ impl Master {
             return;
         }
         let role = allocation_role(&task).unwrap_or_else(|| guess_role(&task.resources, &framework.info));
-        let is_invented =
-            !new_agent && self.policy.separates_teams() && !framework.unreachable.contains_key(&key.1);
+        let is_invented = !new_agent
+            && self.permissions.policy().separates_teams()
+            && !framework.unreachable.contains_key(&key.1);
         if is_invented || agent.orphans.contains_key(&key) || framework.is_terminated(&key.1, agent_id) {
             if !task.state.is_terminal() {
                 if !task.command_executor {
@@ -237,27 +267,6 @@ impl Master {
                 turn.send_to_agent(agent.pid.clone(), kill);
             }
         }
-    }
-
-    /// Returns the resources that are used on an agent, by framework and role.
-    pub(in crate::core) fn used_on(&self, id: &AgentId) -> BTreeMap<(FrameworkId, Role), Resources> {
-        let mut used: BTreeMap<(FrameworkId, Role), Resources> = BTreeMap::new();
-        let Some(agent) = self.agents.get(id) else { return used };
-        for (framework_id, task_id) in &agent.tasks {
-            let record = self.frameworks.get(framework_id).and_then(|framework| framework.tasks.get(task_id));
-            if let Some(record) = record.filter(|record| record.uses_resources()) {
-                *used.entry((framework_id.clone(), record.role.clone())).or_default() +=
-                    &record.task.resources;
-            }
-        }
-        for ((framework_id, _), executor) in &agent.executors {
-            let user = (framework_id.clone(), executor.role.clone());
-            *used.entry(user).or_default() += &executor.info.resources;
-        }
-        for ((framework_id, _), orphan) in &agent.orphans {
-            *used.entry((framework_id.clone(), orphan.role.clone())).or_default() += &orphan.resources;
-        }
-        used
     }
 }
 

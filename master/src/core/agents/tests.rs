@@ -283,7 +283,7 @@ fn host_cannot_change_its_description_by_registering_as_a_new_agent() {
     assert_eq!(host_registers(master, 1, with_attributes(with_new_gpu)), with_new_gpu);
     change_hosts(master, HostChange::Unpin { host: host_key(1) });
     assert_eq!(host_registers(master, 1, with_attributes("zone:lab")), "zone:lab");
-    master.policy = access::AccessPolicy::mesos(Default::default());
+    master.permissions = crate::core::Permissions::new(access::AccessPolicy::mesos(Default::default()));
     assert_eq!(host_registers(master, 1, with_attributes("zone:any")), "zone:any");
 }
 

@@ -9,9 +9,6 @@
 //! is kept. If more recovered agents are missing than `--recovery_agent_removal_limit` allows, all are kept
 //! and this master resigns: it is more likely that it cannot reach them than that they have all failed.
 
-use std::collections::{BTreeSet, VecDeque};
-
-use libactor::Time;
 use protocol::AgentId;
 use protocol::notation::Span;
 
@@ -20,49 +17,10 @@ use crate::core::turn::Turn;
 use crate::core::{Master, Output, Timer};
 use registry::Operation;
 
-/// Agents that wait for their turn to become unreachable.
-#[derive(Clone, Debug, Default)]
-pub(in crate::core) struct RemovalQueue {
-    waiting: BTreeSet<AgentId>,
-    /// In order. Entries of agents that are no longer in `waiting` are skipped.
-    order: VecDeque<AgentId>,
-    /// Earliest time for the next one.
-    next: Time,
-}
-
-impl RemovalQueue {
-    pub(in crate::core) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
-    pub(in crate::core) fn waiting(&self) -> &BTreeSet<AgentId> {
-        &self.waiting
-    }
-
-    fn push(&mut self, id: AgentId) {
-        if self.order.len() > 2 * self.waiting.len() {
-            let mut seen = BTreeSet::new();
-            let waiting = &self.waiting;
-            self.order.retain(|id| waiting.contains(id) && seen.insert(id.clone()));
-        }
-        self.order.push_back(id.clone());
-        self.waiting.insert(id);
-    }
-
-    fn pop(&mut self) -> Option<AgentId> {
-        while let Some(id) = self.order.pop_front() {
-            if self.waiting.remove(&id) {
-                return Some(id);
-            }
-        }
-        None
-    }
-}
-
 impl Master {
     /// Makes an agent unreachable, now or when the rate limit allows it.
     pub(super) fn schedule_removal(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
-        if self.agents.removal_queue.waiting.contains(id) {
+        if self.agents.removal_queue.waiting().contains(id) {
             return;
         }
         self.counters.count("slave_unreachable_scheduled");
@@ -92,7 +50,7 @@ impl Master {
 
     /// Takes an agent out of the queue, because it has responded or leaves for another reason.
     pub(super) fn cancel_removal(&mut self, id: &AgentId) {
-        if !self.agents.removal_queue.waiting.remove(id) {
+        if !self.agents.removal_queue.remove(id) {
             return;
         }
         tracing::info!(agent_id = %id, "cancelled marking the agent unreachable");
@@ -115,7 +73,7 @@ impl Master {
     /// Makes a disconnected agent unreachable that has not registered again in time. The rate limit does not
     /// apply.
     pub(in crate::core) fn reregister_due(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
-        if !self.agents.removal_queue.waiting.remove(id) {
+        if !self.agents.removal_queue.remove(id) {
             self.counters.count("slave_unreachable_scheduled");
         }
         if self.agents.removal_queue.is_empty() {

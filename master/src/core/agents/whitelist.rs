@@ -15,11 +15,11 @@ impl Master {
         }
         self.whitelist = Some(hosts);
         self.feed.invalidate();
-        self.review_all_holds();
+        self.gangs.review_all_holds();
         for (id, agent) in self.agents.registered() {
             self.allocator.set_agent_active(id, self.is_offered(agent));
         }
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
     }
 
     /// Reports whether the free resources of an agent are offered.

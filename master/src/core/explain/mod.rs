@@ -10,13 +10,15 @@ mod sentences;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use access::{ActionKind, Subject, Visibility};
+use access::{AccessPolicy, ActionKind, Subject, Visibility};
+use allocator::{Allocator, AllocatorConfig};
+use api::explain::{OfferExplanation, OfferObstacle};
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, Resources, Role, TaskId};
+use protocol::{FrameworkId, Resources, Role, TaskId};
 
 use super::agents::Agent;
 use super::frameworks::Framework;
-use super::{Master, RejectionKind};
+use super::{Agents, Frameworks, Gangs, Master, Offers, Pace, RejectionKind};
 use obstacle::{Obstacle, OfferQuery};
 pub(super) use sampler::Sampler;
 
@@ -38,44 +40,50 @@ pub struct Question {
     pub needed: Resources,
 }
 
-/// Why a framework gets no offers for a role.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explanation {
-    pub framework_id: FrameworkId,
-    pub framework_name: String,
-    pub role: Role,
-    /// Sorted by the number of agents, largest first.
-    pub causes: Vec<Cause>,
-}
-
-impl Explanation {
-    fn new(framework: &Framework, role: Role, causes: Vec<Cause>) -> Self {
-        Self { framework_id: framework.id.clone(), framework_name: framework.info.name.clone(), role, causes }
+fn explanation(framework: &Framework, role: Role, causes: Vec<OfferObstacle>) -> OfferExplanation {
+    OfferExplanation {
+        framework_id: framework.id.clone(),
+        framework_name: framework.info.name.clone(),
+        role,
+        causes,
     }
 }
 
-/// Something that prevents offers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cause {
-    /// A name for programs, such as `FILTERED`.
-    pub kind: &'static str,
-    /// A sentence for people, with what can be done.
-    pub text: String,
-    /// The longest time for which a filter still holds, or for which an offer has been held.
-    pub seconds: Option<u64>,
-    /// Number of agents. Zero if the cause is not about agents.
-    pub agents: usize,
-    /// Some of these agents.
-    pub examples: Vec<AgentId>,
+/// Returns a cause that names no agents.
+fn general_cause(code: &str, text: impl Into<String>) -> OfferObstacle {
+    OfferObstacle {
+        cause: code.to_owned(),
+        text: text.into(),
+        seconds: None,
+        agents: 0,
+        examples: Vec::new(),
+    }
 }
 
-impl Cause {
-    fn new(kind: &'static str, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into(), seconds: None, agents: 0, examples: Vec::new() }
-    }
+/// Reads the facts that decide about offers.
+pub(super) struct OfferExplainer<'a> {
+    config: &'a AllocatorConfig,
+    policy: &'a AccessPolicy,
+    registry: &'a registry::State,
+    agents: &'a Agents,
+    frameworks: &'a Frameworks,
+    offers: &'a Offers,
+    pace: &'a Pace,
+    gangs: &'a Gangs,
+    allocator: &'a dyn Allocator,
 }
 
 impl Master {
+    pub(super) fn explainer(&self) -> OfferExplainer<'_> {
+        let Self { registry, agents, frameworks, offers, pace, gangs, .. } = self;
+        let config = &self.config.allocator;
+        let policy = self.permissions.policy();
+        let allocator = &*self.allocator;
+        OfferExplainer { config, policy, registry, agents, frameworks, offers, pace, gangs, allocator }
+    }
+}
+
+impl OfferExplainer<'_> {
     /// Answers a question about offers.
     ///
     /// # Errors
@@ -85,9 +93,9 @@ impl Master {
         now: Time,
         subject: &Subject,
         question: &Question,
-    ) -> Result<Vec<Explanation>, (RejectionKind, String)> {
+    ) -> Result<Vec<OfferExplanation>, (RejectionKind, String)> {
         let about = question.about.as_str();
-        let visibility = Visibility::new(&self.policy, subject);
+        let visibility = Visibility::new(self.policy, subject);
         // Every team can have jobs in the role `*`. Their scheduler has no principal, and shows its ID to their owners.
         let is_public = |framework: &Framework| {
             framework.id.as_str() == about
@@ -96,7 +104,7 @@ impl Master {
                 && !self.policy.has_acls_for(ActionKind::ViewFramework)
         };
         let visible =
-            self.frameworks().values().filter(|one| visibility.framework(&one.info) || is_public(one));
+            self.frameworks.all().values().filter(|one| visibility.framework(&one.info) || is_public(one));
         let visible: Vec<&Framework> = visible.collect();
         let is_named = |framework: &Framework| framework.id.as_str() == about || framework.info.name == about;
         let is_framework = visible.iter().any(|framework| is_named(framework));
@@ -112,24 +120,25 @@ impl Master {
                 None => clients.extend(framework.info.roles.iter().map(|role| (framework, role))),
             }
         }
-        let most = (MAX_CHECKS / self.agents().len().max(1)).clamp(1, MAX_EXPLANATIONS);
+        let most = (MAX_CHECKS / self.agents.registered().len().max(1)).clamp(1, MAX_EXPLANATIONS);
         let mut explanations = Vec::new();
         for (number, &(framework, role)) in clients.iter().enumerate().take(most + 1) {
             let causes = if number < most {
                 self.causes(&visibility, &OfferQuery { now, framework, role, needed: &question.needed })
             } else {
                 let more = clients.len() - most - 1;
-                vec![Cause::new(
+                vec![general_cause(
                     "OMITTED",
                     format!("This and {more} more are omitted. Ask for one framework and role."),
                 )]
             };
-            explanations.push(Explanation::new(framework, role.clone(), causes));
+            explanations.push(explanation(framework, role.clone(), causes));
         }
         if clients.is_empty() {
             let task_id = TaskId::from(about);
             let tasks = self
-                .frameworks()
+                .frameworks
+                .all()
                 .values()
                 .filter_map(|framework| self.explain_task(&visibility, framework, &task_id));
             explanations.extend(tasks.take(MAX_EXPLANATIONS));
@@ -141,14 +150,14 @@ impl Master {
         Ok(explanations)
     }
 
-    fn causes(&self, visibility: &Visibility, query: &OfferQuery<'_>) -> Vec<Cause> {
+    fn causes(&self, visibility: &Visibility, query: &OfferQuery<'_>) -> Vec<OfferObstacle> {
         let cause = |obstacle: &Obstacle| {
-            Cause::new(obstacle.kind(), self.sentence(visibility, query.role, obstacle))
+            general_cause(obstacle.kind(), self.sentence(visibility, query.role, obstacle))
         };
         if let Some((obstacle, seconds)) = self.obstacle_in_framework(query) {
-            return vec![Cause { seconds, ..cause(&obstacle) }];
+            return vec![OfferObstacle { seconds, ..cause(&obstacle) }];
         }
-        let agents: Vec<&Agent> = self.agents().values().collect();
+        let agents: Vec<&Agent> = self.agents.registered().values().collect();
         let mut obstacles = self.obstacles(query, &agents);
         for (agent, (obstacle, _)) in agents.iter().zip(&mut obstacles) {
             if let Obstacle::InUse(names, user) = obstacle {
@@ -156,7 +165,7 @@ impl Master {
             }
         }
         merge_small_holders(&mut obstacles);
-        let mut causes: BTreeMap<Obstacle, Cause> = BTreeMap::new();
+        let mut causes: BTreeMap<Obstacle, OfferObstacle> = BTreeMap::new();
         for (agent, (obstacle, seconds)) in agents.into_iter().zip(obstacles) {
             let cause = causes.entry(obstacle).or_insert_with_key(cause);
             cause.seconds = cause.seconds.max(seconds);
@@ -165,7 +174,7 @@ impl Master {
                 cause.examples.push(agent.id.clone());
             }
         }
-        let mut causes: Vec<Cause> = causes.into_values().collect();
+        let mut causes: Vec<OfferObstacle> = causes.into_values().collect();
         causes.sort_by_key(|cause| Reverse(cause.agents));
         causes
     }
@@ -189,7 +198,7 @@ impl Master {
         visibility: &Visibility,
         framework: &Framework,
         task_id: &TaskId,
-    ) -> Option<Explanation> {
+    ) -> Option<OfferExplanation> {
         let record = framework.tasks.get(task_id).or_else(|| framework.unreachable.get(task_id));
         let task = record.map(|record| &record.task).or_else(|| framework.completed.get(task_id))?;
         if !visibility.task(&framework.info, task) {
@@ -206,7 +215,7 @@ impl Master {
             .map(|record| record.role.clone())
             .or_else(|| task.allocated_to.clone())
             .unwrap_or_default();
-        Some(Explanation::new(framework, role, vec![Cause::new("TASK_STATE", text.trim_end())]))
+        Some(explanation(framework, role, vec![general_cause("TASK_STATE", text.trim_end())]))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Resource, Resources, Role};
 
-use crate::core::Master;
+use super::OfferExplainer;
 use crate::core::agents::Agent;
 use crate::core::frameworks::Framework;
 use crate::core::gangs::{GangId, GangStatus};
@@ -89,7 +89,7 @@ impl OfferQuery<'_> {
     }
 }
 
-impl Master {
+impl OfferExplainer<'_> {
     /// Returns the obstacle that prevents all offers, whatever the agents have, with its duration in seconds.
     pub(super) fn obstacle_in_framework(&self, query: &OfferQuery<'_>) -> Option<(Obstacle, Option<u64>)> {
         let OfferQuery { now, framework, role, .. } = *query;
@@ -97,13 +97,13 @@ impl Master {
             Obstacle::Disconnected
         } else if !framework.info.roles.contains(role) {
             Obstacle::NotSubscribed
-        } else if let Some((agents, until)) = self.missing_agents(now) {
+        } else if let Some((agents, until)) = self.pace.missing_agents(self.agents, self.registry, now) {
             return Some((Obstacle::Recovering(agents), Some(query.seconds_until(until))));
         } else if let Some(obstacle) = self.obstacle_of_gang(query) {
             return Some(obstacle);
         } else if framework.suppressed.contains(role) {
             Obstacle::Suppressed
-        } else if self.agents().is_empty() {
+        } else if self.agents.registered().is_empty() {
             Obstacle::NoAgents
         } else {
             return None;
@@ -119,7 +119,7 @@ impl Master {
         }
         let id = GangId::new(&framework.id, role);
         let status = self.gangs.status(&id)?;
-        match self.offer_delaying_gang(&id) {
+        match self.gangs.delaying_offer(self.agents, self.offers, &id) {
             Some(offer) => Some(offered_to(now, offer)),
             None => Some((Obstacle::Gang(status.clone()), None)),
         }
@@ -150,9 +150,9 @@ impl Master {
     fn inactivity(&self, agent: &Agent) -> Obstacle {
         if !agent.connected || agent.leaving {
             Obstacle::AgentDisconnected
-        } else if self.draining(agent).is_some() {
+        } else if agent.draining_since.is_some() && self.registry.drain(&agent.id).is_some() {
             Obstacle::AgentDraining
-        } else if self.is_deactivated(agent) {
+        } else if self.registry.is_deactivated(&agent.id) {
             Obstacle::AgentDeactivated
         } else if agent.health_problem.is_some() {
             Obstacle::AgentUnhealthy
@@ -173,7 +173,7 @@ impl Master {
         let OfferQuery { now, framework, role, needed } = *query;
         let is_enough = |have: &Resources| {
             let have = have.allocatable_to(role);
-            have.find(needed, role).is_some() && demand.is_enough(&self.config.allocator, role, &have)
+            have.find(needed, role).is_some() && demand.is_enough(self.config, role, &have)
         };
         let total = &agent.info.resources;
         let unused = agent.unused();
@@ -210,7 +210,7 @@ impl Master {
         let oldest =
             others.iter().filter(|offer| holds_missing(&offer.resources)).min_by_key(|offer| offer.made_at);
         match oldest.filter(|_| !is_enough(&left)) {
-            Some(offer) if offer.held && self.frameworks()[&offer.framework_id].scheduling.planning => {
+            Some(offer) if offer.held && self.frameworks.all()[&offer.framework_id].info.planning => {
                 (Obstacle::HeldForPlan(offer.framework_id.clone()), None)
             }
             Some(offer) if offer.held => (Obstacle::HeldFor(offer.framework_id.clone()), None),

@@ -32,18 +32,18 @@ impl Master {
         let Sampler { last_framework, last_agent, samples } = &self.sampler;
         let frameworks = next_values(self.frameworks(), last_framework.as_ref(), SAMPLED_FRAMEWORKS);
         let agents = next_values(self.agents(), last_agent.as_ref(), SAMPLED_AGENTS);
+        let explainer = self.explainer();
         let mut causes = Vec::new();
         for framework in &frameworks {
             let roles = &framework.info.roles;
             let Some(role) = roles.iter().nth(samples % roles.len().max(1)) else { continue };
             let query = OfferQuery { now, framework, role, needed: &Resources::new() };
-            match self.obstacle_in_framework(&query) {
+            match explainer.obstacle_in_framework(&query) {
                 Some((obstacle, _)) => {
                     causes.extend(std::iter::repeat_n(obstacle.kind(), agents.len().max(1)))
                 }
-                None => {
-                    causes.extend(self.obstacles(&query, &agents).iter().map(|(obstacle, _)| obstacle.kind()))
-                }
+                None => causes
+                    .extend(explainer.obstacles(&query, &agents).iter().map(|(obstacle, _)| obstacle.kind())),
             }
         }
         self.sampler = Sampler {

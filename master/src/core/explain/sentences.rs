@@ -3,8 +3,8 @@
 use access::{Action, ActionKind, Visibility, decide};
 use protocol::{FrameworkId, Role};
 
+use super::OfferExplainer;
 use super::obstacle::Obstacle;
-use crate::core::Master;
 use crate::core::gangs::GangStatus;
 
 impl Obstacle {
@@ -101,12 +101,12 @@ fn gang_texts(status: &GangStatus) -> (&'static str, &'static str) {
     }
 }
 
-impl Master {
+impl OfferExplainer<'_> {
     /// Returns the sentence for an obstacle in a role. It names only roles and frameworks that the subject may see.
     pub(super) fn sentence(&self, visibility: &Visibility, role: &Role, obstacle: &Obstacle) -> String {
         let role_name = |role: &Role| {
             let is_visible =
-                decide(&self.policy, visibility.subject(), &Action::on(ActionKind::ViewRole, role.as_str()))
+                decide(self.policy, visibility.subject(), &Action::on(ActionKind::ViewRole, role.as_str()))
                     .allowed;
             if is_visible { role.to_string() } else { "(hidden)".to_owned() }
         };

@@ -16,8 +16,6 @@ pub(in crate::core) struct SchedulingLabels {
     pub(in crate::core) preemptible: bool,
     /// Whether REQUEST describes a gang, and every ACCEPT launches all tasks or none.
     pub(in crate::core) gangs: bool,
-    /// Whether REQUEST reserves resources, and ACCEPT can name agents in place of offers.
-    pub(in crate::core) planning: bool,
     /// An attribute that has the same value on all agents of a gang.
     pub(in crate::core) topology: Option<String>,
     pub(in crate::core) placement: Option<PlacementPolicy>,
@@ -39,9 +37,8 @@ impl SchedulingLabels {
                 "priority" => parsed.priority = value.parse().map_err(|_| expected("a whole number"))?,
                 "preemptible" => parsed.preemptible = switch()?,
                 "gangs" => parsed.gangs = switch()?,
-                "planning" => parsed.planning = switch()?,
-                // Only the web interface uses this label, to explain why the framework waits.
-                "task_resources" => {}
+                // The value `true` has become `FrameworkInfo::planning`.
+                "planning" => switch().map(drop)?,
                 "team" => Owner::validate_labels(&info.labels)?,
                 "gang_topology" if value.is_empty() => {
                     return Err(Invalid(expected("the name of an attribute")));
@@ -52,7 +49,8 @@ impl SchedulingLabels {
                         Some(PlacementPolicy::named(value).ok_or_else(|| expected("pack or spread"))?)
                 }
                 _ => {
-                    let known = "team, priority, preemptible, planning, gangs, gang_topology, gang_placement or task_resources";
+                    let known =
+                        "team, priority, preemptible, planning, gangs, gang_topology or gang_placement";
                     return Err(Invalid(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key
@@ -60,7 +58,7 @@ impl SchedulingLabels {
                 }
             }
         }
-        if parsed.gangs && parsed.planning {
+        if parsed.gangs && info.planning {
             return Err("The labels meseta.gangs and meseta.planning exclude each other".into());
         }
         if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {

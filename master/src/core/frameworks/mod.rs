@@ -16,6 +16,7 @@ mod options;
 mod owners;
 mod pending;
 mod removal;
+mod rights;
 mod subscribe;
 mod suppress;
 pub(in crate::core) mod table;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 
 use libactor::{Pid, Time};
 use protocol::messages::Event;
-use protocol::task::StatusCause;
+use protocol::planning::LaunchConflict;
 use protocol::{
     AgentId, Capability, FrameworkId, FrameworkInfo, OfferId, Role, Scalar, Task, TaskId, TaskState, Uuid,
 };
@@ -130,7 +131,7 @@ impl Framework {
     pub(in crate::core) fn send(&mut self, turn: &mut Turn<'_>, mut event: Event) -> bool {
         // Agents choose the causes in statuses. A forged conflict would make the framework launch a running task again.
         if let Event::Update(status) = &mut event {
-            status.cause.take_if(|cause| matches!(cause, StatusCause::Conflict(_)));
+            LaunchConflict::erase(status);
         }
         self.send_unfiltered(turn, event)
     }

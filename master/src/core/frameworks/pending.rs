@@ -174,7 +174,7 @@ impl Master {
         id: &FrameworkId,
         call: Call,
     ) -> Option<Call> {
-        let is_planning = || self.frameworks.get(id).is_some_and(|framework| framework.scheduling.planning);
+        let is_planning = || self.frameworks.get(id).is_some_and(|framework| framework.info.planning);
         let items = match &call {
             Call::Revive { roles } | Call::Suppress { roles } => 1 + roles.len(),
             Call::Request { requests } => 1 + requests.len(),

@@ -45,11 +45,13 @@ impl Master {
             Ok(valid) => valid,
             Err(reason) => return self.reject_subscription(turn, from, reason.0),
         };
-        if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
+        if let Err(reason) = self.permissions.authorize_subscription(self.quotas(), &turn.subject, &mut info)
+        {
             return self.reject_subscription(turn, from, reason.0);
         }
         if id.as_ref().is_none_or(|id| !self.frameworks.contains(id))
-            && let Err(reason) = self.check_framework_count(&turn.subject, &info)
+            && let Err(reason) =
+                self.permissions.check_framework_count(&self.frameworks, &turn.subject, &info)
         {
             return self.reject_subscription(turn, from, reason.0);
         }
@@ -77,7 +79,7 @@ impl Master {
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
     ) -> Result<FrameworkOptions, Invalid> {
-        validate::listed_roles(info, &self.config.roles, &self.policy)?;
+        validate::listed_roles(info, &self.config.roles, self.permissions.policy())?;
         FrameworkOptions::new(info, suppressed, constraints, &self.config)
     }
 
@@ -206,7 +208,7 @@ impl Master {
         } else {
             self.timers.cancel(&Timer::Heartbeat(id.clone()));
         }
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
     }
 
     /// Sends a heartbeat to a framework on a stream, and schedules the next one.
@@ -280,7 +282,8 @@ impl Master {
         if let Err(reason) = protocol::validate::framework(&info) {
             return reject(format!("Supplied FrameworkInfo is not valid: {reason}"));
         }
-        if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
+        if let Err(reason) = self.permissions.authorize_subscription(self.quotas(), &turn.subject, &mut info)
+        {
             return Some(Response::Rejected(RejectionKind::Forbidden, reason.0));
         }
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
@@ -333,7 +336,7 @@ impl Master {
         }
         self.review_gangs(turn, id);
         self.allocator.update_framework(id, demand);
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
         self.start_failover_timer(id);
         if changed {
             turn.changed(Change::FrameworkUpdated(id.clone()));

@@ -17,7 +17,7 @@ impl Master {
         };
         framework.suppressed.retain(|role| !roles.contains(role));
         self.allocator.revive(id, &roles);
-        self.allocate_on_demand(turn.now, id);
+        self.pace.allocate_on_demand(&mut self.timers, turn.now, id);
         turn.changed(Change::FrameworkState(id.clone()));
     }
 

@@ -12,11 +12,12 @@ use protocol::messages::Request;
 use protocol::validate::Invalid;
 use protocol::{AgentId, FrameworkId, Resources, Role};
 
-use super::GangId;
-use super::preempt::Victims;
+use super::ranking::{Ranking, Victims};
 use super::request::{check_plain, role_of};
+use super::{GangId, Gangs};
 use crate::core::Master;
 use crate::core::agents::Agent;
+use crate::core::agents::table::Agents;
 use crate::core::offers::{OfferRecord, Taker};
 use crate::core::turn::Turn;
 
@@ -86,6 +87,71 @@ impl Holds {
     }
 }
 
+impl Gangs {
+    /// Moves a framework behind all other holders. The next regular allocation applies that to all agents.
+    pub(in crate::core) fn renew_arrival(&mut self, id: &FrameworkId) {
+        let arrival = self.next_arrival();
+        if let Some(own) = self.holds.frameworks.get_mut(id) {
+            own.arrival = arrival;
+        }
+    }
+
+    /// Reports whether a direct launch is as large as its framework's hold on the agent.
+    pub(in crate::core) fn uses_whole_hold(&self, launch: &Grant) -> bool {
+        let own = self.holds.frameworks.get(&launch.framework_id);
+        let hold = own.and_then(|own| own.agents.get(&launch.agent_id));
+        hold.is_some_and(|hold| launch.resources.find(&hold.resources, &launch.role).is_some())
+    }
+
+    /// Lets the next allocation fill the holds on an agent.
+    pub(in crate::core) fn review_holds_on(&mut self, agent_id: &AgentId) {
+        let holds = &mut self.holds;
+        if holds.frameworks.values().any(|own| own.agents.contains_key(agent_id)) {
+            holds.changed.insert(agent_id.clone());
+        }
+    }
+
+    /// Lets the next allocation fill all holds. They also depend on quotas, gangs and the age of offers.
+    pub(in crate::core) fn review_all_holds(&mut self) {
+        let holds = &mut self.holds;
+        holds.changed.extend(holds.frameworks.values().flat_map(|own| own.agents.keys().cloned()));
+    }
+
+    pub(super) fn choose_victims_of_holds(
+        &self,
+        ranking: &Ranking<'_>,
+        agents: &Agents,
+        victims: &mut Victims,
+    ) {
+        for (agent_id, shortages) in &self.holds.preempting {
+            let Some(agent) = agents.get(agent_id) else { continue };
+            for Shortage { holder, missing } in shortages {
+                ranking.choose_victims(holder, agent, missing, victims);
+            }
+        }
+    }
+
+    fn gang_precedes(&self, ranking: &Ranking<'_>, id: &GangId, hold: &AgentHold) -> bool {
+        ranking.gang_outranks(id, &hold.holder.framework_id, &hold.holder.role)
+            || (self.waiting[id].arrival < hold.arrival
+                && !ranking.gang_outranks(&hold.holder, &id.framework_id, &id.role))
+    }
+
+    /// Returns the resources of an agent that gangs claim before a hold.
+    fn left_to_gangs(&self, ranking: &Ranking<'_>, hold: &AgentHold, agent_id: &AgentId) -> Resources {
+        let claims = self.waiting.iter().filter_map(|(id, gang)| {
+            gang.claims.get(agent_id).filter(|_| self.gang_precedes(ranking, id, hold))
+        });
+        claims.sum()
+    }
+
+    /// Returns the resources of an agent that are reserved before a gang.
+    pub(super) fn left_to_holds(&self, ranking: &Ranking<'_>, id: &GangId, agent: &Agent) -> Resources {
+        let holds = self.holds.on(agent).into_iter();
+        holds.filter(|hold| !self.gang_precedes(ranking, id, hold)).map(|hold| hold.wanted).sum()
+    }
+}
+
 impl Master {
     /// Replaces the holds of a framework.
     ///
@@ -146,43 +212,14 @@ impl Master {
             self.gangs.holds.frameworks.insert(id.clone(), FrameworkHolds { agents, ..previous });
         }
         if has_grown {
-            self.renew_arrival(id);
+            self.gangs.renew_arrival(id);
         }
-    }
-
-    /// Moves a framework behind all other holders. The next regular allocation applies that to all agents.
-    pub(in crate::core) fn renew_arrival(&mut self, id: &FrameworkId) {
-        let arrival = self.gangs.next_arrival();
-        if let Some(own) = self.gangs.holds.frameworks.get_mut(id) {
-            own.arrival = arrival;
-        }
-    }
-
-    /// Reports whether a direct launch is as large as its framework's hold on the agent.
-    pub(in crate::core) fn uses_whole_hold(&self, launch: &Grant) -> bool {
-        let own = self.gangs.holds.frameworks.get(&launch.framework_id);
-        let hold = own.and_then(|own| own.agents.get(&launch.agent_id));
-        hold.is_some_and(|hold| launch.resources.find(&hold.resources, &launch.role).is_some())
     }
 
     fn release_hold(&mut self, turn: &mut Turn<'_>, id: &FrameworkId, agent_id: &AgentId) {
         for offer_id in self.offers_on(agent_id, |offer| offer.held && offer.framework_id == *id) {
             self.rescind(turn, &offer_id);
         }
-    }
-
-    /// Lets the next allocation fill the holds on an agent.
-    pub(in crate::core) fn review_holds_on(&mut self, agent_id: &AgentId) {
-        let holds = &mut self.gangs.holds;
-        if holds.frameworks.values().any(|own| own.agents.contains_key(agent_id)) {
-            holds.changed.insert(agent_id.clone());
-        }
-    }
-
-    /// Lets the next allocation fill all holds. They also depend on quotas, gangs and the age of offers.
-    pub(in crate::core) fn review_all_holds(&mut self) {
-        let holds = &mut self.gangs.holds;
-        holds.changed.extend(holds.frameworks.values().flat_map(|own| own.agents.keys().cloned()));
     }
 
     /// Fills the holds on the agents that have changed. Returns the number of these agents.
@@ -215,7 +252,9 @@ impl Master {
             let GangId { framework_id, role } = hold.holder.clone();
             let mut resources = Resources::new();
             if self.allocator.admits(&framework_id, &role, agent_id) {
-                resources = hold.wanted.intersection(&(unused.clone() - self.left_to_gangs(&hold, agent_id)));
+                resources = hold.wanted.intersection(
+                    &(unused.clone() - self.gangs.left_to_gangs(&self.ranking(), &hold, agent_id)),
+                );
                 if let Some(shortage) = self.preemptible_shortage(&hold, agent, &unused) {
                     self.gangs.holds.preempting.entry(agent_id.clone()).or_default().push(shortage);
                 }
@@ -269,40 +308,9 @@ impl Master {
             return None;
         }
         let evictable: Resources =
-            self.evictable_tasks(&hold.holder, agent).map(|one| &one.task.resources).sum();
+            self.ranking().evictable_tasks(&hold.holder, agent).map(|one| &one.task.resources).sum();
         let is_possible = evictable.contains(&missing)
             && self.allocator.denied_by_quotas(&hold.holder.role, &missing, &missing).is_none();
         is_possible.then(|| Shortage { holder: hold.holder.clone(), missing })
-    }
-
-    pub(super) fn choose_victims_of_holds(&self, victims: &mut Victims) {
-        for (agent_id, shortages) in &self.gangs.holds.preempting {
-            let Some(agent) = self.agents.get(agent_id) else { continue };
-            for Shortage { holder, missing } in shortages {
-                self.choose_victims(holder, agent, missing, victims);
-            }
-        }
-    }
-
-    fn gang_precedes(&self, id: &GangId, hold: &AgentHold) -> bool {
-        self.gang_outranks(id, &hold.holder.framework_id, &hold.holder.role)
-            || (self.gangs.waiting[id].arrival < hold.arrival
-                && !self.gang_outranks(&hold.holder, &id.framework_id, &id.role))
-    }
-
-    /// Returns the resources of an agent that gangs claim before a hold.
-    fn left_to_gangs(&self, hold: &AgentHold, agent_id: &AgentId) -> Resources {
-        let claims = self
-            .gangs
-            .waiting
-            .iter()
-            .filter_map(|(id, gang)| gang.claims.get(agent_id).filter(|_| self.gang_precedes(id, hold)));
-        claims.sum()
-    }
-
-    /// Returns the resources of an agent that are reserved before a gang.
-    pub(super) fn left_to_holds(&self, id: &GangId, agent_id: &AgentId) -> Resources {
-        let holds = self.gangs.holds.on(&self.agents()[agent_id]).into_iter();
-        holds.filter(|hold| !self.gang_precedes(id, hold)).map(|hold| hold.wanted).sum()
     }
 }

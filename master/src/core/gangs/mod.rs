@@ -12,12 +12,14 @@
 //! |---|---|
 //! | `request` | validation of a REQUEST, and the queue |
 //! | `plan` | the choice of agents |
-//! | `preempt` | the choice of victims, their inverse offers and kills |
+//! | `ranking` | priorities, and the choice of victims |
+//! | `preempt` | the inverse offers and kills of victims |
 //! | `holds` | the resources that planning frameworks reserve |
 
 mod holds;
 mod plan;
 mod preempt;
+mod ranking;
 mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,12 +28,14 @@ use libactor::Time;
 use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
-use super::offers::OfferRecord;
+use super::agents::table::Agents;
+use super::offers::{OfferRecord, Offers};
 use super::turn::Turn;
-use allocator::{Grant, Withheld};
+use allocator::{Allocator, Grant, Withheld};
 use holds::Holds;
 use plan::{GangPlan, Inventory, Reach};
-use preempt::{PreemptionNotice, Victims};
+use preempt::PreemptionNotices;
+use ranking::{Ranking, Victims};
 
 /// The gangs that wait for resources, at most one of each framework, and the holds that compete with them.
 #[derive(Debug, Default)]
@@ -41,7 +45,7 @@ pub(super) struct Gangs {
     queue: Vec<GangId>,
     /// Whether the next allocation plans all gangs again.
     needs_plan: bool,
-    notices: BTreeMap<OfferId, PreemptionNotice>,
+    notices: PreemptionNotices,
     holds: Holds,
     /// The last number in the order in which gangs and holds have arrived.
     last_arrival: u64,
@@ -75,6 +79,14 @@ struct Gang {
     /// Before this time, the gang is planned only if all of its resources are free.
     yield_until: Time,
     status: GangStatus,
+}
+
+impl Gang {
+    /// Returns the part of a claim on an agent that a gang does not hold yet.
+    fn missing_part(&self, offers: &Offers, agent_id: &AgentId, claim: &Resources) -> Resources {
+        let held = self.held.get(agent_id).and_then(|id| offers.get(id));
+        claim.clone() - held.map(|offer| offer.resources.clone()).unwrap_or_default()
+    }
 }
 
 /// Equal members of a gang.
@@ -126,9 +138,52 @@ impl Gangs {
     fn of_framework(&self, id: &FrameworkId) -> Vec<GangId> {
         self.queue.iter().filter(|gang| gang.framework_id == *id).cloned().collect()
     }
+
+    /// Returns the oldest offer to another framework with resources that a gang lacks, if the gang waits only for offers.
+    pub(super) fn delaying_offer<'a>(
+        &self,
+        agents: &Agents,
+        offers: &'a Offers,
+        id: &GangId,
+    ) -> Option<&'a OfferRecord> {
+        let gang = self.waiting.get(id).filter(|gang| gang.status == GangStatus::AwaitingOffers)?;
+        let of_agent = |(agent_id, claim): (&AgentId, &Resources)| {
+            let missing = gang.missing_part(offers, agent_id, claim);
+            let offers = agents.get(agent_id)?.offers.iter().filter_map(|id| offers.get(id));
+            let others = offers.filter(|offer| !offer.held && offer.framework_id != id.framework_id);
+            others
+                .filter(|offer| !offer.resources.intersection(&missing).is_empty())
+                .min_by_key(|offer| offer.made_at)
+        };
+        gang.claims.iter().filter_map(of_agent).min_by_key(|offer| offer.made_at)
+    }
+
+    /// Removes the gangs that hold all of their claims, and returns their offers.
+    pub(super) fn take_complete(&mut self, offers: &Offers, allocator: &mut dyn Allocator) -> Vec<OfferId> {
+        let is_complete = |id: &&GangId| {
+            let gang = &self.waiting[*id];
+            let held =
+                gang.held.iter().filter_map(|(agent_id, id)| Some((agent_id, &offers.get(id)?.resources)));
+            !gang.claims.is_empty() && held.eq(&gang.claims)
+        };
+        let complete: Vec<GangId> = self.queue.iter().filter(is_complete).cloned().collect();
+        complete.iter().flat_map(|id| self.remove(allocator, id)).collect()
+    }
+
+    /// Removes a gang, if it waits, and returns its offers.
+    fn remove(&mut self, allocator: &mut dyn Allocator, id: &GangId) -> Vec<OfferId> {
+        let Some(gang) = self.waiting.remove(id) else { return Vec::new() };
+        self.queue.retain(|other| other != id);
+        allocator.set_claims(&id.framework_id, &id.role, None);
+        gang.held.into_values().collect()
+    }
 }
 
 impl Master {
+    pub(super) fn ranking(&self) -> Ranking<'_> {
+        Ranking::new(&self.config, &self.frameworks, &self.registry)
+    }
+
     /// Plans all gangs if that is due, fills the holds, and preempts tasks for both. Returns the number of visits of agents and tasks.
     pub(super) fn plan_gangs(&mut self, turn: &mut Turn<'_>) -> usize {
         let is_due = std::mem::take(&mut self.gangs.needs_plan);
@@ -137,12 +192,12 @@ impl Master {
         let mut steps = 0;
         if is_due && has_gangs {
             steps += self.plan_queue(turn, &mut victims);
-            self.review_all_holds();
+            self.gangs.review_all_holds();
         }
         steps += self.fill_holds(turn);
         // Without a new plan, the victims of gangs are unknown, and would be spared.
         if is_due || (!has_gangs && self.gangs.holds.is_preempting()) {
-            self.choose_victims_of_holds(&mut victims);
+            self.gangs.choose_victims_of_holds(&self.ranking(), &self.agents, &mut victims);
             self.preempt(turn, victims);
         }
         steps
@@ -150,7 +205,8 @@ impl Master {
 
     /// Plans all gangs, and passes their claims to the allocator.
     fn plan_queue(&mut self, turn: &mut Turn<'_>, victims: &mut Victims) -> usize {
-        self.rotate_gangs(turn.now);
+        let ranking = Ranking::new(&self.config, &self.frameworks, &self.registry);
+        self.gangs.rotate(&self.config, &ranking, turn.now);
         let mut inventory = Inventory::of(self);
         for id in self.gangs.queue.clone() {
             let (claims, status) = match inventory.plan(self, turn.now, &id) {
@@ -185,21 +241,15 @@ impl Master {
             let agent = &self.agents()[agent_id];
             let is_outranked = |offer_id: &&OfferId| {
                 let offer = &self.offers()[*offer_id];
-                !offer.held && self.gang_outranks(id, &offer.framework_id, &offer.role)
+                !offer.held && self.ranking().gang_outranks(id, &offer.framework_id, &offer.role)
             };
             outranked.extend(agent.offers.iter().filter(is_outranked).cloned());
-            if self.choose_victims(id, agent, &missing, victims) {
+            if self.ranking().choose_victims(id, agent, &missing, victims) {
                 status = GangStatus::Preempting;
             }
         }
         outranked.iter().for_each(|offer_id| self.rescind(turn, offer_id));
         status
-    }
-
-    /// Whether the gang of a framework has a higher priority than another framework in a role.
-    fn gang_outranks(&self, id: &GangId, other: &FrameworkId, role: &Role) -> bool {
-        let priority = |id| self.frameworks()[id].scheduling.priority;
-        self.config.allocator.outranks((&id.role, priority(&id.framework_id)), (role, priority(other)))
     }
 
     /// Replaces the claims of a gang. Held resources that it no longer claims are released.
@@ -245,7 +295,7 @@ impl Master {
         grants.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
         let gang = &self.gangs.waiting[id];
         if gang.held.is_empty() && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims) {
-            self.remove_gang(id);
+            self.gangs.remove(&mut *self.allocator, id);
             offers.extend(grants.into_iter().filter_map(|grant| self.offer(turn, grant)));
         } else {
             grants.into_iter().for_each(|grant| self.hold_for_gang(turn, id, grant));
@@ -267,51 +317,9 @@ impl Master {
         }
     }
 
-    /// Returns the part of a claim on an agent that a gang does not hold yet.
-    fn missing_part(&self, gang: &Gang, agent_id: &AgentId, claim: &Resources) -> Resources {
-        let held = gang.held.get(agent_id).and_then(|id| self.offers.get(id));
-        claim.clone() - held.map(|offer| offer.resources.clone()).unwrap_or_default()
-    }
-
-    /// Returns the oldest offer to another framework with resources that a gang lacks, if the gang waits only for offers.
-    pub(super) fn offer_delaying_gang(&self, id: &GangId) -> Option<&OfferRecord> {
-        let gang = self.gangs.waiting.get(id).filter(|gang| gang.status == GangStatus::AwaitingOffers)?;
-        let of_agent = |(agent_id, claim): (&AgentId, &Resources)| {
-            let missing = self.missing_part(gang, agent_id, claim);
-            let offers = self.agents().get(agent_id)?.offers.iter().filter_map(|id| self.offers.get(id));
-            let others = offers.filter(|offer| !offer.held && offer.framework_id != id.framework_id);
-            others
-                .filter(|offer| !offer.resources.intersection(&missing).is_empty())
-                .min_by_key(|offer| offer.made_at)
-        };
-        gang.claims.iter().filter_map(of_agent).min_by_key(|offer| offer.made_at)
-    }
-
-    /// Removes the gangs that hold all of their claims, and returns their offers.
-    pub(super) fn take_complete_gangs(&mut self) -> Vec<OfferId> {
-        let is_complete = |id: &&GangId| {
-            let gang = &self.gangs.waiting[*id];
-            let held = gang
-                .held
-                .iter()
-                .filter_map(|(agent_id, id)| Some((agent_id, &self.offers.get(id)?.resources)));
-            !gang.claims.is_empty() && held.eq(&gang.claims)
-        };
-        let complete: Vec<GangId> = self.gangs.queue.iter().filter(is_complete).cloned().collect();
-        complete.iter().flat_map(|id| self.remove_gang(id)).collect()
-    }
-
-    /// Removes a gang, if it waits, and returns its offers.
-    fn remove_gang(&mut self, id: &GangId) -> Vec<OfferId> {
-        let Some(gang) = self.gangs.waiting.remove(id) else { return Vec::new() };
-        self.gangs.queue.retain(|other| other != id);
-        self.allocator.set_claims(&id.framework_id, &id.role, None);
-        gang.held.into_values().collect()
-    }
-
     /// Removes a gang, if it waits, and releases its resources.
     fn cancel_gang(&mut self, turn: &mut Turn<'_>, id: &GangId) {
-        self.remove_gang(id).iter().for_each(|offer_id| self.rescind(turn, offer_id));
+        self.gangs.remove(&mut *self.allocator, id).iter().for_each(|offer_id| self.rescind(turn, offer_id));
     }
 
     /// Removes the gang or the holds of a framework, and releases their resources.

@@ -77,7 +77,7 @@ impl Inventory {
             let mut free = unused.clone();
             let offers = agent.offers.iter().map(|id| &master.offers()[id]);
             for offer in offers {
-                if !offer.held || master.frameworks()[&offer.framework_id].scheduling.planning {
+                if !offer.held || master.frameworks()[&offer.framework_id].info.planning {
                     free -= &offer.resources;
                 }
             }
@@ -288,7 +288,11 @@ impl Planner<'_> {
         let role = &self.id.role;
         let mut supply = self.supply(agent, reach);
         if !self.master.gangs.holds.is_empty() {
-            supply -= &self.master.left_to_holds(self.id, &agent.id);
+            supply -= &self.master.gangs.left_to_holds(
+                &self.master.ranking(),
+                self.id,
+                &self.master.agents()[&agent.id],
+            );
         }
         if supply.iter().any(|one| one.reservations.len() > 1) {
             let accepted =
@@ -319,13 +323,15 @@ impl Planner<'_> {
             Reach::Free => return agent.free.clone(),
             Reach::Total => self.master.agents()[&agent.id].info.resources.clone(),
             Reach::Leaving | Reach::Preemptible => {
-                let leaving =
-                    || self.inventory.leaving.get_or_init(|| self.master.agents_with_leaving_tasks());
+                let leaving = || {
+                    self.inventory.leaving.get_or_init(|| self.master.ranking().agents_with_leaving_tasks())
+                };
                 let mut supply = agent.unused.clone();
                 if reach == Reach::Preemptible || leaving().contains(&agent.id) {
                     let agent = &self.master.agents()[&agent.id];
                     self.inventory.count_steps(agent.tasks.len());
-                    let tasks = self.master.evictable_tasks(self.id, agent);
+                    let ranking = self.master.ranking();
+                    let tasks = ranking.evictable_tasks(self.id, agent);
                     let within = tasks.filter(|one| reach == Reach::Preemptible || one.is_leaving());
                     within.for_each(|record| supply += &record.task.resources);
                 }
@@ -345,7 +351,7 @@ impl Planner<'_> {
         for (at, claim) in &plan.claims {
             let AgentSupply { id, unused, .. } = &self.inventory.agents[*at];
             let agent = &self.master.agents()[id];
-            let missing = self.master.missing_part(self.gang, id, claim);
+            let missing = self.gang.missing_part(&self.master.offers, id, claim);
             more += &missing;
             released += missing - (unused.clone() - agent.offered.clone());
         }

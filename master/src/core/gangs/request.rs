@@ -8,12 +8,42 @@ use protocol::messages::Request;
 use protocol::validate::Invalid;
 use protocol::{FrameworkId, Owner, Resources, Role};
 
-use super::{Gang, GangId, GangMembers, GangStatus};
+use super::ranking::Ranking;
+use super::{Gang, GangId, GangMembers, GangStatus, Gangs};
 use crate::core::frameworks::Framework;
 use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM};
 use crate::core::turn::Turn;
-use crate::core::{Master, RejectionKind, Response};
+use crate::core::{Master, MasterConfig, RejectionKind, Response};
 use allocator::PlacementPolicy;
+
+impl Gangs {
+    /// Starts the next turn of a gang, behind all others of its priority.
+    fn enqueue(&mut self, config: &MasterConfig, ranking: &Ranking<'_>, id: &GangId) {
+        self.queue.retain(|other| other != id);
+        let is_lower = |other: &GangId| ranking.gang_outranks(id, &other.framework_id, &other.role);
+        let at = self.queue.iter().position(is_lower).unwrap_or(self.queue.len());
+        self.queue.insert(at, id.clone());
+        let limit = config.hold_limit();
+        let arrival = self.next_arrival();
+        if let Some(gang) = self.waiting.get_mut(id) {
+            gang.hold_until = gang.yield_until + limit;
+            gang.arrival = arrival;
+        }
+    }
+
+    /// Ends the turns that have lasted too long. A gang that has claimed resources leaves them to others for the same time.
+    pub(super) fn rotate(&mut self, config: &MasterConfig, ranking: &Ranking<'_>, now: Time) {
+        for id in self.queue.clone() {
+            let Some(gang) = self.waiting.get_mut(&id) else { continue };
+            if gang.status == GangStatus::Queued {
+                gang.hold_until = now + config.hold_limit();
+            } else if gang.hold_until <= now {
+                gang.yield_until = if gang.claims.is_empty() { now } else { now + config.gang_hold_timeout };
+                self.enqueue(config, ranking, &id);
+            }
+        }
+    }
+}
 
 impl Master {
     /// Replaces the gang or the holds of a framework; a call without requests cancels them. The calls of frameworks that
@@ -27,7 +57,7 @@ impl Master {
         self.counters.count("messages_resource_request");
         let Some(framework) = self.frameworks.get_mut(id) else { return Response::Accepted };
         framework.gang_error = None;
-        let replaced = if framework.scheduling.planning {
+        let replaced = if framework.info.planning {
             self.request_holds(turn, id, requests)
         } else if framework.scheduling.gangs {
             self.replace_gang(turn, id, &requests)
@@ -77,9 +107,9 @@ impl Master {
             status: GangStatus::Queued,
         };
         self.gangs.waiting.insert(id.clone(), gang);
-        self.enqueue_gang(id);
+        self.gangs.enqueue(&self.config, &Ranking::new(&self.config, &self.frameworks, &self.registry), id);
         self.gangs.plan_again();
-        self.allocate_on_demand(turn.now, &id.framework_id);
+        self.pace.allocate_on_demand(&mut self.timers, turn.now, &id.framework_id);
         Ok(())
     }
 
@@ -89,42 +119,13 @@ impl Master {
         let team_of = |id| Owner::of_framework(&self.frameworks()[id].info).team;
         let team = team_of(id);
         let own = self.gangs.queue.iter().filter(|gang| team_of(&gang.framework_id) == team);
-        self.policy.separates_teams() && !team.is_default() && own.count() >= MAX_GANGS_PER_TEAM
-    }
-
-    /// Starts the next turn of a gang, behind all others of its priority.
-    fn enqueue_gang(&mut self, id: &GangId) {
-        self.gangs.queue.retain(|other| other != id);
-        let is_lower = |other: &GangId| self.gang_outranks(id, &other.framework_id, &other.role);
-        let at = self.gangs.queue.iter().position(is_lower).unwrap_or(self.gangs.queue.len());
-        self.gangs.queue.insert(at, id.clone());
-        let limit = self.config.hold_limit();
-        let arrival = self.gangs.next_arrival();
-        if let Some(gang) = self.gangs.waiting.get_mut(id) {
-            gang.hold_until = gang.yield_until + limit;
-            gang.arrival = arrival;
-        }
-    }
-
-    /// Ends the turns that have lasted too long. A gang that has claimed resources leaves them to others for the same time.
-    pub(super) fn rotate_gangs(&mut self, now: Time) {
-        for id in self.gangs.queue.clone() {
-            let Some(gang) = self.gangs.waiting.get_mut(&id) else { continue };
-            if gang.status == GangStatus::Queued {
-                gang.hold_until = now + self.config.hold_limit();
-            } else if gang.hold_until <= now {
-                gang.yield_until =
-                    if gang.claims.is_empty() { now } else { now + self.config.gang_hold_timeout };
-                self.enqueue_gang(&id);
-            }
-        }
+        self.permissions.policy().separates_teams() && !team.is_default() && own.count() >= MAX_GANGS_PER_TEAM
     }
 
     /// Cancels the gang and the holds of a framework whose new description lacks their role or their label.
     pub(in crate::core) fn review_gangs(&mut self, turn: &mut Turn<'_>, framework_id: &FrameworkId) {
         let framework = &self.frameworks()[framework_id];
-        let roles =
-            if framework.scheduling.planning { framework.info.roles.clone() } else { BTreeSet::new() };
+        let roles = if framework.info.planning { framework.info.roles.clone() } else { BTreeSet::new() };
         self.retain_holds(turn, framework_id, &roles);
         for id in self.gangs.of_framework(framework_id) {
             let framework = &self.frameworks()[framework_id];

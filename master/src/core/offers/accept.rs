@@ -165,13 +165,13 @@ impl Master {
         let Pool { agent_id, role, offered, resources } = pool;
         let is_used = !resources.contains(&offered);
         if is_used {
-            self.record_used_offer(framework_id);
+            self.pace.record_used_offer(framework_id);
         }
         // A framework that launches one task for each offer gets the rest again at once.
         let refuse = if is_used && filters.refuse.is_zero() {
             Duration::ZERO
         } else {
-            self.decline_duration(turn.now, filters)
+            self.pace.decline_duration(turn.now, filters)
         };
         let converted = resources.clone() - offered;
         let unused = resources - converted.clone();
@@ -180,7 +180,7 @@ impl Master {
                 self.allocator.recover(turn.now, framework_id, &role, &agent_id, &resources, refuse);
             }
         }
-        self.allocate_after_call(turn.now, framework_id);
+        self.pace.allocate_after_call(&mut self.timers, turn.now, framework_id);
     }
 
     fn drop_operation(

@@ -79,7 +79,7 @@ impl Master {
         for operation in &operations {
             framework.counters.operation(operation);
         }
-        let is_planning = framework.scheduling.planning;
+        let is_planning = framework.info.planning;
         let operations: Vec<Operation> = operations.into_iter().flat_map(split).collect();
         let (role, agent_ids) = match destinations(is_planning, offer_ids, &operations) {
             Ok(valid) => valid,
@@ -137,7 +137,7 @@ impl Master {
         self.check_task_ids(id, operations)?;
         let message = if !self.frameworks()[id].info.roles.contains(role) {
             format!("The framework is not subscribed to the role '{}'", truncated(role.as_str()))
-        } else if let Some((agents, _)) = self.missing_agents(turn.now) {
+        } else if let Some((agents, _)) = self.pace.missing_agents(&self.agents, &self.registry, turn.now) {
             format!("The new master waits for {agents} more agents, to learn the use of the quotas")
         } else {
             return Ok(());
@@ -176,7 +176,13 @@ impl Master {
                     let offered = Offered { framework_id, agent_id, role, resources: &run.available };
                     let (change, result) =
                         self.check_change(turn, &offered, change.clone(), allocated_to.as_ref())?;
-                    let added = self.added_reservations(turn, &run.agent, role, &change);
+                    let added = self.permissions.added_reservations(
+                        &self.frameworks,
+                        &turn.subject,
+                        &run.agent,
+                        role,
+                        &change,
+                    );
                     let operation = AgentOperation {
                         uuid: Uuid::from_random(0),
                         framework_id: Some(framework_id.clone()),
@@ -214,7 +220,7 @@ impl Master {
         reservations: u64,
     ) -> Result<(), Refusal> {
         let Some(first) = parts.first() else { return Ok(()) };
-        self.check_reservation_room(turn.now, &first.grant.role, reservations)?;
+        self.permissions.check_reservation_room(&self.agents, turn.now, &first.grant.role, reservations)?;
         for part in parts {
             self.obtain(turn, &part.grant, Taker::Launch);
         }
@@ -230,20 +236,20 @@ impl Master {
             }
             Err(_) => "The resources are kept free for the guarantees of other roles".to_owned(),
         };
-        self.allocate_soon(turn.now);
+        self.pace.allocate_soon(&mut self.timers, turn.now);
         Err(Refusal::Conflict(LaunchConflict::Role, message))
     }
 
     fn apply_part(&mut self, turn: &mut Turn<'_>, AgentPart { grant, operations }: AgentPart) {
         self.allocator.assign(&grant);
-        if self.uses_whole_hold(&grant) {
-            self.renew_arrival(&grant.framework_id);
+        if self.gangs.uses_whole_hold(&grant) {
+            self.gangs.renew_arrival(&grant.framework_id);
         }
         let Grant { framework_id, role, agent_id, resources } = grant;
         let has_gpus = resources.gpus().millis() > 0;
         let mut pool = Pool { agent_id, role, offered: Resources::new(), resources };
         self.apply_operations(turn, &framework_id, &mut pool, operations);
-        self.record_used_offer(&framework_id);
+        self.pace.record_used_offer(&framework_id);
         if has_gpus {
             self.rescind_taken_gpus(turn, &pool.agent_id, &framework_id);
         }
@@ -256,7 +262,7 @@ impl Master {
                 &pool.resources,
                 None,
             );
-            self.allocate_soon(turn.now);
+            self.pace.allocate_soon(&mut self.timers, turn.now);
         }
     }
 

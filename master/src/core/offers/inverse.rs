@@ -97,7 +97,7 @@ impl Master {
         let changed = agents.keys().zip(before).filter(|(id, before)| state.unavailability(id) != *before);
         for id in changed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.rescind_offers_of_agent(turn, &id);
-            self.allocate_soon(turn.now);
+            self.pace.allocate_soon(&mut self.timers, turn.now);
         }
         self.update_inverse_offers(turn);
     }

@@ -34,7 +34,8 @@ impl Master {
         task: &TaskInfo,
     ) -> Result<TaskResources, (Reason, String)> {
         let framework = &context.framework.info;
-        self.authorize_launch(&turn.subject, framework, context.role, None, task)
+        self.permissions
+            .authorize_launch(self.quotas(), &turn.subject, framework, context.role, None, task)
             .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
             .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
     }
@@ -51,7 +52,14 @@ impl Master {
         tasks
             .iter()
             .try_for_each(|task| {
-                self.authorize_launch(&turn.subject, framework, context.role, Some(executor), task)
+                self.permissions.authorize_launch(
+                    self.quotas(),
+                    &turn.subject,
+                    framework,
+                    context.role,
+                    Some(executor),
+                    task,
+                )
             })
             .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
             .and_then(|()| {
@@ -184,7 +192,7 @@ impl Master {
             unreachable_since: None,
         };
         if let Some(framework) = self.frameworks.get(framework_id) {
-            self.task_memory.add(&framework.info, &record.task);
+            self.permissions.charge_record(&framework.info, &record.task);
         }
         turn.changed(Change::TaskAdded(record.task.clone()));
         self.add_task(record);

@@ -8,7 +8,6 @@ mod inverse;
 mod launch;
 mod obtain;
 mod pace;
-mod pause;
 mod shared;
 mod validate;
 
@@ -28,8 +27,7 @@ use allocator::Grant;
 pub(super) use inverse::InverseOffers;
 pub use inverse::{InverseOfferAnswer, MaintenanceStatus};
 pub(super) use obtain::Taker;
-use pace::Pace;
-use pause::RecoveryPause;
+pub(super) use pace::Pace;
 pub(super) use validate::brief_reason;
 
 /// An outstanding offer. The description of the agent is not repeated here.
@@ -56,8 +54,6 @@ pub(super) struct Offers {
     outstanding: BTreeMap<OfferId, OfferRecord>,
     next_number: u64,
     next_review: Time,
-    pace: Pace,
-    pause: Option<RecoveryPause>,
     /// The agents whose shared GPUs may have changed since the last allocation.
     stale_gpus: BTreeSet<AgentId>,
 }
@@ -96,14 +92,14 @@ impl Master {
 
     /// Runs the regular allocation.
     pub(super) fn batch_due(&mut self, turn: &mut Turn<'_>, due: Time) {
-        self.schedule_regular_allocation(turn.now);
+        self.pace.schedule_regular_allocation(&mut self.timers, turn.now);
         if turn.now >= self.offers.next_review {
             self.offers.next_review = turn.now + REVIEW_INTERVAL;
             self.rescind_contested_offers(turn);
             self.sample_causes(turn.now);
         }
         self.gangs.plan_again();
-        self.review_all_holds();
+        self.gangs.review_all_holds();
         self.allocate(turn, due);
         self.update_inverse_offers(turn);
     }
@@ -121,17 +117,17 @@ impl Master {
 
     /// Offers what the allocator grants.
     pub(super) fn allocate(&mut self, turn: &mut Turn<'_>, due: Time) {
-        if self.missing_agents(turn.now).is_some() {
+        if self.pace.missing_agents(&self.agents, &self.registry, turn.now).is_some() {
             return;
         }
-        self.offers.pause = None;
+        self.pace.end_pause();
         self.update_gpu_rests();
         let steps = self.plan_gangs(turn);
         self.timers.cancel(&Timer::Allocate);
         let grants = self.allocator.allocate(turn.now, due);
         let times = |cost: Duration, count: usize| cost.saturating_mul(count.try_into().unwrap_or(u32::MAX));
         let cost = times(OFFER_COST, grants.len()) + times(PLANNING_STEP_COST, steps);
-        self.charge_allocation(turn.now, cost + self.allocator.last_run());
+        self.pace.charge_allocation(turn.now, cost + self.allocator.last_run());
         let mut offers = Vec::new();
         let mut for_gangs = BTreeMap::<_, Vec<_>>::new();
         for grant in grants {
@@ -144,7 +140,7 @@ impl Master {
         for (id, grants) in for_gangs {
             self.serve_gang(turn, &id, grants, &mut offers);
         }
-        for id in self.take_complete_gangs() {
+        for id in self.gangs.take_complete(&self.offers, &mut *self.allocator) {
             offers.extend(self.publish_offer(turn, id));
         }
         self.counters.add("offers_sent", offers.len() as u64);
@@ -260,9 +256,9 @@ impl Master {
     fn return_offer(&mut self, turn: &mut Turn<'_>, id: &OfferId, declined: Option<Filters>) {
         let Some(offer) = self.remove_offer(turn, id) else { return };
         let OfferRecord { framework_id, agent_id, role, resources, .. } = offer;
-        let refuse = declined.map(|filters| self.decline_duration(turn.now, filters));
+        let refuse = declined.map(|filters| self.pace.decline_duration(turn.now, filters));
         self.allocator.recover(turn.now, &framework_id, &role, &agent_id, &resources, refuse);
-        self.allocate_after_call(turn.now, &framework_id);
+        self.pace.allocate_after_call(&mut self.timers, turn.now, &framework_id);
     }
 
     /// Handles offers that a framework declines.
@@ -319,6 +315,12 @@ impl Master {
                 self.return_offer(turn, &offer_id, None);
             }
         }
+    }
+
+    /// Schedules an allocation for resources that tasks or quotas have released. They may change the plans of gangs.
+    pub(in crate::core) fn allocate_released(&mut self, now: Time) {
+        self.gangs.plan_again();
+        self.pace.allocate_soon(&mut self.timers, now);
     }
 }
 

@@ -39,10 +39,10 @@ impl Master {
         // hold has waited must not fail for a port that the hold could not name.
         let has_competed = taker == Taker::Launch
             && !self.frameworks()[&grant.framework_id].suppressed.contains(&grant.role)
-            && !self.uses_whole_hold(grant);
+            && !self.gangs.uses_whole_hold(grant);
         let is_protected = has_competed
             || self.frameworks()[&offer.framework_id].scheduling.gangs
-            || self.is_guaranteed_against(&offer.role, &grant.role);
+            || self.ranking().is_guaranteed_against(&offer.role, &grant.role);
         !is_protected || now.since(offer.made_at) >= OFFER_PROTECTION
     }
 

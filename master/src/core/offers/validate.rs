@@ -108,8 +108,7 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
         )));
     }
     // A part occupies a device but counts only as that part, so a team's own framework could evade its quota.
-    let may_share =
-        || framework.scheduling.planning && protocol::Owner::of(&[], &framework.info).team.is_default();
+    let may_share = || framework.info.planning && protocol::Owner::of(&[], &framework.info).team.is_default();
     let gpus = task.resources.gpus();
     if protocol::gpus::is_part(gpus) && !may_share() {
         return Err(Invalid(format!("GPUs can't be shared: 'gpus' must be a whole number, not {gpus}")));

@@ -110,6 +110,24 @@ impl Agent {
     }
 }
 
+/// Issues UUIDs for operations that no other master uses.
+#[derive(Debug)]
+pub(super) struct OperationIds {
+    random: u64,
+    issued: u64,
+}
+
+impl OperationIds {
+    pub(super) fn new(random: u64) -> Self {
+        Self { random, issued: 0 }
+    }
+
+    fn next_uuid(&mut self) -> Uuid {
+        self.issued += 1;
+        Uuid::from_random((u128::from(self.random) << 64) | u128::from(self.issued))
+    }
+}
+
 impl Master {
     /// Changes resources that were offered to a framework, and returns the result.
     ///
@@ -125,9 +143,13 @@ impl Master {
     ) -> Result<Resources, Invalid> {
         let Offered { framework_id, agent_id, role, .. } = *offered;
         let (change, result) = self.check_change(turn, offered, change, allocated_to.as_ref())?;
-        self.charge_change(turn, agent_id, role, &change)?;
+        if let Some(agent) = self.agents.get(agent_id) {
+            let added =
+                self.permissions.added_reservations(&self.frameworks, &turn.subject, agent, role, &change)?;
+            self.permissions.charge_reservations(&self.agents, turn.now, role, added)?;
+        }
         let operation = AgentOperation {
-            uuid: self.next_uuid(),
+            uuid: self.operation_ids.next_uuid(),
             framework_id: Some(framework_id.clone()),
             operation_id,
             change,
@@ -155,7 +177,7 @@ impl Master {
         }
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
-        if let Some(denial) = prohibition(&self.policy, &turn.subject, &change) {
+        if let Some(denial) = prohibition(self.permissions.policy(), &turn.subject, &change) {
             let what = described(change.kind());
             let principal = principal.unwrap_or_default();
             return Err(Invalid(denial.explained(format!("Not authorized to {what} as '{principal}'"))));
@@ -186,12 +208,6 @@ impl Master {
         turn.changed(Change::AgentUpdated(id.clone()));
         self.send_to_agent(turn, id, AgentEvent::ApplyOperation { operation });
         Ok(())
-    }
-
-    /// Returns a UUID that no other master uses.
-    fn next_uuid(&mut self) -> Uuid {
-        self.last_operation += 1;
-        Uuid::from_random((u128::from(self.uuid_prefix) << 64) | u128::from(self.last_operation))
     }
 
     /// Reports an operation that is not applied.

@@ -56,11 +56,11 @@ impl Master {
         for offer_id in self.offers_with(id, &(unused - agent.offered.clone()), &needed) {
             self.rescind(turn, &offer_id);
         }
-        let uuid = self.next_uuid();
+        let uuid = self.operation_ids.next_uuid();
         let operation = AgentOperation { uuid, framework_id: None, operation_id: None, change };
         match self.start_operation(turn, id, None, operation) {
             Ok(()) => {
-                self.allocate_soon(turn.now);
+                self.pace.allocate_soon(&mut self.timers, turn.now);
                 Response::Accepted
             }
             Err(reason) => rejected(RejectionKind::Conflict, reason.0),

@@ -1,89 +1,39 @@
 //! The tasks from before a recovery, which the built-in scheduler reads with the changes of the cluster.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
-use libactor::Time;
-use protocol::messages::AgentEvent;
-use protocol::recovery::{AgentInventory, Ledger, RecoveryUpdate, SurvivingTask, TaskOrigin};
+use api::recovery::{DifferenceKind, RecoveryReport};
+use protocol::recovery::{AgentInventory, RecoveryUpdate, SurvivingTask, TaskOrigin};
 use protocol::{AgentId, FrameworkId, Resources, Task};
+use registry::State;
 
-use crate::core::Master;
+use super::ledgers::Ledgers;
+use super::marker::HoldMarker;
 use crate::core::agents::Agent;
-use crate::core::turn::Turn;
+use crate::core::agents::table::Agents;
+use crate::core::frameworks::table::Frameworks;
 
-/// Time after a restore in which jobs that are submitted again can use the results of their earlier tasks.
-const LEDGER_RETENTION: Duration = Duration::from_secs(7 * 86_400);
-/// Maximum number of pages of all ledgers together: about 500 MB if all are full.
-const MAX_PAGES: usize = 750_000;
+/// Compares a restored state with the reports of the agents.
+pub(in crate::core) struct Comparison<'a> {
+    pub(super) marker: &'a HoldMarker,
+    pub(super) ledgers: &'a Ledgers,
+    pub(super) registry: &'a State,
+    pub(super) agents: &'a Agents,
+    pub(super) frameworks: &'a Frameworks,
+}
 
-impl Master {
-    fn needs_ledgers(&self, turn: &Turn<'_>) -> bool {
-        let is_recent = |at: u64| turn.unix_time().0 < (Time::from_nanos(at) + LEDGER_RETENTION).as_nanos();
-        self.is_on_hold() || self.recovery.last().is_some_and(|last| is_recent(last.restored_at.0))
-    }
-
-    /// Requests the ledger of an agent if that is needed, and releases it otherwise. Each ping repeats this.
-    pub(in crate::core) fn request_ledger(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
-        if !self.needs_ledgers(turn) {
-            self.discard_ledger(id);
-        } else if !self.recovery.ledgers.contains_key(id) {
-            self.send_to_agent(turn, id, AgentEvent::ReportLedger { epoch: self.recovery.epoch() });
-        }
-    }
-
-    pub(in crate::core) fn discard_ledger(&mut self, id: &AgentId) {
-        if self.recovery.ledgers.remove(id).is_some() {
-            self.feed.note_agent(id);
-        }
-    }
-
-    pub(in crate::core) fn ledger_reported(&mut self, turn: &Turn<'_>, id: &AgentId, mut ledger: Ledger) {
-        if !self.needs_ledgers(turn) || self.recovery.ledgers.contains_key(id) {
-            return;
-        }
-        if !ledger.is_valid() {
-            tracing::warn!(agent_id = %id, "ignoring a ledger: it exceeds the limits");
-            return self.counters.count("invalid_agent_calls");
-        }
-        let share = MAX_PAGES / self.registry.admitted.len().max(1);
-        while ledger.pages.len() > share
-            && let Some((_, page)) = ledger.pages.pop_first()
-        {
-            ledger.dropped_until = ledger.dropped_until.max(page.entries.iter().map(|entry| entry.at).max());
-        }
-        self.recovery.ledgers.insert(id.clone(), Arc::new(ledger));
-        self.feed.note_agent(id);
-    }
-
-    /// Updates the inventory of an agent, if a changed task belongs into it.
-    pub(in crate::core) fn update_inventory(&mut self, task: &Task) {
-        let is_older = self.recovery.last().is_some()
-            && self.frameworks.get(&task.framework_id).is_some_and(|framework| framework.info.is_built_in())
-            && TaskOrigin::of(task).is_some_and(|origin| origin.work.epoch != self.recovery.epoch());
-        if !is_older {
-            return;
-        }
-        if task.state.is_terminal()
-            && let Some(ledger) = self.recovery.ledgers.get_mut(&task.agent_id)
-        {
-            Arc::make_mut(ledger).record(task);
-        }
-        self.feed.note_agent(&task.agent_id);
-    }
-
+impl Comparison<'_> {
     /// Reports whether an agent has told all that it can. An agent of Mesos has no ledger.
-    pub(super) fn has_reported(&self, agent: &Agent) -> bool {
-        agent.pid.is_libprocess() || self.recovery.ledgers.contains_key(&agent.id)
+    fn has_reported(&self, agent: &Agent) -> bool {
+        agent.pid.is_libprocess() || self.ledgers.get(&agent.id).is_some()
     }
 
     /// Returns the agents that a hold waits for.
     pub(super) fn silent_agents(&self) -> impl Iterator<Item = &AgentId> {
-        self.recovery.hold.into_iter().flat_map(|hold| {
+        self.marker.hold().into_iter().flat_map(|hold| {
             let admitted = self.registry.admitted.keys();
             let lost =
-                self.agents.unreachable(&self.registry).filter(move |(_, since)| *since >= hold.restored_at);
+                self.agents.unreachable(self.registry).filter(move |(_, since)| *since >= hold.restored_at);
             admitted
                 .filter(|id| !self.agents.get(id).is_some_and(|agent| self.has_reported(agent)))
                 .chain(lost.map(|(id, _)| id))
@@ -96,19 +46,19 @@ impl Master {
         own: Option<&FrameworkId>,
         agents: impl Iterator<Item = &'a AgentId>,
     ) -> Option<RecoveryUpdate> {
-        let last = self.recovery.last();
+        let last = self.marker.last();
         if last.is_none()
-            && !self.frameworks().values().any(|one| one.info.is_built_in() && Some(&one.id) != own)
+            && !self.frameworks.all().values().any(|one| one.info.is_built_in() && Some(&one.id) != own)
         {
             return None;
         }
-        let lost_ledgers = self.recovery.hold.map_or(0, |hold| {
+        let lost_ledgers = self.marker.hold().map_or(0, |hold| {
             let gone = self.registry.gone.values().filter(|since| **since >= hold.restored_at);
-            gone.count() + self.agents().values().filter(|agent| agent.pid.is_libprocess()).count()
+            gone.count() + self.agents.registered().values().filter(|agent| agent.pid.is_libprocess()).count()
         });
         let registered = agents.filter_map(|id| self.agents.get(id));
         Some(RecoveryUpdate {
-            epoch: self.recovery.epoch(),
+            epoch: self.marker.epoch(),
             last,
             missing_agents: self.silent_agents().count(),
             lost_ledgers,
@@ -125,17 +75,17 @@ impl Master {
                 by_executor.entry(executor).or_default().push(&record.task);
             }
         }
-        let ledger = self.recovery.ledgers.get(&agent.id).cloned();
+        let ledger = self.ledgers.get(&agent.id).cloned();
         let mut inventory = AgentInventory { ledger, ..AgentInventory::default() };
         for (executor, tasks) in by_executor {
             let Some((main, origin)) = tasks.iter().find_map(|task| Some((task, TaskOrigin::of(task)?)))
             else {
-                if self.is_on_hold() {
+                if self.marker.hold().is_some() {
                     inventory.unlabeled.insert(executor.1.as_str().into());
                 }
                 continue;
             };
-            let is_recorded = origin.work.epoch == self.recovery.epoch() && Some(&main.framework_id) == own;
+            let is_recorded = origin.work.epoch == self.marker.epoch() && Some(&main.framework_id) == own;
             if is_recorded || main.state.is_terminal() {
                 continue;
             }
@@ -150,5 +100,54 @@ impl Master {
             });
         }
         inventory
+    }
+
+    /// Returns the agents whose stored drains would kill tasks, or might.
+    pub(super) fn doubtful_drains(&self) -> impl Iterator<Item = &AgentId> {
+        let known = self.registry.admitted.keys().chain(self.registry.unreachable.keys());
+        known.filter(|id| {
+            self.registry.drain(id).is_some()
+                && self.agents.get(id).is_none_or(|agent| !agent.tasks.is_empty())
+        })
+    }
+
+    fn host_name<'a>(&'a self, id: &'a AgentId) -> &'a str {
+        let admitted = self.registry.admitted.get(id).map(|agent| &agent.info.hostname);
+        let name = admitted.or_else(|| Some(&self.registry.unreachable.get(id)?.host.as_ref()?.name));
+        name.map_or(id.as_str(), String::as_str)
+    }
+
+    /// Returns the differences that concern agents and frameworks.
+    pub(in crate::core) fn recovery_report(&self) -> RecoveryReport {
+        let Some(hold) = self.marker.hold() else { return RecoveryReport::default() };
+        let mut differences = Vec::new();
+        for id in self.silent_agents() {
+            let remedy = format!("wait for it; if it is lost for good, run 'meseta agents gone {id}'");
+            differences.push(DifferenceKind::Agent.of(self.host_name(id), "has not reported yet", remedy));
+        }
+        let missing_agents = differences.len();
+        for id in self.doubtful_drains() {
+            differences.push(DifferenceKind::Agent.of(
+                self.host_name(id),
+                "has a drain in the restored state",
+                "its tasks continue; it gets no new ones until 'meseta agents reactivate'",
+            ));
+        }
+        for framework in
+            self.frameworks.all().values().filter(|one| one.pid.is_none() && !one.info.is_built_in())
+        {
+            let finding =
+                format!("('{}') is not connected; tasks: {}", framework.info.name, framework.tasks.len());
+            let consequence = if framework.remove_at.is_some() {
+                "its failover timeout starts again; its tasks are killed unless it returns in time"
+            } else {
+                "it is newer than the restored state; its tasks continue until it returns or is torn down"
+            };
+            differences.push(DifferenceKind::Framework.of(framework.id.as_str(), finding, consequence));
+        }
+        differences.sort();
+        let reported_agents =
+            self.agents.registered().values().filter(|agent| self.has_reported(agent)).count();
+        RecoveryReport { hold: Some(hold.into()), reported_agents, missing_agents, differences }
     }
 }

@@ -7,72 +7,64 @@
 //! During the hold, no failover timeout expires, no agent drains, and no agent is shut down for maintenance.
 
 mod inventory;
+mod ledgers;
+mod marker;
 mod stamps;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use api::recovery::{Confirmation, DifferenceKind, RecoveryReport};
-use libactor::Pid;
-use protocol::recovery::{Epoch, Ledger, RecoveryHold};
-use protocol::{AgentId, AgentInfo, FrameworkId};
-use registry::{MachineId, Operation, RecoveryRecord};
+use api::recovery::Confirmation;
+use libactor::{Pid, Time};
+use protocol::messages::AgentEvent;
+use protocol::recovery::{Ledger, RecoveryHold, StateStamp, TaskOrigin};
+use protocol::{AgentId, AgentInfo, FrameworkId, Task};
+use registry::{MachineId, Operation, State};
 
 use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response, Timer};
+use inventory::Comparison;
+use ledgers::Ledgers;
+use marker::HoldMarker;
+use stamps::Stamper;
 
 /// The master's state of recoveries.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryState {
-    /// The marker. A new one applies before it is committed.
-    hold: Option<RecoveryHold>,
-    /// Whether the registry has yet to commit the marker.
-    pub(super) is_marking: bool,
-    record: Option<RecoveryRecord>,
-    stamps: stamps::Stamper,
-    /// The reports of the agents, with the tasks that have ended since.
-    ledgers: BTreeMap<AgentId, Arc<Ledger>>,
+    marker: HoldMarker,
+    stamps: Stamper,
+    ledgers: Ledgers,
 }
 
 impl RecoveryState {
-    fn last(&self) -> Option<RecoveryHold> {
-        self.hold.or(self.record.and_then(|record| record.confirmed))
-    }
-
-    /// Returns the present epoch. It is derived from the time, so that two restores of one backup get different ones.
-    fn epoch(&self) -> Epoch {
-        let record = self.record.unwrap_or_default();
-        match self.hold.filter(|hold| record.confirmed != Some(*hold)) {
-            Some(hold) => Epoch(hold.restored_at.0.max(record.epoch.0.saturating_add(1))),
-            None => record.epoch,
-        }
-    }
-}
-
-impl Master {
-    /// Reports whether a recovery waits for its confirmation.
-    pub fn is_on_hold(&self) -> bool {
-        self.recovery.hold.is_some()
-    }
-
-    pub(super) fn load_recovery(&mut self) {
-        self.recovery.hold = self.registry.recovery_hold();
-        self.recovery.record = self.registry.recovery_record();
-        self.recovery.stamps.first_revision = self.registry.scheduler_revision();
-        if self.is_on_hold() {
+    pub(super) fn load(&mut self, registry: &State) {
+        self.marker = HoldMarker::load(registry);
+        self.stamps.start_term(registry.scheduler_revision());
+        if self.marker.hold().is_some() {
             tracing::warn!("cluster on hold: its state was restored; see 'meseta recovery status'");
         }
     }
 
+    /// Reports whether the registry has yet to commit a new hold.
+    pub(super) fn is_marking(&self) -> bool {
+        self.marker.is_marking()
+    }
+}
+
+impl Master {
+    pub(super) fn comparison(&self) -> Comparison<'_> {
+        let Self { recovery: RecoveryState { marker, ledgers, .. }, registry, agents, frameworks, .. } = self;
+        Comparison { marker, ledgers, registry, agents, frameworks }
+    }
+
+    /// Reports whether a recovery waits for its confirmation.
+    pub fn is_on_hold(&self) -> bool {
+        self.recovery.marker.hold().is_some()
+    }
+
     /// Applies a committed change of the marker or of the record.
     pub(super) fn recovery_stored(&mut self, turn: &mut Turn<'_>) {
-        self.recovery.record = self.registry.recovery_record();
-        if self.registry.recovery_hold().is_some() {
-            self.recovery.is_marking = false;
-        } else if !self.recovery.is_marking && self.recovery.hold.take().is_some() {
+        if self.recovery.marker.update(&self.registry) {
             tracing::info!("recovery confirmed");
             self.feed.invalidate();
             for id in self.frameworks().keys().cloned().collect::<Vec<_>>() {
@@ -82,7 +74,7 @@ impl Master {
                 self.check_drain_later(&id);
             }
         }
-        self.schedule_stamps(turn.now);
+        self.recovery.stamps.schedule(&mut self.timers, turn.now);
     }
 
     /// Gives a disconnected framework its whole failover timeout again, and at least as long as agents have.
@@ -114,15 +106,6 @@ impl Master {
         is_outdated
     }
 
-    /// Returns the agents whose stored drains would kill tasks, or might.
-    fn doubtful_drains(&self) -> impl Iterator<Item = &AgentId> {
-        let known = self.registry.admitted.keys().chain(self.registry.unreachable.keys());
-        known.filter(|id| {
-            self.registry.drain(id).is_some()
-                && self.agents.get(id).is_none_or(|agent| !agent.tasks.is_empty())
-        })
-    }
-
     pub(super) fn confirm_recovery(
         &mut self,
         turn: &mut Turn<'_>,
@@ -132,64 +115,103 @@ impl Master {
         if !self.is_on_hold() {
             return turn.respond(request_id, Response::Done);
         }
-        if let Some(reason) = choice.objection(self.silent_agents().count()) {
+        if let Some(reason) = choice.objection(self.comparison().silent_agents().count()) {
             return turn.respond(request_id, Response::Rejected(RejectionKind::Conflict, reason));
         }
         if let Err(too_many) = self.requests.check_limit(RequestKind::Recovery) {
             return turn.respond(request_id, too_many);
         }
-        for id in self.doubtful_drains().filter(|_| !choice.revert) {
+        for id in self.comparison().doubtful_drains().filter(|_| !choice.revert) {
             turn.propose(Operation::ReactivateAgent { agent_id: id.clone() });
             turn.propose(Operation::DeactivateAgent { agent_id: id.clone() });
         }
-        turn.propose(Operation::set_recovery_record(&RecoveryRecord {
-            stamp_key: self
-                .recovery
-                .record
-                .and_then(|record| record.stamp_key)
-                .or(self.recovery.stamps.new_key),
-            epoch: self.recovery.epoch(),
-            confirmed: self.recovery.hold,
-        }));
+        let record = self.recovery.stamps.confirming_record(&self.recovery.marker);
+        turn.propose(Operation::set_recovery_record(&record));
         let ticket = turn.propose(Operation::set_recovery_hold(None));
         self.requests.insert(ticket, RequestKind::Recovery, request_id);
     }
 
-    fn host_name<'a>(&'a self, id: &'a AgentId) -> &'a str {
-        let admitted = self.registry.admitted.get(id).map(|agent| &agent.info.hostname);
-        let name = admitted.or_else(|| Some(&self.registry.unreachable.get(id)?.host.as_ref()?.name));
-        name.map_or(id.as_str(), String::as_str)
+    /// Requests the ledger of an agent if that is needed, and releases it otherwise. Each ping repeats this.
+    pub(super) fn request_ledger(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
+        if !self.recovery.marker.needs_ledgers(turn.now) {
+            self.discard_ledger(id);
+        } else if self.recovery.ledgers.get(id).is_none() {
+            self.send_to_agent(turn, id, AgentEvent::ReportLedger { epoch: self.recovery.marker.epoch() });
+        }
     }
 
-    /// Returns the differences that concern agents and frameworks.
-    pub fn recovery_report(&self) -> RecoveryReport {
-        let Some(hold) = self.recovery.hold else { return RecoveryReport::default() };
-        let mut differences = Vec::new();
-        for id in self.silent_agents() {
-            let remedy = format!("wait for it; if it is lost for good, run 'meseta agents gone {id}'");
-            differences.push(DifferenceKind::Agent.of(self.host_name(id), "has not reported yet", remedy));
+    pub(super) fn discard_ledger(&mut self, id: &AgentId) {
+        if self.recovery.ledgers.remove(id) {
+            self.feed.note_agent(id);
         }
-        let missing_agents = differences.len();
-        for id in self.doubtful_drains() {
-            differences.push(DifferenceKind::Agent.of(
-                self.host_name(id),
-                "has a drain in the restored state",
-                "its tasks continue; it gets no new ones until 'meseta agents reactivate'",
-            ));
+    }
+
+    pub(super) fn ledger_reported(&mut self, turn: &Turn<'_>, id: &AgentId, ledger: Ledger) {
+        if !self.recovery.marker.needs_ledgers(turn.now) || self.recovery.ledgers.get(id).is_some() {
+            return;
         }
-        for framework in self.frameworks().values().filter(|one| one.pid.is_none() && !one.info.is_built_in())
-        {
-            let finding =
-                format!("('{}') is not connected; tasks: {}", framework.info.name, framework.tasks.len());
-            let consequence = if framework.remove_at.is_some() {
-                "its failover timeout starts again; its tasks are killed unless it returns in time"
-            } else {
-                "it is newer than the restored state; its tasks continue until it returns or is torn down"
-            };
-            differences.push(DifferenceKind::Framework.of(framework.id.as_str(), finding, consequence));
+        if !ledger.is_valid() {
+            tracing::warn!(agent_id = %id, "ignoring a ledger: it exceeds the limits");
+            return self.counters.count("invalid_agent_calls");
         }
-        differences.sort();
-        let reported_agents = self.agents().values().filter(|agent| self.has_reported(agent)).count();
-        RecoveryReport { hold: Some(hold.into()), reported_agents, missing_agents, differences }
+        self.recovery.ledgers.insert(id, ledger, self.registry.admitted.len());
+        self.feed.note_agent(id);
+    }
+
+    /// Updates the inventory of an agent, if a changed task belongs into it.
+    pub(super) fn update_inventory(&mut self, task: &Task) {
+        let is_older = self.recovery.marker.last().is_some()
+            && self.frameworks.get(&task.framework_id).is_some_and(|framework| framework.info.is_built_in())
+            && TaskOrigin::of(task).is_some_and(|origin| origin.work.epoch != self.recovery.marker.epoch());
+        if is_older {
+            self.recovery.ledgers.record_end(task);
+            self.feed.note_agent(&task.agent_id);
+        }
+    }
+
+    /// Provides secret random bits for the key of the stamps. Without them, a new cluster issues no stamps.
+    pub fn propose_stamp_key(&mut self, random: u128) {
+        self.recovery.stamps.propose_key(random);
+    }
+
+    pub(super) fn scheduler_wrote(&mut self, now: Time, revision: u64) {
+        self.recovery.stamps.set_revision(revision);
+        self.recovery.stamps.schedule(&mut self.timers, now);
+    }
+
+    pub(super) fn stamps_due(&mut self, turn: &mut Turn<'_>) {
+        if self.agents().is_empty() {
+            return;
+        }
+        let Some(stamp) = self.recovery.stamps.issue(&self.recovery.marker, &self.info.id, turn) else {
+            return;
+        };
+        for id in self.agents().keys() {
+            self.send_to_agent(turn, id, AgentEvent::Stamp(stamp.clone()));
+        }
+        self.recovery.stamps.record_round(turn.now, self.agents().len());
+    }
+
+    /// Sends a stamp to an agent that has just registered.
+    pub(super) fn send_stamp(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
+        if let Some(stamp) = self.recovery.stamps.issue(&self.recovery.marker, &self.info.id, turn) {
+            self.send_to_agent(turn, id, AgentEvent::Stamp(stamp));
+        }
+    }
+
+    /// Starts a hold if a returning agent has seen a newer state than this term has started with.
+    pub(super) fn examine_stamp(&mut self, turn: &mut Turn<'_>, id: &AgentId, stamp: &StateStamp) {
+        let is_known = self.registry.settings(id).is_some();
+        let cause = self.recovery.stamps.contradiction(&self.recovery.marker, &self.info.id, stamp, is_known);
+        let Some(cause) = cause.filter(|_| !self.is_on_hold()) else { return };
+        tracing::warn!(agent_id = %id, ?cause, "cluster on hold: an agent has seen a newer state; see 'meseta recovery status'");
+        let hold = RecoveryHold { cause, restored_at: turn.unix_time(), state_at: None };
+        turn.propose(Operation::set_recovery_hold(Some(&hold)));
+        self.recovery.marker.start(hold);
+        self.recovery.ledgers = Ledgers::default();
+        self.feed.invalidate();
+        for other in self.agents().keys().cloned().collect::<Vec<_>>() {
+            self.request_ledger(turn, &other);
+        }
     }
 }

@@ -140,7 +140,7 @@ fn failover_timeouts_start_at_the_confirmation() {
     let mut leader =
         restored(Operation::SubscribeFramework { framework: framework().into(), at: UnixTime(0) });
     leader.confirm(Confirmation::default());
-    assert_eq!(leader.master.recovery_report().missing_agents, 1);
+    assert_eq!(leader.master.comparison().recovery_report().missing_agents, 1);
     leader.reregister(None);
     leader.run(29);
     leader.confirm(Confirmation::default());
@@ -172,5 +172,5 @@ fn restored_maintenance_shuts_no_agent_down() {
     leader.reregister(None);
     leader.reregister(None);
     assert_eq!(leader.events, []);
-    assert_eq!(leader.master.recovery_report().reported_agents, 1);
+    assert_eq!(leader.master.comparison().recovery_report().reported_agents, 1);
 }

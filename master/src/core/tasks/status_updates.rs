@@ -56,7 +56,7 @@ impl Master {
             if let Some(framework) = self.frameworks.get(&framework_id)
                 && let Some(record) = framework.tasks.get(&task_id)
             {
-                self.task_memory.add(&framework.info, &record.task);
+                self.permissions.charge_record(&framework.info, &record.task);
             }
             return;
         }

@@ -14,7 +14,7 @@ use protocol::{ExecutorInfo, Owner, SecretText, TaskInfo};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use crate::edge::scheduler::hooks::{Hook, HookError};
+use crate::edge::hook::{Hook, HookError};
 
 /// Start of the names of external secrets. The names of stored secrets have no colon.
 pub(crate) const PREFIX: &str = "external:";

@@ -10,7 +10,7 @@ use protocol::UnixTime;
 use router::{Failure, Json};
 
 use super::administrator::Administrator;
-use crate::group::rotation::CurrentKeys;
+use super::current_keys::CurrentKeys;
 
 /// Maximum size of a request body, in bytes: enough for a chain of certificates and a key.
 pub(crate) const MAX_BODY_BYTES: usize = 128 << 10;

@@ -191,7 +191,7 @@ pub(super) async fn ask_replica(
 /// Converts the status of the replica to the type that clients read.
 fn describe(status: Status) -> wire::MasterStatus {
     let member = |master: MasterStatus| wire::Member {
-        id: wire::MemberId(master.id.0),
+        id: master.id,
         address: master.address,
         disk: master.disk,
         role: match master.role {
@@ -207,8 +207,8 @@ fn describe(status: Status) -> wire::MasterStatus {
         version: protocol::version::RELEASE.to_owned(),
         protocol: protocol::version::PROTOCOL,
         cluster: status.cluster.map(|cluster| cluster.0),
-        id: wire::MemberId(status.id.0),
-        leader: status.leader.map(|leader| wire::MemberId(leader.0)),
+        id: status.id,
+        leader: status.leader,
         term: status.term,
         commit: status.commit,
         applied: status.applied,
@@ -223,10 +223,10 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, InvalidCall> 
     serde_json::from_slice(body).map_err(|error| InvalidCall::new(format!("Invalid body: {error}")))
 }
 
-fn member_id(name: &str, id: wire::MemberId) -> Result<MemberId, InvalidCall> {
+fn member_id(name: &str, id: MemberId) -> Result<MemberId, InvalidCall> {
     match id.0 {
         0 => Err(InvalidCall::new(format!("'{name}' must not be 0: the ids of masters start at 1"))),
-        number => Ok(MemberId(number)),
+        _ => Ok(id),
     }
 }
 

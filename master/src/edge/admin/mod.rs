@@ -18,6 +18,7 @@
 mod administrator;
 pub(super) mod can_i;
 pub(super) mod changes;
+pub(crate) mod current_keys;
 pub(crate) mod diagnosis;
 pub(crate) mod external_secrets;
 pub(super) mod hosts;

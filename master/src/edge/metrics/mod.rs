@@ -1,7 +1,7 @@
 //! Metrics of the master. The names are those of Mesos, including 'slave', because dashboards depend on them.
 
+pub(crate) mod allocation_meter;
 mod frameworks;
-pub(crate) mod measured_allocator;
 mod operations;
 
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use protocol::{Reason, Source, TaskState};
 use crate::core::{Change, Master};
 use crate::edge::mirror::Mirror;
 use crate::edge::mirror::totals::{AMOUNTS, Totals};
+use allocation_meter::AllocationMetrics;
 use frameworks::FrameworkMetrics;
-use measured_allocator::AllocationMetrics;
 use operations::OperationMetrics;
 
 /// Maximum number of agents and frameworks with which the gauges are updated after every turn; with more, once a
@@ -231,13 +231,13 @@ fn name_of((state, source, reason): Termination) -> String {
 mod tests {
     use super::*;
     use crate::core::config::MasterConfig;
-    use crate::edge::guarded_allocator;
+    use allocator::Hierarchical;
 
     #[test]
     fn machine_of_an_ended_term_does_not_change_the_metrics() {
         let now = Time::default();
         let config = MasterConfig::default();
-        let allocator = guarded_allocator::create(&config, 1);
+        let allocator = Box::new(Hierarchical::new(config.allocator(), 1));
         let master = Master::new(config, 1, now, allocator);
         let mut mirror = Mirror::new(&master, now);
         let node = Metrics::default();

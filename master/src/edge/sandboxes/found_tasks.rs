@@ -2,7 +2,7 @@
 
 use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
 use crate::edge::v0::list::List;
-use crate::edge::v0::resources::Summary;
+use crate::edge::v0::resources::amounts;
 use crate::edge::v0::tasks::all_tasks;
 use api::tasks::{FoundTask, TaskQuery};
 use protocol::wire::v1;
@@ -134,7 +134,7 @@ fn describe(snapshot: &Snapshot, &Candidate { framework, view }: &Candidate<'_>)
             "/frameworks/{}/executors/{}/runs/latest{directory}",
             framework.id, task.executor_id
         ),
-        resources: Summary(&task.resources).amounts(),
+        resources: amounts(&task.resources),
         resident: protocol::planning::is_resident(&framework.info, task),
         labels: task.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
     }

@@ -8,7 +8,6 @@ use axum::extract::State;
 use protocol::{Resources, Role};
 use router::{Failure, Json, Original, Query};
 
-use super::explanations;
 use crate::core::explain::Question;
 use crate::core::{Input, RejectionKind, Response};
 use crate::edge::subject::subject;
@@ -31,7 +30,7 @@ pub(crate) async fn explain(
         Question { about: query.about, role: query.role.map(Role::from), needed: needed.unwrap_or_default() };
     let subject = subject(&request);
     match api.request(|request_id| Input::Explain { request_id, subject, question }).await {
-        Response::Explained(explanations) => Ok(Json(explanations::page(explanations))),
+        Response::Explained(explanations) => Ok(Json(OfferExplanations { explanations })),
         // An unknown name is the only question that the machine considers invalid.
         Response::Rejected(RejectionKind::Invalid, reason) => {
             Err(ApiError::new(ErrorCode::NotFound, reason).into())

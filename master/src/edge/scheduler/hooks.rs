@@ -5,7 +5,6 @@
 //! read their next call, and the calls of native drivers wait in [`DriverQueues`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use access::launch::authorize_task;
@@ -20,25 +19,9 @@ use tokio::sync::{Semaphore, mpsc};
 use super::launch_review::{LaunchInput, ReviewedTask};
 use crate::core::{Change, Input, Master};
 use crate::edge::admin::external_secrets::ExternalSecrets;
+use crate::edge::hook::{Hook, HookError};
 use crate::edge::limits::{MAX_CALLS_BEHIND_HOOKS, MAX_HOOK_ITEMS, MAX_RUNNING_HOOKS};
 use crate::edge::view::{Feeder, View};
-
-/// Reason why a [`Hook`] has failed. The master logs it, and does not show it to users.
-pub type HookError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Code that a master calls for launched tasks, removed agents or secrets. `docs/plugins.md` lists the events.
-pub trait Hook: Debug + Send + Sync {
-    /// Handles an event, and returns its output, or `Null` without one. May block.
-    ///
-    /// # Errors
-    /// The reason of a failure.
-    fn call(&self, event: &str, input: &Value) -> Result<Value, HookError>;
-
-    /// Returns whether tasks are refused if this hook cannot review them. Otherwise they start unchanged.
-    fn is_required(&self) -> bool {
-        false
-    }
-}
 
 /// The input of the event `agents_removed`.
 #[derive(Serialize)]

@@ -14,7 +14,7 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::hooks::HookError;
+use crate::edge::hook::HookError;
 
 /// The input of the event.
 #[derive(Serialize)]

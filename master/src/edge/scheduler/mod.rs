@@ -10,7 +10,6 @@
 
 pub(super) mod cluster;
 pub(super) mod explain;
-pub(crate) mod explanations;
 pub(crate) mod hooks;
 mod launch_review;
 pub(crate) mod rate_limits;

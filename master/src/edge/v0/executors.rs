@@ -1,12 +1,11 @@
 //! JSON of custom executors.
 
-use protocol::wire::v0::V0Labels;
+use protocol::wire::v0::{V0Labels, V0Resources};
 use protocol::{Command, CommandInfo, Environment, Uri, wire};
 use serde::Serialize as Derive;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::list::List;
-use super::resources::Summary;
 use crate::edge::snapshot::ExecutorView;
 
 /// An executor with the id of its agent.
@@ -20,7 +19,7 @@ impl Serialize for Executor<'_> {
         map.serialize_entry("name", info.name.as_deref().unwrap_or_default())?;
         map.serialize_entry("framework_id", &info.framework_id)?;
         map.serialize_entry("command", &Shown(&info.command))?;
-        map.serialize_entry("resources", &Summary(&info.resources))?;
+        map.serialize_entry("resources", &V0Resources(&info.resources))?;
         if !info.resources.is_empty() {
             map.serialize_entry("role", role)?;
         }

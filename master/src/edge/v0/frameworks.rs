@@ -1,15 +1,14 @@
 //! JSON of frameworks and their offers.
 
 use protocol::wire::convert;
-use protocol::wire::v0::{V0Labels, V0Message};
+use protocol::wire::v0::{V0Labels, V0Message, V0Resources};
 use protocol::{Capability, Resources};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::executors::Executor;
 use super::list::List;
-use super::resources::Summary;
 use super::seconds;
-use super::tasks::Task;
+use super::tasks::task;
 use crate::core::offers::OfferRecord;
 use crate::edge::filter::Filter;
 use crate::edge::snapshot::{FrameworkView, Snapshot};
@@ -63,8 +62,8 @@ impl<'a> FrameworkFields<'a> {
         if let Some(pid) = framework.pid.as_ref().filter(|pid| pid.stream_id().is_none()) {
             map.serialize_entry("pid", pid)?;
         }
-        map.serialize_entry("used_resources", &Summary(&self.used))?;
-        map.serialize_entry("offered_resources", &Summary(&self.offered))?;
+        map.serialize_entry("used_resources", &V0Resources(&self.used))?;
+        map.serialize_entry("offered_resources", &V0Resources(&self.offered))?;
         map.serialize_entry(
             "capabilities",
             &List(|| info.capabilities.iter().map(|one| capability_name(*one))),
@@ -95,7 +94,7 @@ impl Serialize for Framework<'_> {
         if let Some(principal) = &info.principal {
             map.serialize_entry("principal", principal)?;
         }
-        map.serialize_entry("resources", &Summary(&(brief.used + brief.offered)))?;
+        map.serialize_entry("resources", &V0Resources(&(brief.used + brief.offered)))?;
         if framework.reregistered_at.is_some() {
             map.serialize_entry("reregistered_time", &seconds(framework.reregistered_at))?;
         }
@@ -104,9 +103,9 @@ impl Serialize for Framework<'_> {
         } else {
             map.serialize_entry("role", &info.roles.first())?;
         }
-        map.serialize_entry("tasks", &List(|| framework.tasks.values().map(Task)))?;
-        map.serialize_entry("unreachable_tasks", &List(|| framework.unreachable_tasks.values().map(Task)))?;
-        map.serialize_entry("completed_tasks", &List(|| framework.completed_tasks.values().map(Task)))?;
+        map.serialize_entry("tasks", &List(|| framework.tasks.values().map(task)))?;
+        map.serialize_entry("unreachable_tasks", &List(|| framework.unreachable_tasks.values().map(task)))?;
+        map.serialize_entry("completed_tasks", &List(|| framework.completed_tasks.values().map(task)))?;
         let offers = || framework.offers.iter().map(|(id, offer)| Offer(id.as_str(), offer));
         map.serialize_entry("offers", &List(offers))?;
         let executors = || {
@@ -114,8 +113,9 @@ impl Serialize for Framework<'_> {
             there.flat_map(|(agent, all)| all.iter().map(move |one| Executor(one, agent.as_str())))
         };
         map.serialize_entry("executors", &List(executors))?;
-        if !info.labels.is_empty() {
-            map.serialize_entry("labels", &V0Labels(&info.labels))?;
+        let labels = protocol::wire::convert::framework_labels(info);
+        if !labels.is_empty() {
+            map.serialize_entry("labels", &V0Labels(&labels))?;
         }
         let constraints = convert::offer_constraints_to_wire(framework.constraints.source());
         map.serialize_entry("offer_constraints", &V0Message(&constraints))?;
@@ -133,7 +133,7 @@ impl Serialize for Offer<'_> {
         map.serialize_entry("framework_id", &offer.framework_id)?;
         map.serialize_entry("allocation_info", &AllocationInfo { role: &offer.role })?;
         map.serialize_entry("slave_id", &offer.agent_id)?;
-        map.serialize_entry("resources", &Summary(&offer.resources))?;
+        map.serialize_entry("resources", &V0Resources(&offer.resources))?;
         map.end()
     }
 }

@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::{FrameworkId, Resources, Role};
+use protocol::wire::v0::reserved;
+use protocol::{DEFAULT_WEIGHT, FrameworkId, Resources, Role};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::list::List;
 use super::resources::Quantities;
-use super::slaves::reserved;
 use crate::edge::snapshot::Snapshot;
-
-/// Weight of a role without an explicit one, in thousandths. Source: Mesos.
-const DEFAULT_WEIGHT: u64 = 1000;
 
 /// Frameworks of a role, and the resources of the role with its descendants.
 #[derive(Debug, Default)]

@@ -1,28 +1,18 @@
 //! Agents. Mesos's older endpoints call them slaves.
 
+use protocol::Attribute;
 use protocol::attribute::AttributeValue;
+use protocol::wire::common::AGENT_CAPABILITIES;
 use protocol::wire::convert;
-use protocol::{Attribute, Resource, Resources, Role};
+use protocol::wire::v0::{V0Full, V0List, V0Message, V0Reserved, V0ReservedFull, V0Resources, unreserved};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::list::{List, Object};
-use super::resources::Summary;
 use super::seconds;
 use crate::edge::filter::Filter;
+use crate::edge::messages;
 use crate::edge::snapshot::{AgentView, Snapshot};
-use crate::edge::wire_json;
 use registry::drain_info;
-
-/// Capabilities of our agents. Source of the names: Mesos `AgentInfo.Capability`.
-pub(crate) const CAPABILITIES: [&str; 7] = [
-    "MULTI_ROLE",
-    "HIERARCHICAL_ROLE",
-    "RESERVATION_REFINEMENT",
-    "RESIZE_VOLUME",
-    "AGENT_OPERATION_FEEDBACK",
-    "AGENT_DRAINING",
-    "TASK_RESOURCE_LIMITS",
-];
 
 /// Content of `/slaves`: agents, with their complete resources.
 pub(crate) struct AgentsPage<'a>(pub(crate) &'a Snapshot, pub(crate) &'a Filter);
@@ -40,11 +30,9 @@ impl Serialize for AgentsPage<'_> {
 
 /// Writes the recovered agents.
 pub(crate) fn recovered<'a>(snapshot: &'a Snapshot, filter: &'a Filter) -> impl Serialize + 'a {
-    List(move || {
-        let agents = snapshot.recovered_agents.iter().map(|agent| &**agent);
-        let named = agents.filter(|agent| agent.id.as_ref().is_none_or(|id| filter.agent(id)));
-        named.map(wire_json::recovered_agent)
-    })
+    let agents = snapshot.recovered_agents.iter().map(|agent| &**agent);
+    let named = agents.filter(|agent| agent.id.as_ref().is_none_or(|id| filter.agent(id)));
+    V0List(named.map(messages::agent_info).collect())
 }
 
 /// An agent as in `/state`.
@@ -67,44 +55,33 @@ impl Slave<'_> {
         map.serialize_entry("port", &info.port)?;
         map.serialize_entry("attributes", &Object(|| info.attributes.0.iter().map(attribute)))?;
         if let Some(domain) = &info.domain {
-            map.serialize_entry("domain", &wire_json::message(&convert::fault_domain_to_wire(domain)))?;
+            map.serialize_entry("domain", &V0Message(&convert::fault_domain_to_wire(domain)))?;
         }
         map.serialize_entry("pid", &agent.pid)?;
         map.serialize_entry("registered_time", &seconds(Some(agent.registered_at)))?;
         if agent.reregistered_at.is_some() {
             map.serialize_entry("reregistered_time", &seconds(agent.reregistered_at))?;
         }
-        map.serialize_entry("resources", &Summary(&info.resources))?;
-        map.serialize_entry("used_resources", &Summary(&agent.used))?;
-        map.serialize_entry("offered_resources", &Summary(&agent.offered))?;
-        let reserved = reserved(&info.resources);
-        let shown = || reserved.iter().map(|(role, theirs)| (role, Owned(Summary(theirs))));
-        map.serialize_entry("reserved_resources", &Object(shown))?;
-        map.serialize_entry("unreserved_resources", &Summary(&info.resources.filtered(unreserved)))?;
+        map.serialize_entry("resources", &V0Resources(&info.resources))?;
+        map.serialize_entry("used_resources", &V0Resources(&agent.used))?;
+        map.serialize_entry("offered_resources", &V0Resources(&agent.offered))?;
+        map.serialize_entry("reserved_resources", &V0Reserved(&info.resources))?;
+        map.serialize_entry("unreserved_resources", &V0Resources(unreserved(&info.resources)))?;
         map.serialize_entry("active", &agent.active)?;
         map.serialize_entry("deactivated", &agent.deactivated)?;
         map.serialize_entry("version", &agent.version.mesos)?;
         if let Some(release) = &agent.version.release {
             map.serialize_entry("meseta_version", release)?;
         }
-        map.serialize_entry("capabilities", &CAPABILITIES)?;
+        map.serialize_entry("capabilities", &AGENT_CAPABILITIES)?;
         if let Some(problem) = &agent.health_problem {
             map.serialize_entry("health_problem", problem)?;
         }
         if let Some(draining) = &agent.draining {
-            map.serialize_entry("drain_info", &wire_json::message(&drain_info(&draining.drain)))?;
+            map.serialize_entry("drain_info", &V0Message(&drain_info(&draining.drain)))?;
             map.serialize_entry("estimated_drain_start_time_seconds", &seconds(Some(draining.since)))?;
         }
         Ok(())
-    }
-}
-
-/// Lets a list own its items.
-struct Owned<T>(T);
-
-impl<T: Serialize> Serialize for Owned<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(serializer)
     }
 }
 
@@ -116,34 +93,13 @@ impl Serialize for AgentWithResources<'_> {
         let Self(snapshot, agent) = self;
         let mut map = serializer.serialize_map(None)?;
         Slave(agent).write(&mut map)?;
-        let reserved = reserved(&agent.info.resources);
-        let full = |resources: &Resources| wire_json::resources(resources, None);
-        let shown = || reserved.iter().map(|(role, theirs)| (role, full(theirs)));
-        map.serialize_entry("reserved_resources_full", &Object(shown))?;
-        let unreserved = agent.info.resources.filtered(unreserved);
-        map.serialize_entry("unreserved_resources_full", &full(&unreserved))?;
+        map.serialize_entry("reserved_resources_full", &V0ReservedFull(&agent.info.resources))?;
+        map.serialize_entry("unreserved_resources_full", &V0Full::of(unreserved(&agent.info.resources)))?;
         let usage = snapshot.usage(&agent.id);
-        map.serialize_entry("used_resources_full", &wire_json::resources_by_role(&usage.used))?;
-        map.serialize_entry("offered_resources_full", &wire_json::resources_by_role(&usage.offered))?;
+        map.serialize_entry("used_resources_full", &V0List(messages::by_role(&usage.used)))?;
+        map.serialize_entry("offered_resources_full", &V0List(messages::by_role(&usage.offered)))?;
         map.end()
     }
-}
-
-fn unreserved(resource: &Resource) -> bool {
-    resource.reservations.is_empty()
-}
-
-/// Returns the reserved resources by role.
-pub(crate) fn reserved(resources: &Resources) -> Vec<(Role, Resources)> {
-    let mut by_role: Vec<(Role, Resources)> = Vec::new();
-    for resource in resources.iter().filter(|one| !unreserved(one)) {
-        let role = resource.role();
-        if !by_role.iter().any(|(known, _)| *known == role) {
-            let theirs = resources.filtered(|other| !unreserved(other) && other.role() == role);
-            by_role.push((role, theirs));
-        }
-    }
-    by_role
 }
 
 fn attribute(attribute: &Attribute) -> (&str, AttributeShown<'_>) {

@@ -1,5 +1,6 @@
 //! The endpoint `/state`.
 
+use protocol::wire::v0::V0Message;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::frameworks;
@@ -7,9 +8,9 @@ use super::list::List;
 use super::seconds;
 use super::slaves::{self, Slave};
 use crate::edge::filter::Filter;
+use crate::edge::messages;
 use crate::edge::process_info::{ProcessInfo, write_version};
 use crate::edge::snapshot::Snapshot;
-use crate::edge::wire_json;
 
 /// Content of `/state`.
 pub(crate) struct StatePage<'a>(pub(crate) &'a Snapshot, pub(crate) &'a ProcessInfo, pub(crate) &'a Filter);
@@ -25,7 +26,11 @@ impl Serialize for StatePage<'_> {
         map.serialize_entry("id", &info.id)?;
         map.serialize_entry("pid", &info.pid)?;
         map.serialize_entry("hostname", &info.hostname)?;
-        map.serialize_entry("capabilities", &wire_json::master_capabilities(info))?;
+        let capabilities = messages::master_info(info).capabilities;
+        map.serialize_entry(
+            "capabilities",
+            &List(|| capabilities.iter().map(|one| one.r#type().as_str_name())),
+        )?;
         let active = snapshot.agents.values().filter(|agent| agent.active).count();
         map.serialize_entry("activated_slaves", &(active as f64))?;
         map.serialize_entry("deactivated_slaves", &((snapshot.agents.len() - active) as f64))?;
@@ -34,7 +39,7 @@ impl Serialize for StatePage<'_> {
         if let Some(domain) = &info.domain {
             map.serialize_entry(
                 "domain",
-                &wire_json::message(&protocol::wire::convert::fault_domain_to_wire(domain)),
+                &V0Message(&protocol::wire::convert::fault_domain_to_wire(domain)),
             )?;
         }
         map.serialize_entry("leader_info", &Leader::of(snapshot))?;

@@ -47,18 +47,11 @@ pub fn resources(amounts: &Amounts) -> String {
 
 /// Asks the masters for their status until one of them leads. After `timeout`, returns the last result.
 pub fn await_leader(client: &Client, timeout: Duration) -> Result<ClusterStatus, ClientError> {
-    let start = client.clock().now();
-    loop {
-        let status = client.status();
-        let may_change = match &status {
-            Ok(status) => status.leader().is_none(),
-            Err(error) => error.is_unreachable(),
-        };
-        if !may_change || client.clock().now().since(start) >= timeout {
-            return status;
-        }
-        client.pause();
-    }
+    let may_change = |status: &Result<ClusterStatus, ClientError>| match status {
+        Ok(status) => status.leader().is_none(),
+        Err(error) => error.is_unreachable(),
+    };
+    client.poll(timeout, || client.status(), may_change)
 }
 
 /// Makes a request for each item, all at the same time. Returns the results in the order of the items.

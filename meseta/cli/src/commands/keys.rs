@@ -18,7 +18,7 @@ use libactor::security::{INVITATION_FILE, read_certificate, write_private};
 use super::common::time_limit;
 use crate::connection::ConnectionArgs;
 use crate::output::units::date;
-use crate::output::{JsonArgs, Listing, pause, print, print_json, print_progress, printable};
+use crate::output::{JsonArgs, Listing, pause, print, print_progress, printable};
 
 /// Pause between two checks whether an agent has joined.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -103,11 +103,7 @@ impl KeysVerb {
         match self {
             Self::Status { output, connection } => {
                 let status = status(&connection.connect()?)?;
-                if output.json {
-                    print_json(&status);
-                } else {
-                    print(&describe(&status));
-                }
+                output.print(&status, &describe(&status));
             }
             Self::Rotate(arguments) => arguments.run()?,
             Self::Finish(wait) => {

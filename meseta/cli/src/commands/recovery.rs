@@ -4,20 +4,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use api::Empty;
 use api::recovery::{
     CONFIRM, Confirmation, DifferenceKind, HoldSummary, RecoveryReport, STATUS, StateDifference,
 };
 use api::tasks::KillTaskRequest;
-use api::{Empty, ErrorCode};
 use clap::{Args, Subcommand};
-use client::{Client, ClientError};
+use client::{Client, if_served};
 use protocol::recovery::HoldCause;
 
 use super::common::time_limit;
 use crate::connection::ConnectionArgs;
 use crate::exit::usage;
 use crate::output::units::date;
-use crate::output::{JsonArgs, print, print_json, print_progress, single_line};
+use crate::output::{JsonArgs, print, print_progress, single_line};
 
 const UNKNOWABLE: &str = "Agents cannot report changes that have started or ended no task: jobs that only waited, stopped \
                           schedules,\nand changes of teams, tokens, secrets and quotas. Repeat those yourself, above all revocations.\n";
@@ -66,11 +66,7 @@ impl RecoveryVerb {
         match self {
             Self::Status { format, connection } => {
                 let report = fetch(&connection.connect()?)?;
-                if format.json {
-                    print_json(&report);
-                } else {
-                    print(&describe(&report));
-                }
+                format.print(&report, &describe(&report));
             }
             Self::Confirm(arguments) => arguments.run()?,
         }
@@ -92,7 +88,7 @@ impl ConfirmArgs {
             ));
         }
         let remaining = if is_held || kill_unknown {
-            of_scheduler(client.confirm_job_recovery(&choice)).context(failure)?
+            if_served(client.confirm_job_recovery(&choice)).context(failure)?
         } else {
             None
         };
@@ -164,18 +160,10 @@ fn agent_count(report: &RecoveryReport) -> String {
     )
 }
 
-/// Returns the scheduler's response, unless the masters run no scheduler.
-fn of_scheduler(result: Result<RecoveryReport, ClientError>) -> Result<Option<RecoveryReport>, ClientError> {
-    match result {
-        Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(None),
-        other => other.map(Some),
-    }
-}
-
 fn fetch(client: &Client) -> anyhow::Result<RecoveryReport> {
     let failure = "cannot read the state of the recovery";
     let mut report: RecoveryReport = client.get(STATUS).context(failure)?;
-    match of_scheduler(client.job_recovery()).context(failure)? {
+    match if_served(client.job_recovery()).context(failure)? {
         Some(of_jobs) if report.hold.is_none() => report = of_jobs,
         Some(of_jobs) => {
             report.missing_agents = report.missing_agents.max(of_jobs.missing_agents);
@@ -203,16 +191,8 @@ fn headline(hold: HoldSummary) -> String {
 
 fn lines(difference: &StateDifference) -> String {
     let StateDifference { kind, name, finding, consequence } = difference;
-    let noun = match kind {
-        DifferenceKind::Agent => "agent",
-        DifferenceKind::Framework => "framework",
-        DifferenceKind::Team => "team",
-        DifferenceKind::Job => "job",
-        DifferenceKind::Task => "task",
-        DifferenceKind::Volume => "volume",
-    };
     format!(
-        "  {noun} {} {}\n      -> {}\n",
+        "  {kind} {} {}\n      -> {}\n",
         single_line(name),
         single_line(finding),
         single_line(consequence)

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 
 use crate::connection::ConnectionArgs;
-use crate::output::{JsonArgs, print, print_json, printable};
+use crate::output::{JsonArgs, printable};
 
 /// Arguments of `meseta ui`.
 #[derive(Debug, Args)]
@@ -20,11 +20,7 @@ pub struct UiArgs {
 impl UiArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let link = self.connection.connect()?.login_link().context("cannot create a link")?;
-        if self.output.json {
-            print_json(&link);
-        } else {
-            print(&format!("{}\n", printable(&link.url)));
-        }
+        self.output.print(&link, &format!("{}\n", printable(&link.url)));
         Ok(ExitCode::SUCCESS)
     }
 }

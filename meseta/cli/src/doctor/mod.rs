@@ -34,7 +34,7 @@ use self::findings::{Diagnosis, Severity, Topic};
 pub use self::host::{HostDaemon, ProcessState};
 use crate::connection::ConnectionArgs;
 use crate::exit::{FAILED, not_found};
-use crate::output::{JsonArgs, has_colors, print, print_json, print_progress};
+use crate::output::{JsonArgs, has_colors, print_progress};
 
 /// Check a cluster or this host for problems, and suggest fixes
 #[derive(Debug, Args)]
@@ -84,11 +84,7 @@ impl DoctorArgs {
             }
         }
         let own_daemons = host::check(found, &mut diagnosis);
-        if self.output.json {
-            print_json(&diagnosis.document());
-        } else {
-            print(&diagnosis.text(has_colors()));
-        }
+        self.output.print(&diagnosis.document(), &diagnosis.text(has_colors()));
 
         if let Some(path) = &self.bundle {
             let default =

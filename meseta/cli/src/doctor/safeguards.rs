@@ -1,11 +1,10 @@
 //! Checks whether a cluster is prepared for its worst day, and whether a recovery or an upgrade is unfinished.
 
-use api::ErrorCode;
 use api::backups::{self, BackupStatus};
 use api::jobs::WaitReason;
 use api::keys::{self, KeyStatus};
 use api::recovery::{self, RecoveryReport};
-use client::{Client, ClientError, ClusterStatus, Request};
+use client::{Client, ClientError, ClusterStatus, Request, if_served};
 
 use super::findings::{Diagnosis, Topic};
 use super::rules::check_expiry;
@@ -23,7 +22,7 @@ pub fn check(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagnosis)
     if let Err(error) = check_recovery(client, diagnosis) {
         diagnosis.skip(Topic::Recovery, obstacle("recoveries", &error));
     }
-    match unless_absent(client.get(keys::STATUS)) {
+    match if_served(client.get(keys::STATUS)) {
         Ok(Some(keys)) => check_keys(&keys, diagnosis),
         Ok(None) => {}
         Err(error) => diagnosis.skip(Topic::Certificates, obstacle("the authority and the keys", &error)),
@@ -41,14 +40,6 @@ fn obstacle(subject: &str, error: &ClientError) -> String {
     }
 }
 
-/// Returns `None` for a part that the masters do not have, such as the scheduler with `--no-jobs`.
-fn unless_absent<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match answer {
-        Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(None),
-        answer => answer.map(Some),
-    }
-}
-
 fn check_backups(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagnosis) {
     let masters: Vec<_> = status.0.values().collect();
     let answers = in_parallel(&masters, |master| {
@@ -58,7 +49,7 @@ fn check_backups(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagno
     let mut is_key_saved = true;
     for (master, answer) in masters.iter().zip(answers) {
         let name = format!("master {}", master.id);
-        match unless_absent(answer) {
+        match if_served(answer) {
             Ok(Some(backups)) => {
                 newest = newest.max(backups.backups.first().map(|backup| backup.created_at));
                 // All masters share the key, so it is reported once.
@@ -93,8 +84,7 @@ fn check_backups(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagno
 
 fn check_recovery(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), ClientError> {
     for path in [recovery::STATUS, recovery::JOBS_STATUS] {
-        if let Some(hold) = unless_absent(client.get::<RecoveryReport>(path))?.and_then(|report| report.hold)
-        {
+        if let Some(hold) = if_served(client.get::<RecoveryReport>(path))?.and_then(|report| report.hold) {
             diagnosis.about(Topic::Recovery, "").fail(
                 format!("the cluster was restored {} ago, and waits for your confirmation", duration(now() - hold.since as f64)),
                 "Review the differences with 'meseta recovery status', and then run 'meseta recovery confirm'.",
@@ -128,7 +118,7 @@ fn check_keys(keys: &KeyStatus, diagnosis: &mut Diagnosis) {
 }
 
 fn check_records(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), ClientError> {
-    let jobs = unless_absent(client.list_jobs())?.unwrap_or_default();
+    let jobs = if_served(client.list_jobs())?.unwrap_or_default();
     for job in jobs.iter().filter(|job| job.waiting == Some(WaitReason::Unreadable)) {
         diagnosis.about(Topic::Versions, &format!("job {}", job.name)).fail(
             "the leader cannot read its records, or has set it aside after an internal error",

@@ -68,6 +68,13 @@ pub struct JsonArgs {
     pub json: bool,
 }
 
+impl JsonArgs {
+    /// Prints a value as JSON, or else its text.
+    pub fn print(self, value: &impl Serialize, text: &str) {
+        if self.json { print_json(value) } else { print(text) }
+    }
+}
+
 /// The flags of all commands that print a list.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
@@ -96,11 +103,6 @@ impl ListArgs {
     /// Returns the format that `--output` or `--json` selects.
     pub fn format(&self) -> Format {
         if self.json { Format::Json } else { self.output }
-    }
-
-    /// Formats a value for scripts, if the flags select JSON or YAML.
-    pub fn structured(&self, value: &impl Serialize) -> Option<String> {
-        self.format().structured(value)
     }
 
     /// Filters and sorts a list.

@@ -13,4 +13,6 @@ pub use self::escape::{printable, single_line};
 pub use self::format::{Format, JsonArgs, ListArgs, REFRESH_INTERVAL, pause, print_json};
 pub use self::listing::{ListedObject, Listing, Tone, UnknownColumn};
 pub use self::progress::Progress;
-pub use self::streams::{has_colors, is_terminal, print, print_error, print_progress, terminal_size, write};
+pub use self::streams::{
+    has_colors, is_terminal, print, print_error, print_note, print_progress, terminal_size, write,
+};

@@ -33,6 +33,11 @@ pub fn print_error(command: &str, error: &str) {
     print_progress(command, &error.replace('\n', " "));
 }
 
+/// Prints a remark on standard error.
+pub fn print_note(text: &str) {
+    print_progress("", text);
+}
+
 /// Prints the progress of a command on standard error. `command` may be empty.
 pub fn print_progress(command: &str, progress: &str) {
     let space = if command.is_empty() { "" } else { " " };

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use api::ingress::{AddressState, IngressCopy, JOB_NAME, RouteAddress};
-use api::job_file::{AcmeSpec, Constraint, IngressSpec, JobFile, Written};
+use api::job_file::{AcmeSpec, Constraint, IngressSpec, JobFile, Scale, Written};
 use api::jobs::{JobAction, JobId, JobState, SubmitRequest};
 use clap::{Args, Subcommand};
-use client::Client;
+use client::{Client, if_found};
 
 use super::job::{headline, wait_until_stopped};
 use crate::commands::common::ViewArgs;
@@ -83,10 +83,8 @@ fn job_name() -> JobId {
 }
 
 fn stored_job(client: &Client) -> anyhow::Result<Option<JobFile>> {
-    let spec = match client.job(&job_name()) {
-        Err(error) if error.is_not_found() => return Ok(None),
-        result => result?.spec,
-    };
+    let Some(job) = if_found(client.job(&job_name()))? else { return Ok(None) };
+    let spec = job.spec.into_file();
     ensure!(
         spec.ingress.is_some(),
         "another job has the name '{JOB_NAME}'; submit that job under a new name, and remove the old one"
@@ -123,17 +121,10 @@ impl IngressVerb {
 /// Returns the first value that is final, or the last one after [`PATIENCE`].
 fn poll<T>(
     client: &Client,
-    mut read: impl FnMut() -> anyhow::Result<T>,
+    read: impl FnMut() -> anyhow::Result<T>,
     is_final: impl Fn(&T) -> bool,
 ) -> anyhow::Result<T> {
-    let deadline = client.clock().now() + PATIENCE;
-    loop {
-        let value = read()?;
-        if is_final(&value) || client.clock().now() >= deadline {
-            return Ok(value);
-        }
-        client.pause();
-    }
+    client.poll(PATIENCE, read, |result| result.as_ref().is_ok_and(|value| !is_final(value)))
 }
 
 impl IngressStartArgs {
@@ -277,7 +268,7 @@ pub(super) fn await_addresses(client: &Client, jobs: &[JobId]) -> anyhow::Result
         for job in jobs {
             let details = client.job(&job.exact())?;
             // Nobody expects an answer from a service that was scaled to zero by hand.
-            if details.spec.instances != Some(0) {
+            if details.spec.service().is_none_or(|service| service.scale != Scale::Fixed(Some(0))) {
                 all.extend(details.addresses);
             }
         }

@@ -19,7 +19,7 @@ use crate::exit::{not_found, usage};
 const EXAMPLES: usize = 5;
 
 /// The flag that tells apart tasks of several frameworks with the same ID.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct FrameworkArg {
     /// Match only this framework's tasks
     #[arg(long, value_name = "FRAMEWORK")]

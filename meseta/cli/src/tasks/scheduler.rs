@@ -11,13 +11,13 @@ use protocol::TeamName;
 
 use crate::connection::{ConnectionArgs, DEFAULT_MASTER_TIMEOUT};
 use crate::exit::usage;
-use crate::output::print_progress;
+use crate::output::print_note;
 
 /// The variable that selects a team if no flag does.
 const TEAM_VARIABLE: &str = "MESETA_TEAM";
 
 /// The flag that selects the team of jobs and tasks.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct JobTeamArg {
     /// Team that owns the jobs, equivalent to writing JOB@TEAM (default: MESETA_TEAM, or your personal team for new
     /// jobs)
@@ -37,7 +37,7 @@ impl JobTeamArg {
 }
 
 /// The flags that select a cluster and its scheduler.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct SchedulerArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -85,7 +85,7 @@ pub(super) fn with_patience<T>(
         Err(error @ ClientError::NoMaster(_)) => error,
         result => return result,
     };
-    print_progress("", &format!("{error}; still trying"));
+    print_note(&format!("{error}; still trying"));
     request(&client.without_retries().with_leader_timeout(DEFAULT_MASTER_TIMEOUT))
 }
 

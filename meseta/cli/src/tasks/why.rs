@@ -13,7 +13,7 @@ use super::job::headline;
 use super::lookup::NamedTasks;
 use super::scheduler::SchedulerArgs;
 use crate::exit::{not_found, usage};
-use crate::output::{JsonArgs, print, print_json, single_line};
+use crate::output::{JsonArgs, single_line};
 
 /// The arguments of `meseta why`.
 #[derive(Debug, Args)]
@@ -40,11 +40,7 @@ impl WhyArgs {
             self.explain_job(&job)?;
         } else {
             let offers = self.explain_other(&client)?;
-            if self.output.json {
-                print_json(&offers);
-            } else {
-                print(&text(&offers));
-            }
+            self.output.print(&offers, &text(&offers));
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -53,11 +49,7 @@ impl WhyArgs {
         if self.role.is_some() || self.resources.is_some() {
             return Err(usage("a job has its own role and resources; try others with 'meseta plan'"));
         }
-        if self.output.json {
-            print_json(job);
-        } else {
-            print(&(headline(job) + "\n"));
-        }
+        self.output.print(job, &(headline(job) + "\n"));
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use api::jobs::{Export, SubmitRequest, SubmitterEnvironment};
 use nix::sys::stat::{Mode, umask};
 
 use crate::exit::usage;
-use crate::output::print_progress;
+use crate::output::print_note;
 
 /// Makes a job start in the current directory, or in its `cwd`, with the umask and the selected variables of this
 /// process. Prints a warning for each variable that cannot be passed on.
@@ -29,7 +29,7 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
     if spec.image.is_none() || *export != Export::default() {
         let exported = export.select(std::env::vars_os());
         for warning in &exported.warnings {
-            print_progress("", warning);
+            print_note(warning);
         }
         environment.variables = exported.variables;
     }
@@ -48,7 +48,7 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
 /// Reports whether the current directory is usable, and otherwise tells the user that the job gets a sandbox.
 pub(super) fn can_share_directory(spec: &JobFile) -> bool {
     let Err(error) = working_directory(spec) else { return true };
-    print_progress("", &format!("the job starts in an empty sandbox, not in the current directory: {error}"));
+    print_note(&format!("the job starts in an empty sandbox, not in the current directory: {error}"));
     false
 }
 

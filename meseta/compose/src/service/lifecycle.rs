@@ -20,8 +20,6 @@ const CHECK_RETRIES: u32 = 3;
 const UNREADY_INTERVAL: &str = "2s";
 /// Number of retries of a one-shot service that Docker would restart without a limit.
 const ONE_SHOT_RETRIES: u32 = 10;
-const GLOBAL_BATCH_JOB: &str =
-    "cannot run, because the job's 'every_agent' is only for services: remove it, or change the type";
 
 fn span(constant: &str) -> Written<Span> {
     constant.parse().expect("the default must be a duration")
@@ -104,7 +102,7 @@ impl ComposeService<'_> {
             Workload::Service(service) if is_global => service.scale = Scale::EveryAgent,
             Workload::Service(service) => service.scale = Scale::Fixed(count),
             _ if is_global && self.key.get("x-meseta").entry("every_agent").is_none() => {
-                self.key.refuse(GLOBAL_BATCH_JOB)
+                mode.refuse("cannot be 'global' for a service that runs to completion: remove it")
             }
             Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => {
                 batch.array = count

@@ -172,5 +172,5 @@ fn a_high_limit_of_processes_needs_no_grant() {
 
 #[test]
 fn global_mode_of_a_batch_job_is_refused() {
-    assert_refused(&with_keys("deploy: {mode: global}, x-meseta: {type: batch}"), "is only for services");
+    assert_refused(&with_keys("deploy: {mode: global}, x-meseta: {type: batch}"), "cannot be 'global'");
 }

@@ -39,6 +39,7 @@ use anyhow::{Result, bail};
 use host_network::NetworkKeeper;
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
+use nix::sys::signal::Signal::SIGUSR1;
 use protocol::AgentInfo;
 use protocol::features::HostFeature;
 use tokio::sync::{mpsc, watch};
@@ -58,7 +59,7 @@ use crate::node::mesos_flags::supply_work_dir;
 use crate::node::policy::LoginRules;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
-use crate::process::signals::{SurvivedSignals, TerminationSignals, UnregisterSignal};
+use crate::process::signals::{SurvivedSignals, TerminationSignals, TracedSignal};
 use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
@@ -77,7 +78,7 @@ pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals =
-            Signals { terminate: TerminationSignals::listen()?, unregister: UnregisterSignal::listen()? };
+            Signals { terminate: TerminationSignals::listen()?, unregister: TracedSignal::listen(SIGUSR1)? };
         let values = load_flags(arguments)?;
         serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })
@@ -165,7 +166,8 @@ pub fn run_record(flags: &AgentFlags, values: &FlagValues, program: &Program) ->
 
 struct Signals {
     terminate: TerminationSignals,
-    unregister: UnregisterSignal,
+    /// Tells the agent to stop its executors and unregister.
+    unregister: TracedSignal,
 }
 
 async fn serve(

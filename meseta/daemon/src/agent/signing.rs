@@ -1,7 +1,6 @@
 //! The key with which an agent signs tickets and the tokens of executors. It survives restarts, because executors do.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use agent::shell::AgentHandle;
 use anyhow::{Context as _, Result};
 use libactor::Clock;
 use libactor::security::write_private;
+use linux::if_present;
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -140,8 +140,5 @@ fn create(directory: &Path) -> Result<Vec<u8>> {
 }
 
 fn read(path: &Path) -> Result<Option<Vec<u8>>> {
-    match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).with_context(|| path.display().to_string()),
-    }
+    if_present(std::fs::read(path)).with_context(|| path.display().to_string())
 }

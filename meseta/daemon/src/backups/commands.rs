@@ -184,11 +184,7 @@ impl InspectBackupFlags {
             }
         };
         let summary = self.source.open(&keys, &std::env::temp_dir(), None)?.summary();
-        if self.output.json {
-            print_json(&summary);
-        } else {
-            print(&summary.to_string());
-        }
+        self.output.print(&summary, &summary.to_string());
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use strsim::levenshtein;
+
 /// Error in the flags of a daemon: one line that says how to fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
@@ -68,23 +70,7 @@ pub fn invalid(name: &'static str, problem: impl Display) -> InvalidFlag {
 pub(super) fn similar_flag<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> String {
     let word = given.trim_start_matches('-').replace('-', "_");
     let similar = names
-        .filter(|name| edit_distance(&word, name) * 2 <= name.len())
-        .min_by_key(|name| (edit_distance(&word, name), word.len().abs_diff(name.len()), *name));
+        .filter(|name| levenshtein(&word, name) * 2 <= name.len())
+        .min_by_key(|name| (levenshtein(&word, name), word.len().abs_diff(name.len()), *name));
     similar.map(|similar| format!(", did you mean '--{similar}'?")).unwrap_or_default()
-}
-
-/// Returns the Levenshtein distance of two words.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let substitution = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = substitution.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

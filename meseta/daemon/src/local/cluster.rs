@@ -58,7 +58,7 @@ impl NewAgent {
     fn prepare(flags: &LocalFlags, directory: &Path, index: u64, zygote: &Arc<Zygote>) -> Result<Self> {
         let work_dir = agent_directory(directory, index);
         create_public(&work_dir)?;
-        if !is_root_of_host() {
+        if !rootless::is_root_of_host() {
             // A task that opens its sandbox with `chmod 777` must not let other users replace its programs.
             fs::set_permissions(&work_dir, fs::Permissions::from_mode(0o700))?;
         }
@@ -74,7 +74,7 @@ impl NewAgent {
             zygote: Some(zygote.clone()),
             is_temporary: flags.work_dir.is_none(),
             // Job files for servers must run here too. The summary tells the user that limits have no effect.
-            must_enforce_limits: is_root_of_host(),
+            must_enforce_limits: rootless::is_root_of_host(),
             ..ProcessConfig::new(&work_dir)?
         };
         let containers = tokio::task::spawn_blocking(|| PreparedContainerizer::new(config));
@@ -119,7 +119,7 @@ impl NewAgent {
         let cluster = FollowedCluster { master: leader, access };
         let containers = self.containers.await??;
         let mut record = RunRecord::new(program);
-        record.report.rootless = !is_root_of_host();
+        record.report.rootless = !rootless::is_root_of_host();
         containers.describe(&mut record, &config.info);
         record.serve(&node, &self.work_dir, LogDirectory::new(&self.work_dir, "agent"))?;
         let handle = crate::agent::start(&node, config, containers, checkpoint, cluster, process, program)?;
@@ -242,10 +242,6 @@ impl LocalCluster {
         }
         self.master.shutdown().await;
     }
-}
-
-fn is_root_of_host() -> bool {
-    nix::unistd::geteuid().is_root() && rootless::current().is_none()
 }
 
 /// Returns the key that encrypts the secrets in the registry. It is stored beside the registry, if that has a directory.

@@ -18,6 +18,7 @@ use agent::containerizer::host::rootless;
 use agent::containerizer::{ProcessConfig, await_containers, kill_containers};
 use anyhow::{Result, anyhow};
 use client::contexts::LOCAL_ADDRESS_FILE;
+use linux::if_present;
 use linux::task_dir::TaskDir;
 
 use super::summary::LocalSummary;
@@ -52,10 +53,7 @@ fn existing_agents(cluster: &Path) -> impl Iterator<Item = PathBuf> {
 /// Opens a file if it exists and a process has locked it.
 pub(super) fn open_if_locked(path: &Path) -> Result<Option<File>> {
     let failed = |error| anyhow!("cannot read {}: {error}", path.display());
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened.map_err(failed)?,
-    };
+    let Some(file) = if_present(File::open(path)).map_err(failed)? else { return Ok(None) };
     match file.try_lock_shared() {
         Ok(()) => Ok(None),
         Err(TryLockError::WouldBlock) => Ok(Some(file)),

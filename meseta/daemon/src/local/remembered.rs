@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 use libactor::security::write_private;
+use linux::if_present;
 use nix::unistd::geteuid;
 
 use super::directory::FLAGS_FILE;
@@ -61,10 +62,7 @@ impl RememberedFlags {
 }
 
 fn read_own_file(path: &Path) -> io::Result<BTreeMap<String, String>> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        opened => opened?,
-    };
+    let Some(file) = if_present(File::open(path))? else { return Ok(BTreeMap::new()) };
     // In a shared directory, another user could plant `--insecure`.
     if file.metadata()?.uid() != geteuid().as_raw() {
         return Err(io::Error::other("it belongs to another user"));

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use cli::output::print;
 use client::contexts::Contexts;
+use protocol::notation::counted;
 use serde::{Deserialize, Serialize};
 
 use super::flags::LocalFlags;
@@ -59,10 +60,10 @@ impl LocalSummary {
         if as_json {
             return print(&self.to_json());
         }
-        let plural = if self.agents == 1 { "" } else { "s" };
+        let agents = counted(self.agents as usize, "agent");
         let state = if self.temporary { "temporary ('meseta local start' keeps it)" } else { &self.work_dir };
         let mut lines = vec![
-            format!("A local cluster with {} agent{plural} is running. {how_to_stop}", self.agents),
+            format!("A local cluster with {agents} is running. {how_to_stop}"),
             format!("Web interface: {}", self.url),
             format!("State:         {state}"),
         ];

@@ -12,6 +12,7 @@ use api::diagnosis::{CertificatePeriod, DaemonDetails, DaemonReport, Headroom};
 use host_network::network_folder;
 use libactor::security::NodeCertificate;
 use libactor::{Clock, Node, Reply, SpawnError, Time, actor};
+use linux::if_present;
 use master::{DIAGNOSIS_ACTOR, Diagnose, DiagnosisTopic};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use protocol::UnixTime;
@@ -134,10 +135,8 @@ impl RunRecord {
     /// # Errors
     /// There is a crash report, but it cannot be read.
     pub fn details(&self, directory: &LogDirectory) -> io::Result<DaemonDetails> {
-        let crash_report = match fs::read(directory.crash_file()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            report => Some(String::from_utf8_lossy(&report?).into_owned()),
-        };
+        let crash_report = if_present(fs::read(directory.crash_file()))?
+            .map(|report| String::from_utf8_lossy(&report).into_owned());
         Ok(DaemonDetails { flags: self.flags.clone(), crash_report })
     }
 

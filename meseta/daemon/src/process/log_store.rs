@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use api::diagnosis::{LogPart, LogSelection};
 use libactor::sync::lock;
+use linux::if_present;
 use nix::sys::statvfs::statvfs;
 
 /// Size of the lines in memory above which the oldest are dropped, in bytes.
@@ -91,10 +92,7 @@ impl LogDirectory {
 
     /// Lists the files of the log, the oldest first.
     fn segments(&self) -> io::Result<Vec<Segment>> {
-        let entries = match fs::read_dir(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
+        let Some(entries) = if_present(fs::read_dir(&self.path))? else { return Ok(Vec::new()) };
         let segment = |entry: fs::DirEntry| {
             let name = entry.file_name().into_string().ok()?;
             let digits = name.strip_prefix(&self.component)?.strip_prefix('-')?.strip_suffix(".log")?;

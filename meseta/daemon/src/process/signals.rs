@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
-use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGXCPU};
+use cli::exit::is_ignored;
+use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM, SIGXCPU};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::logging::LogControl;
@@ -18,15 +19,16 @@ struct SignalSender {
 
 /// A signal that is logged with its sender, so that an operator can find out who has stopped a daemon.
 #[derive(Debug)]
-struct TracedSignal {
+pub struct TracedSignal {
     name: &'static str,
     signal: Signal,
     sender: Arc<SignalSender>,
 }
 
 impl TracedSignal {
+    /// Installs a handler, so that the signal no longer kills the process.
     #[allow(unsafe_code, reason = "tokio does not report the sender of a signal")]
-    fn listen(kind: nix::sys::signal::Signal) -> io::Result<Self> {
+    pub(crate) fn listen(kind: nix::sys::signal::Signal) -> io::Result<Self> {
         let sender = Arc::<SignalSender>::default();
         let recorded = sender.clone();
         // SAFETY: the action only stores plain numbers in atomics. It is registered before that of tokio, and
@@ -40,7 +42,7 @@ impl TracedSignal {
         Ok(Self { name: kind.as_str(), signal: signal(SignalKind::from_raw(kind as i32))?, sender })
     }
 
-    async fn next(&mut self) {
+    pub(crate) async fn next(&mut self) {
         self.signal.recv().await;
         let sender_pid = self.sender.pid.load(Ordering::SeqCst);
         if sender_pid == 0 {
@@ -88,24 +90,6 @@ impl TerminationSignals {
     }
 }
 
-/// SIGUSR1, which tells an agent to stop its executors and unregister.
-#[derive(Debug)]
-pub struct UnregisterSignal(TracedSignal);
-
-impl UnregisterSignal {
-    /// Installs a handler, so that the signal no longer kills the process.
-    ///
-    /// # Errors
-    /// The handler can't be installed.
-    pub fn listen() -> io::Result<Self> {
-        Ok(Self(TracedSignal::listen(SIGUSR1)?))
-    }
-
-    pub async fn next(&mut self) {
-        self.0.next().await;
-    }
-}
-
 /// SIGHUP, which the kernel sends when the terminal of a process is closed, and operators to reopen log
 /// files.
 #[derive(Debug)]
@@ -144,14 +128,6 @@ pub fn report_core_signals() {
     }
 }
 
-/// Returns whether this process ignores a signal. If that is unknown, it does not.
-fn is_ignored(kind: SignalKind) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
-    mask >> (kind.as_raw_value() - 1) & 1 == 1
-}
-
 /// Signals that a daemon survives: SIGHUP reopens the log file, and others that would kill it have no effect.
 #[derive(Debug)]
 pub struct SurvivedSignals {
@@ -160,7 +136,7 @@ pub struct SurvivedSignals {
 }
 
 impl SurvivedSignals {
-    /// Installs the handlers. SIGUSR1 is ignored too unless it has a [`UnregisterSignal`].
+    /// Installs the handlers. SIGUSR1 is ignored too unless it tells an agent to unregister.
     ///
     /// # Errors
     /// A handler can't be installed.

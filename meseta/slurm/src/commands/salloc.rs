@@ -24,8 +24,8 @@ const HOLDER: [&str; 2] = ["sleep", "2000000000"];
 pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let options = &call.options;
     let mut job = SlurmJob::of(options, "interactive")?;
-    job.task.command = Some(CommandLine::Words(HOLDER.map(str::to_owned).into()));
-    job.placement.queue.no_requeue = true;
+    job.spec.task.command = Some(CommandLine::Words(HOLDER.map(str::to_owned).into()));
+    job.spec.placement.queue.no_requeue = true;
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if options.has(OptionKey::NoShell) {
@@ -100,7 +100,7 @@ fn local_command(call: &Invocation<'_>, client: &Client, number: u64) -> Result<
 /// Returns the variables that describe an allocation, without `SLURM_`. Those that do not apply are empty.
 fn variables(job: &ShownJob) -> Option<BTreeMap<&'static str, String>> {
     let spec = job.spec.as_ref()?;
-    let steps = spec.steps.as_deref()?;
+    let steps = spec.steps()?;
     let nodes = job.row.nodes;
     let text = |count: Option<u32>| count.map(|count| count.to_string()).unwrap_or_default();
     let tasks = steps.tasks.or(steps.tasks_per_node).map(|_| steps.total_tasks(nodes));
@@ -124,8 +124,8 @@ fn variables(job: &ShownJob) -> Option<BTreeMap<&'static str, String>> {
         ("NPROCS", text(tasks)),
         ("NTASKS", text(tasks)),
         ("NTASKS_PER_NODE", text(steps.tasks_per_node)),
-        ("SUBMIT_DIR", spec.queue.submit_dir.clone().unwrap_or_default()),
-        ("SUBMIT_HOST", spec.queue.submit_host.clone().unwrap_or_default()),
+        ("SUBMIT_DIR", spec.placement.queue.submit_dir.clone().unwrap_or_default()),
+        ("SUBMIT_HOST", spec.placement.queue.submit_host.clone().unwrap_or_default()),
         ("TASKS_PER_NODE", format_counts((0..nodes).map(|node| steps.tasks_on(node, nodes)))),
     ]))
 }

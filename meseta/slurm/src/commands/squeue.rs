@@ -28,7 +28,7 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("b tres-per-node gres", "TRES_PER_NODE", ShownJob::gpus_per_node),
     field("c mincpus", "MIN_CPUS", |job| whole(job.per_node(job.row.resources.cpus)).to_string()),
     field("d mintmpdisk", "MIN_TMP_DISK", |job| {
-        job.spec.as_ref().map_or(0, |spec| spec.resources.disk.bytes() >> 20).to_string()
+        job.spec.as_ref().map_or(0, |spec| spec.task.resources.disk.bytes() >> 20).to_string()
     }),
     field("e endtime", "END_TIME", |job| job.clock.format(job.expected_end(), "N/A")),
     field("f feature", "FEATURES", ShownJob::features),

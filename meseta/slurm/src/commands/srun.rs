@@ -56,7 +56,7 @@ fn run_in_new_job(call: &Invocation<'_>) -> Result<ExitCode> {
     words.extend(options.to_words(|key| OF_STEP_ONLY.contains(&key)));
     words.push("--".to_owned());
     words.extend_from_slice(&options.operands);
-    job.task.command = Some(CommandLine::Words(words));
+    job.spec.task.command = Some(CommandLine::Words(words));
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if options.has(OptionKey::TestOnly) {
@@ -73,9 +73,9 @@ fn enter(call: &Invocation<'_>, job: &JobSelector) -> Result<ExitCode> {
     let details =
         client.job(&job.to_id()).with_context(|| format!("Unable to confirm allocation for job {job}"))?;
     ensure!(!details.summary.state.has_ended(), "job {job} has ended; check --jobid and SLURM_JOB_ID");
-    ensure!(details.spec.steps.is_some(), "job {job} cannot run steps; use 'meseta exec {job}'");
+    ensure!(details.spec.steps().is_some(), "job {job} cannot run steps; use 'meseta exec {job}'");
     // Otherwise, the paths of this host mean nothing in the container.
-    let shares_files = details.spec.draft().task.is_shared() && details.spec.image.is_none();
+    let shares_files = details.spec.task.is_shared() && details.spec.task.image.is_none();
     let mut words = ["/bin/sh", "-c", INNER_SRUN, "srun"].map(str::to_owned).to_vec();
     words.extend(options.to_words(is_of_step));
     if shares_files {

@@ -36,7 +36,7 @@ impl SlurmJob {
         // Slurm's default is the name of the account, which is no address either.
         for address in split_list(options.text(OptionKey::MailUser).unwrap_or("user")) {
             match address.parse() {
-                Ok(to) => self.notify.push(NotifyRule { to, on: on.clone() }),
+                Ok(to) => self.spec.notify.push(NotifyRule { to, on: on.clone() }),
                 Err(_) => self
                     .warnings
                     .push("--mail-type has no effect without a full address in --mail-user".into()),

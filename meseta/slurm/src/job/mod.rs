@@ -12,13 +12,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::ErrorCode;
-use api::job_file::{
-    BatchSpec, Gang, JobSpec, LifecycleSpec, PlacementSpec, TaskTemplate, VolumeSpec, Workload, Written,
-};
+use api::job_file::{BatchSpec, Gang, JobSpec, VolumeSpec, Workload, Written};
 use api::jobs::{Export, SubmitRequest, TaskSignal, TaskSpread};
-use api::notifications::NotifyRule;
 use client::{Client, ClientError};
-use protocol::TeamName;
 use protocol::time_limit::WarningSignal;
 
 pub(crate) use self::gres::{GpuScope, requested_gpus};
@@ -33,12 +29,8 @@ use crate::values::duration;
 /// A job as Slurm's options describe it.
 #[derive(Clone, Debug, Default)]
 pub struct SlurmJob {
-    title: Option<String>,
-    team: Option<TeamName>,
-    notify: Vec<NotifyRule>,
-    pub(crate) task: TaskTemplate,
-    pub(crate) placement: PlacementSpec,
-    lifecycle: LifecycleSpec,
+    /// The job, apart from its workload.
+    pub(crate) spec: JobSpec,
     pub(crate) batch: BatchSpec,
     /// The tasks for which the scheduler chooses a number of nodes.
     pub spread: Option<TaskSpread>,
@@ -60,15 +52,16 @@ impl SlurmJob {
             ..Self::default()
         };
         let text = |key| options.text(key).map(str::to_owned);
-        job.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
-        job.task.cwd = text(OptionKey::Directory);
-        job.task.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
-        job.placement.queue.comment = text(OptionKey::Comment);
-        job.placement.queue.submit_host = Some(nix::unistd::gethostname()?.to_string_lossy().into_owned());
-        job.placement.queue.submit_dir = Some(current_directory()?);
-        job.task.image = options.read(OptionKey::Image, parse_image)?;
-        job.task.volumes = options.list(OptionKey::Mounts, parse_mount)?;
-        job.task.read_only = options.has(OptionKey::ReadOnly);
+        job.spec.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
+        job.spec.task.cwd = text(OptionKey::Directory);
+        job.spec.task.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
+        job.spec.placement.queue.comment = text(OptionKey::Comment);
+        job.spec.placement.queue.submit_host =
+            Some(nix::unistd::gethostname()?.to_string_lossy().into_owned());
+        job.spec.placement.queue.submit_dir = Some(current_directory()?);
+        job.spec.task.image = options.read(OptionKey::Image, parse_image)?;
+        job.spec.task.volumes = options.list(OptionKey::Mounts, parse_mount)?;
+        job.spec.task.read_only = options.has(OptionKey::ReadOnly);
         job.set_size(options)?;
         let has_one_node = job.batch.gang.as_ref().is_none_or(|gang| gang.nodes <= 1) && job.spread.is_none();
         queueing::apply(&mut job, options, has_one_node)?;
@@ -80,25 +73,14 @@ impl SlurmJob {
 
     /// Returns the job, without the submitter's directory.
     pub fn to_spec(&self) -> JobSpec {
-        let Self { title, team, notify, task, placement, lifecycle, batch, .. } = self.clone();
-        let workload = Workload::Batch(batch);
-        JobSpec {
-            title,
-            team,
-            notify: notify.into(),
-            task,
-            placement,
-            lifecycle,
-            workload,
-            ..JobSpec::default()
-        }
+        JobSpec { workload: Workload::Batch(self.batch.clone()), ..self.spec.clone() }
     }
 
     /// Tolerates the QOS names of other sites. Unlike partitions and accounts, no operator can create them here.
     fn set_class(&mut self, options: &GivenOptions) {
         let Some(name) = options.text(OptionKey::Qos) else { return };
         match name.to_ascii_lowercase().parse() {
-            Ok(class) => self.placement.class = Some(class),
+            Ok(class) => self.spec.placement.class = Some(class),
             Err(_) => {
                 self.warnings.push(format!("--qos={name} has no effect: choose normal, urgent or scavenger"))
             }
@@ -120,7 +102,7 @@ impl SlurmJob {
     /// Prints the warnings, and returns the request that runs the job in the directory of this process.
     pub(crate) fn into_request(self, call: &Invocation<'_>, client: &Client) -> Result<SubmitRequest> {
         call.warn_all(&self.warnings);
-        let mut request = call.frontend.submission(&self.to_spec(), &self.export.unwrap_or_default())?;
+        let mut request = call.frontend.submission(self.to_spec(), &self.export.unwrap_or_default())?;
         request.hold = self.hold;
         request.spread = self.spread;
         request.require_fit = true;
@@ -147,7 +129,7 @@ pub(crate) fn current_directory() -> Result<String> {
 fn parse_signal(text: &str) -> Result<Written<WarningSignal>> {
     let text = text.rsplit(':').next().unwrap_or(text);
     let (signal, notice) = text.split_at(text.find('@').unwrap_or(text.len()));
-    Ok(format!("{}{notice}", signal.parse::<TaskSignal>()?.name()).parse()?)
+    Ok(format!("{}{notice}", signal.parse::<TaskSignal>()?).parse()?)
 }
 
 /// Reads an image in the notation of pyxis, where `#` ends the name of the registry.

@@ -20,35 +20,39 @@ const SINGLETON: &str = "singleton";
 
 pub(super) fn apply(job: &mut SlurmJob, options: &GivenOptions, has_one_node: bool) -> Result<()> {
     let items = |key| split_list(options.text(key).unwrap_or_default());
-    job.team = options.parse(OptionKey::Account)?;
-    job.placement.role = options.parse(OptionKey::Reservation)?;
-    job.placement.priority = match options.last_of(&[OptionKey::Nice, OptionKey::Priority]) {
+    job.spec.team = options.parse(OptionKey::Account)?;
+    job.spec.placement.role = options.parse(OptionKey::Reservation)?;
+    job.spec.placement.priority = match options.last_of(&[OptionKey::Nice, OptionKey::Priority]) {
         Some(key @ OptionKey::Nice) => options.parse(key)?.unwrap_or(DEFAULT_NICE).saturating_neg(),
         _ if options.text(OptionKey::Priority) == Some("TOP") => i32::MAX,
         _ => options.parse(OptionKey::Priority)?.unwrap_or(0),
     };
-    job.lifecycle.after = options.read(OptionKey::Dependency, parse_dependencies)?.unwrap_or_default();
-    job.placement.queue.singleton = items(OptionKey::Dependency).any(|item| item == SINGLETON);
-    job.placement.queue.partitions = items(OptionKey::Partition).map(str::to_owned).collect();
-    job.placement.queue.begin = options.read(OptionKey::Start, parse_begin)?;
-    job.placement.queue.no_requeue =
+    job.spec.lifecycle.after = options.read(OptionKey::Dependency, parse_dependencies)?.unwrap_or_default();
+    job.spec.placement.queue.singleton = items(OptionKey::Dependency).any(|item| item == SINGLETON);
+    job.spec.placement.queue.partitions = items(OptionKey::Partition).map(str::to_owned).collect();
+    job.spec.placement.queue.begin = options.read(OptionKey::Start, parse_begin)?;
+    job.spec.placement.queue.no_requeue =
         options.last_of(&[OptionKey::Requeue, OptionKey::NoRequeue]) == Some(OptionKey::NoRequeue);
-    job.placement
+    job.spec
+        .placement
         .constraints
         .extend(options.read(OptionKey::Constraint, |text| parse_features(text, has_one_node))?);
-    job.placement.prefer.extend(options.read(OptionKey::Prefer, |text| parse_features(text, has_one_node))?);
+    job.spec
+        .placement
+        .prefer
+        .extend(options.read(OptionKey::Prefer, |text| parse_features(text, has_one_node))?);
     let wanted = requested_hosts(options)?.join("|");
     if !wanted.is_empty() {
         ensure!(
             wanted.len() <= HOSTS_BYTES,
             "--nodelist names too many nodes; use --partition or --constraint"
         );
-        job.placement.constraints.push(format!("hostname HAS {wanted}").parse()?);
+        job.spec.placement.constraints.push(format!("hostname HAS {wanted}").parse()?);
     }
     let excluded = options.read(OptionKey::Exclude, hosts::expand_or_read)?.unwrap_or_default();
     let longest = excluded.iter().map(String::len).max().unwrap_or_default();
     for some in excluded.chunks((HOSTS_BYTES / (longest + 1)).max(1)) {
-        job.placement.constraints.push(format!("hostname HAS !({})", some.join("|")).parse()?);
+        job.spec.placement.constraints.push(format!("hostname HAS !({})", some.join("|")).parse()?);
     }
     Ok(())
 }

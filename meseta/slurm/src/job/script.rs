@@ -44,11 +44,14 @@ impl BatchScript<'_> {
         }
         let mut command = vec![format!("./{COPY_NAME}")];
         if let Some((path, arguments)) = self.words.split_first() {
-            job.task.labels.insert(SCRIPT_LABEL.to_owned(), std::path::absolute(path)?.display().to_string());
+            job.spec
+                .task
+                .labels
+                .insert(SCRIPT_LABEL.to_owned(), std::path::absolute(path)?.display().to_string());
             command.extend_from_slice(arguments);
         }
-        job.task.scripts.insert(COPY_NAME.to_owned(), self.text.to_owned());
-        job.task.command = Some(CommandLine::Words(command));
+        job.spec.task.scripts.insert(COPY_NAME.to_owned(), self.text.to_owned());
+        job.spec.task.command = Some(CommandLine::Words(command));
         job.batch.array = options.read(OptionKey::Array, parse_array)?;
         let file =
             |key| options.read(key, |name| if name == "none" { "/dev/null".parse() } else { name.parse() });

@@ -96,12 +96,12 @@ impl SlurmJob {
             self.set_gpus(gpus, nodes.min, tasks_per_node);
         }
         self.warn_of_missing_gpus(options, scope, nodes.min)?;
-        self.placement.queue.exclusive = options.has(OptionKey::Exclusive);
+        self.spec.placement.queue.exclusive = options.has(OptionKey::Exclusive);
         let cpus = self.set_cpus(options, tasks_per_node)?;
         self.set_memory(options, cpus)?;
-        options.read(OptionKey::Gres, |text| add_other_resources(&mut self.task.resources, text))?;
+        options.read(OptionKey::Gres, |text| add_other_resources(&mut self.spec.task.resources, text))?;
         if let Some(megabytes) = options.read(OptionKey::Disk, parse_megabytes)? {
-            self.task.resources.disk = format!("{megabytes}MB").parse()?;
+            self.spec.task.resources.disk = format!("{megabytes}MB").parse()?;
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl SlurmJob {
         scope: Option<GpuScope>,
         nodes: u32,
     ) -> Result<()> {
-        let gpus = self.task.resources.gpus.devices();
+        let gpus = self.spec.task.resources.gpus.devices();
         let total = options.parse::<GpuRequest>(OptionKey::Gpus)?.map_or(0, |all| all.count.devices());
         if scope == Some(GpuScope::Node) && total > gpus.saturating_mul(nodes) {
             self.warnings.push(format!("--gpus has no effect: another option requests {gpus} on each node"));
@@ -131,7 +131,7 @@ impl SlurmJob {
     fn bind_gpus(&mut self, options: &GivenOptions, steps: &mut StepsSpec) -> Result<()> {
         let tasks_per_gpu = options.count(OptionKey::TasksPerGpu)?;
         if options.has(OptionKey::GpuBind) {
-            self.task.env.insert("SLURM_GPU_BIND".to_owned(), "none".to_owned());
+            self.spec.task.env.insert("SLURM_GPU_BIND".to_owned(), "none".to_owned());
         } else if tasks_per_gpu == Some(1) {
             steps.gpus_per_task.get_or_insert(1);
         } else if tasks_per_gpu.is_some() {
@@ -182,16 +182,16 @@ impl SlurmJob {
             }
             GpuScope::Job | GpuScope::Node => {}
         }
-        self.task.resources.request_gpus(request);
+        self.spec.task.resources.request_gpus(request);
     }
 
     /// Returns the CPUs that the options request. A job with GPUs that names none gets a fair part of its node.
     fn set_cpus(&mut self, options: &GivenOptions, tasks: u32) -> Result<u32> {
-        let gpus = self.task.resources.gpus.devices();
+        let gpus = self.spec.task.resources.gpus.devices();
         let tasks = if options.has(OptionKey::Overcommit) { 1 } else { tasks };
         let of_tasks = options.count(OptionKey::CpusPerTask)?.map(|each| each.saturating_mul(tasks));
         let per_gpu = options.count(OptionKey::CpusPerGpu)?;
-        self.task.env.extend(per_gpu.map(|each| ("SLURM_CPUS_PER_GPU".to_owned(), each.to_string())));
+        self.spec.task.env.extend(per_gpu.map(|each| ("SLURM_CPUS_PER_GPU".to_owned(), each.to_string())));
         let of_gpus = per_gpu.map(|each| each.saturating_mul(gpus));
         if of_gpus == Some(0) {
             self.warnings.push("--cpus-per-gpu has no effect without GPUs".to_owned());
@@ -199,7 +199,7 @@ impl SlurmJob {
         let named = of_tasks.max(of_gpus).max(options.count(OptionKey::MinCpus)?);
         let cpus = named.unwrap_or(0).max(tasks);
         if named.is_some() || tasks > gpus || self.spread.is_some() || options.has(OptionKey::MemoryPerCpu) {
-            self.task.resources.cpus = cpus.to_string().parse()?;
+            self.spec.task.resources.cpus = cpus.to_string().parse()?;
         }
         Ok(cpus)
     }
@@ -210,19 +210,20 @@ impl SlurmJob {
         let Some(megabytes) = options.read(key, parse_megabytes)? else { return Ok(()) };
         let factor = match key {
             OptionKey::MemoryPerCpu => cpus,
-            OptionKey::MemoryPerGpu => self.task.resources.gpus.devices(),
+            OptionKey::MemoryPerGpu => self.spec.task.resources.gpus.devices(),
             _ => 1,
         };
         if megabytes == 0 {
-            self.placement.queue.exclusive = true;
+            self.spec.placement.queue.exclusive = true;
         } else if factor == 0 {
             self.warnings.push("--mem-per-gpu has no effect without GPUs".to_owned());
         } else {
-            self.task.resources.mem = format!("{}MB", megabytes.saturating_mul(factor.into())).parse()?;
+            self.spec.task.resources.mem =
+                format!("{}MB", megabytes.saturating_mul(factor.into())).parse()?;
             // Scripts compute their heap sizes from these variables. The scheduler knows only the product.
             if key != OptionKey::Memory {
                 let unit = if key == OptionKey::MemoryPerCpu { "CPU" } else { "GPU" };
-                self.task.env.insert(format!("SLURM_MEM_PER_{unit}"), megabytes.to_string());
+                self.spec.task.env.insert(format!("SLURM_MEM_PER_{unit}"), megabytes.to_string());
             }
             if let Some(spread) = &mut self.spread {
                 spread.mem_per_task = key == OptionKey::MemoryPerCpu

@@ -11,7 +11,7 @@ fn translate(directives: &str) -> Result<SlurmJob> {
 
 fn size(directives: &str) -> String {
     let job = translate(directives).unwrap();
-    let size = &job.task.resources;
+    let size = &job.spec.task.resources;
     let cpus = if size.cpus.is_default() { "fair".to_owned() } else { size.cpus.to_string() };
     let mem = if size.mem.is_default() { "fair".to_owned() } else { size.mem.to_string() };
     let count = job
@@ -43,18 +43,18 @@ fn resources_are_converted_to_those_of_a_node() {
     ] {
         assert_eq!(size(directives), expected, "{directives}");
     }
-    assert!(translate("--mem=0").unwrap().placement.queue.exclusive);
+    assert!(translate("--mem=0").unwrap().spec.placement.queue.exclusive);
 }
 
 #[test]
 fn dependencies_arrays_and_constraints_are_translated() {
     let job = translate("-d afterok:1:2_3,4,singleton -a [7,1-3,2]%2 -C '[a|b]' -x n[1-2] --signal=B:10@90")
         .unwrap();
-    assert_eq!(joined(&job.lifecycle.after), "afterok:#1; afterok:#2_3; afterok:#4");
-    assert_eq!(joined(&job.placement.constraints), "features HAS (a|b); hostname HAS !(n1|n2)");
+    assert_eq!(joined(&job.spec.lifecycle.after), "afterok:#1; afterok:#2_3; afterok:#4");
+    assert_eq!(joined(&job.spec.placement.constraints), "features HAS (a|b); hostname HAS !(n1|n2)");
     assert_eq!(joined(job.batch.array.as_slice()), "1-3,7%2");
     assert_eq!(joined(job.batch.signal.as_slice()), "SIGUSR1@90");
-    assert!(job.placement.queue.singleton && job.to_spec().steps().unwrap().signal_script);
+    assert!(job.spec.placement.queue.singleton && job.to_spec().steps().unwrap().signal_script);
     assert_eq!(job.to_spec().title_or_name(), "job.sh");
 }
 
@@ -62,7 +62,7 @@ fn dependencies_arrays_and_constraints_are_translated() {
 fn mail_types_add_up_and_need_an_address() {
     let job =
         translate("--mail-type=BEGIN --mail-type=fail,TIME_LIMIT_90 --mail-user=a@example.com").unwrap();
-    assert_eq!(job.notify[0].on.len(), 2);
+    assert_eq!(job.spec.notify[0].on.len(), 2);
     assert_eq!(job.warnings.len(), 1);
     assert!(translate("--mail-type=ALL").unwrap().warnings[0].contains("--mail-user"));
 }
@@ -71,8 +71,8 @@ fn mail_types_add_up_and_need_an_address() {
 fn image_of_pyxis_becomes_the_image_of_the_job() {
     let job =
         translate("--container-image='registry.example#ml/torch:2' --container-mounts=/a:/b:ro").unwrap();
-    assert_eq!(job.task.image.unwrap(), "registry.example/ml/torch:2");
-    assert!(job.task.volumes[0].read_only);
+    assert_eq!(job.spec.task.image.unwrap(), "registry.example/ml/torch:2");
+    assert!(job.spec.task.volumes[0].read_only);
 }
 
 #[test]
@@ -97,14 +97,17 @@ fn impossible_requests_are_refused() {
 #[test]
 fn qos_of_another_site_causes_a_warning() {
     let job = translate("--qos=long").unwrap();
-    assert!(job.placement.class.is_none());
+    assert!(job.spec.placement.class.is_none());
     assert!(job.warnings[0].starts_with("--qos=long has no effect"));
-    assert!(translate("--qos=scavenger").unwrap().placement.class.is_some());
+    assert!(translate("--qos=scavenger").unwrap().spec.placement.class.is_some());
 }
 
 #[test]
 fn binding_of_gpus_reaches_the_steps_or_causes_a_warning() {
-    assert_eq!(translate("--gpus-per-task=1 --gpu-bind=none").unwrap().task.env["SLURM_GPU_BIND"], "none");
+    assert_eq!(
+        translate("--gpus-per-task=1 --gpu-bind=none").unwrap().spec.task.env["SLURM_GPU_BIND"],
+        "none"
+    );
     let job = translate("-G2 --ntasks-per-gpu=1").unwrap();
     assert_eq!(job.to_spec().steps().unwrap().gpus_per_task, Some(1));
     for directives in ["-G2 --gpu-bind=closest", "-G2 --ntasks-per-gpu=2"] {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
-use api::job_file::{CommandLine, FilePattern, JobFile, PatternValues, Written};
+use api::job_file::{CommandLine, FilePattern, JobSpec, PatternValues, Written};
 use api::jobs::{JobRow, JobSelector, RowState, WaitReason};
 use client::Client;
 use nix::unistd::{Group, User};
@@ -26,7 +26,7 @@ const NO_LIMIT: &str = "UNLIMITED";
 pub(crate) struct ShownJob {
     pub(crate) row: JobRow,
     /// The job file, if [`load_files`] has found it.
-    pub(crate) spec: Option<Rc<JobFile>>,
+    pub(crate) spec: Option<Rc<JobSpec>>,
     pub(crate) clock: LocalClock,
     /// The unit of sizes that the user has chosen.
     pub(crate) unit: Option<SizeUnit>,
@@ -44,7 +44,7 @@ pub(crate) fn expand_arrays(rows: &[JobRow]) -> Result<Vec<JobRow>> {
 
 /// Adds the files that the client may read, with one request for each job.
 pub(crate) fn load_files(client: &Client, jobs: &mut [ShownJob]) -> Result<()> {
-    let mut files: BTreeMap<u64, Rc<JobFile>> = BTreeMap::new();
+    let mut files: BTreeMap<u64, Rc<JobSpec>> = BTreeMap::new();
     for job in jobs.iter_mut().filter(|job| job.row.name.is_some()) {
         let number = job.row.job_number;
         job.spec = files.get(&number).cloned();
@@ -154,12 +154,12 @@ impl ShownJob {
     }
 
     pub(crate) fn tasks(&self) -> String {
-        let steps = self.spec.as_ref().and_then(|spec| spec.steps.as_deref());
+        let steps = self.spec.as_deref().and_then(JobSpec::steps);
         steps.map_or(self.row.nodes, |steps| steps.total_tasks(self.row.nodes)).to_string()
     }
 
     pub(crate) fn cpus_per_task(&self) -> String {
-        self.spec.as_ref().and_then(|spec| spec.steps.as_ref()?.cpus_per_task).unwrap_or(1).to_string()
+        self.spec.as_ref().and_then(|spec| spec.steps()?.cpus_per_task).unwrap_or(1).to_string()
     }
 
     /// Returns the part of an amount that each node has.
@@ -232,29 +232,30 @@ impl ShownJob {
     /// Returns the path of the submitted script, with which many scripts find their own directory.
     pub(crate) fn command(&self) -> String {
         let Some(spec) = &self.spec else { return NULL.to_owned() };
-        match (spec.labels.get(crate::job::SCRIPT_LABEL), &spec.command) {
+        match (spec.task.labels.get(crate::job::SCRIPT_LABEL), &spec.task.command) {
             (Some(text), _) | (None, Some(CommandLine::Shell(text))) => text.clone(),
-            (None, Some(CommandLine::Words(words))) if spec.scripts.is_empty() => words.join(" "),
+            (None, Some(CommandLine::Words(words))) if spec.task.scripts.is_empty() => words.join(" "),
             (None, _) => NULL.to_owned(),
         }
     }
 
     pub(crate) fn features(&self) -> String {
-        let constraints = self.spec.iter().flat_map(|spec| &spec.constraints).map(ToString::to_string);
+        let constraints =
+            self.spec.iter().flat_map(|spec| &spec.placement.constraints).map(ToString::to_string);
         let conditions = constraints.filter_map(|text| text.strip_prefix("features HAS ").map(str::to_owned));
         or_null(conditions.collect::<Vec<_>>().join("&"))
     }
 
     pub(crate) fn stdin(&self) -> String {
-        self.path_of(self.spec.as_ref().and_then(|spec| spec.streams.as_ref()?.stdin.as_ref()))
+        self.path_of(self.spec.as_ref().and_then(|spec| spec.streams()?.stdin.as_ref()))
     }
 
     pub(crate) fn stdout(&self) -> String {
-        self.path_of(self.spec.as_ref().and_then(|spec| spec.streams.as_ref()?.stdout.as_ref()))
+        self.path_of(self.spec.as_ref().and_then(|spec| spec.streams()?.stdout.as_ref()))
     }
 
     pub(crate) fn stderr(&self) -> String {
-        let own = self.spec.as_ref().and_then(|spec| spec.streams.as_ref()?.stderr.as_ref());
+        let own = self.spec.as_ref().and_then(|spec| spec.streams()?.stderr.as_ref());
         if own.is_some() { self.path_of(own) } else { self.stdout() }
     }
 

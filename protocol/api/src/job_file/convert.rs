@@ -1,10 +1,11 @@
-//! The conversions between a [`JobFile`] and a [`JobSpec`]. They name every field, so the compiler points out a new one.
+//! The conversions between a [`JobFile`] and a [`JobSpec`]. They name every group, so the compiler points out a new one.
 
-use super::fields::{BatchFields, FieldGroup, FieldGroups, HeaderFields, ServiceFields};
+use std::mem::take;
+
+use super::fields::{FieldGroup, FieldGroups, GangFields, HeaderFields, ScaleFields};
 use super::validate::{self, Validity, require};
 use super::{
-    BatchSpec, Gang, JobFile, JobFileError, JobKind, JobSpec, RetryPolicy, Scale, ServiceSpec, SpecError,
-    Workload,
+    BatchSpec, Gang, JobFile, JobFileError, JobKind, JobSpec, Scale, ServiceSpec, SpecError, Workload,
 };
 
 impl JobFile {
@@ -26,7 +27,11 @@ impl JobFile {
         self.convert().map(drop)
     }
 
-    pub(super) fn convert(&self) -> Result<JobSpec, SpecError> {
+    /// Does the same as [`Self::validate`], and returns the job.
+    ///
+    /// # Errors
+    /// As for that method.
+    pub fn convert(&self) -> Result<JobSpec, SpecError> {
         let groups = FieldGroups::from(self.clone());
         let fit = groups.check_kind();
         let job = groups.into_spec();
@@ -40,14 +45,18 @@ impl JobFile {
 impl FieldGroups {
     /// Rejects each field for which [`Self::into_spec`] has no place.
     fn check_kind(&self) -> Validity {
-        let Self { header, service, batch, .. } = self;
+        let Self { header, task: _, placement: _, lifecycle: _, scale, service, gang, retry, batch } = self;
         require(
             header.kind.is_some(),
             "type",
             "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
         )?;
         let is_service = header.kind == Some(JobKind::Service);
-        let foreign_field = if is_service { batch.first_set() } else { service.first_set() };
+        let foreign_field = if is_service {
+            gang.first_set().or(retry.first_set()).or(batch.first_set())
+        } else {
+            scale.first_set().or(service.first_set())
+        };
         if let Some(field) = foreign_field {
             let problem = match field {
                 "discovery" => validate::ONLY_IN_CLUSTER_NETWORK,
@@ -65,33 +74,30 @@ impl FieldGroups {
             "schedule",
             "and the type \"scheduled\" need each other",
         )?;
-        if service.autoscale.is_some() {
-            require(service.instances.is_none(), "instances", validate::CHOSEN_BY_AUTOSCALE)?;
+        if scale.autoscale.is_some() {
+            require(scale.instances.is_none(), "instances", validate::CHOSEN_BY_AUTOSCALE)?;
             let problem = "and 'every_agent' both choose the number of instances: remove one";
-            require(!service.every_agent, "autoscale", problem)?;
+            require(!scale.every_agent, "autoscale", problem)?;
         }
-        require(
-            !service.every_agent || service.instances.is_none(),
-            "instances",
-            validate::NOT_ON_EVERY_AGENT,
-        )?;
-        if batch.nodes.is_none() {
+        require(!scale.every_agent || scale.instances.is_none(), "instances", validate::NOT_ON_EVERY_AGENT)?;
+        if gang.nodes.is_none() {
             let problem = "has no effect without nodes: remove it, or set 'nodes'";
-            require(!batch.end_with_rank_0, "end_with_rank_0", problem)?;
-            require(batch.steps.is_none(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
+            require(!gang.end_with_rank_0, "end_with_rank_0", problem)?;
+            require(gang.steps.is_none(), "steps", "needs a number of nodes: add a line such as nodes = 1")?;
         }
         Ok(())
     }
 
     fn into_spec(self) -> JobSpec {
-        let Self { header, task, placement, lifecycle, service, batch } = self;
+        let Self { header, task, placement, lifecycle, scale, service, gang, retry, batch } = self;
         let HeaderFields { name, title, team, application, kind, notify, schedule } = header;
+        let GangFields { nodes, end_with_rank_0, steps } = gang;
+        let gang = nodes.map(|nodes| Gang { nodes, end_with_rank_0, steps });
+        let batch = BatchSpec { gang, retry, ..batch };
         let workload = match kind.unwrap_or_default() {
-            JobKind::Service => Workload::Service(service.into()),
-            JobKind::Batch => Workload::Batch(batch.into()),
-            JobKind::Scheduled => {
-                Workload::Scheduled { schedule: schedule.unwrap_or_default(), run: batch.into() }
-            }
+            JobKind::Service => Workload::Service(ServiceSpec { scale: scale.into(), ..service }),
+            JobKind::Batch => Workload::Batch(batch),
+            JobKind::Scheduled => Workload::Scheduled { schedule: schedule.unwrap_or_default(), run: batch },
         };
         JobSpec { name, title, team, application, notify, task, placement, lifecycle, workload }
     }
@@ -120,96 +126,41 @@ impl JobSpec {
     pub fn into_file(self) -> JobFile {
         let kind = Some(self.kind());
         let Self { name, title, team, application, notify, task, placement, lifecycle, workload } = self;
-        let (service, batch, schedule) = match workload {
-            Workload::Service(service) => (service.into(), BatchFields::default(), None),
-            Workload::Batch(batch) => (ServiceFields::default(), batch.into(), None),
-            Workload::Scheduled { schedule, run } => (ServiceFields::default(), run.into(), Some(schedule)),
+        let (mut service, mut batch, schedule) = match workload {
+            Workload::Service(service) => (service, BatchSpec::default(), None),
+            Workload::Batch(batch) => (ServiceSpec::default(), batch, None),
+            Workload::Scheduled { schedule, run } => (ServiceSpec::default(), run, Some(schedule)),
         };
         let header = HeaderFields { name, title, team, application, kind, notify, schedule };
-        FieldGroups { header, task, placement, lifecycle, service, batch }.into()
+        let scale = take(&mut service.scale).into();
+        let gang = batch.gang.take().map(GangFields::from).unwrap_or_default();
+        let retry = take(&mut batch.retry);
+        FieldGroups { header, task, placement, lifecycle, scale, service, gang, retry, batch }.into()
     }
 }
 
-impl From<ServiceFields> for ServiceSpec {
-    fn from(fields: ServiceFields) -> Self {
-        let ServiceFields {
-            instances,
-            autoscale,
-            every_agent,
-            update,
-            before_update,
-            readiness,
-            shutdown_delay,
-            on_change,
-            discovery,
-            ingress,
-        } = fields;
-        let scale = match autoscale {
-            Some(rules) => Scale::Auto(rules),
-            None if every_agent && instances.is_none() => Scale::EveryAgent,
-            None => Scale::Fixed(instances),
-        };
-        Self { scale, update, before_update, readiness, shutdown_delay, on_change, discovery, ingress }
-    }
-}
-
-impl From<ServiceSpec> for ServiceFields {
-    fn from(service: ServiceSpec) -> Self {
-        let ServiceSpec {
-            scale,
-            update,
-            before_update,
-            readiness,
-            shutdown_delay,
-            on_change,
-            discovery,
-            ingress,
-        } = service;
-        let (instances, autoscale, every_agent) = match scale {
-            Scale::Fixed(instances) => (instances, None, false),
-            Scale::Auto(rules) => (None, Some(rules), false),
-            Scale::EveryAgent => (None, None, true),
-        };
-        Self {
-            instances,
-            autoscale,
-            every_agent,
-            update,
-            before_update,
-            readiness,
-            shutdown_delay,
-            on_change,
-            discovery,
-            ingress,
+impl From<ScaleFields> for Scale {
+    fn from(ScaleFields { instances, autoscale, every_agent }: ScaleFields) -> Self {
+        match autoscale {
+            Some(rules) => Self::Auto(rules),
+            None if every_agent && instances.is_none() => Self::EveryAgent,
+            None => Self::Fixed(instances),
         }
     }
 }
 
-impl From<BatchFields> for BatchSpec {
-    fn from(fields: BatchFields) -> Self {
-        let BatchFields {
-            array,
-            nodes,
-            end_with_rank_0,
-            steps,
-            retries,
-            retry_on,
-            time_limit,
-            signal,
-            results,
-            streams,
-        } = fields;
-        let gang = nodes.map(|nodes| Gang { nodes, end_with_rank_0, steps });
-        Self { array, gang, retry: RetryPolicy { retries, retry_on }, time_limit, signal, results, streams }
+impl From<Scale> for ScaleFields {
+    fn from(scale: Scale) -> Self {
+        match scale {
+            Scale::Fixed(instances) => Self { instances, ..Self::default() },
+            Scale::Auto(rules) => Self { autoscale: Some(rules), ..Self::default() },
+            Scale::EveryAgent => Self { every_agent: true, ..Self::default() },
+        }
     }
 }
 
-impl From<BatchSpec> for BatchFields {
-    fn from(batch: BatchSpec) -> Self {
-        let BatchSpec { array, gang, retry, time_limit, signal, results, streams } = batch;
-        let RetryPolicy { retries, retry_on } = retry;
-        let nodes = gang.as_ref().map(|gang| gang.nodes);
-        let Gang { nodes: _, end_with_rank_0, steps } = gang.unwrap_or_default();
-        Self { array, nodes, end_with_rank_0, steps, retries, retry_on, time_limit, signal, results, streams }
+impl From<Gang> for GangFields {
+    fn from(Gang { nodes, end_with_rank_0, steps }: Gang) -> Self {
+        Self { nodes: Some(nodes), end_with_rank_0, steps }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::validate::{NEEDS_SECOND_COPY, Validity, require};
+use super::validate::{NEEDS_SECOND_COPY, Validity, require, require_at_most};
 use super::{
     CheckSpec, FetchSpec, JobFile, JobKind, JobSpec, Missed, RestartPolicy, SpecError, UpdatePolicy,
 };
@@ -76,7 +76,7 @@ impl JobFile {
 }
 
 fn check_notifications(spec: &JobFile) -> Validity {
-    require(spec.notify.len() <= MAX_RULES, "notify", &format!("can have at most {MAX_RULES} entries"))?;
+    require_at_most(spec.notify.len(), MAX_RULES, "notify")?;
     for rule in spec.notify.iter() {
         let problem = "contains a password, which all who see the job could read: store the URL with \
                        'meseta secret set NAME', and write secret:NAME in its place";

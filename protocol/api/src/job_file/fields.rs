@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Array, AutoscaleSpec, BeforeUpdate, ChangeReaction, CheckSpec, CommandLine, Constraint, Dependency,
-    DiscoverySpec, DockerSpec, FetchSpec, IngressSpec, JobFileEntry, JobId, JobKind, PortSpec, QueueOptions,
-    RestartPolicy, RuntimeSpec, Schedule, SessionSpec, Sidecar, Sparse, StepsSpec, StreamFiles, TaskLimits,
-    TaskSize, UpdatePolicy, VolumeSpec, Workplace, Written, constraint, is_default, parse,
+    DiscoverySpec, DockerSpec, FetchSpec, Gang, IngressSpec, JobFileEntry, JobId, JobKind, PortSpec,
+    QueueOptions, RestartPolicy, RuntimeSpec, Scale, Schedule, SessionSpec, Sidecar, Sparse, StepsSpec,
+    StreamFiles, TaskLimits, TaskSize, UpdatePolicy, VolumeSpec, Workplace, Written, constraint, is_default,
+    parse,
 };
 use crate::notifications::NotifyRule;
 
@@ -23,13 +24,16 @@ pub(super) trait FieldGroup {
 }
 
 /// Declares a struct for each group of fields, and the flat [`JobFile`] with the fields of all groups. With
-/// `#[serde(flatten)]` instead, errors would lose their places in the file.
+/// `#[serde(flatten)]` instead, errors would lose their places in the file. The parts after `with` are not in
+/// the file: the conversion fills them from other groups.
 macro_rules! job_fields {
     ($(
         #[doc = $about:tt]
         $group:ident: $visibility:vis struct $name:ident {
             $($(#[doc = $doc:tt])+ $(#[serde $serde:tt])? $(#[cfg_attr $schema:tt])? $field:ident: $type:ty,)+
-        }
+        } $(with {
+            $(#[doc = $part_doc:tt] $part:ident: $part_type:ty,)+
+        })?
     )+) => {
         /// A service, a batch job or a scheduled job.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -44,6 +48,7 @@ macro_rules! job_fields {
             #[derive(Clone, Debug, Default, PartialEq)]
             $visibility struct $name {
                 $($(#[doc = $doc])+ $visibility $field: $type,)+
+                $($(#[doc = $part_doc] $visibility $part: $part_type,)+)?
             }
 
             impl FieldGroup for $name {
@@ -60,7 +65,7 @@ macro_rules! job_fields {
 
         impl From<JobFile> for FieldGroups {
             fn from(file: JobFile) -> Self {
-                Self { $($group: $name { $($field: file.$field,)+ },)+ }
+                Self { $($group: $name { $($field: file.$field,)+ $($($part: Default::default(),)+)? },)+ }
             }
         }
 
@@ -236,8 +241,8 @@ job_fields! {
         single: bool,
     }
 
-    /// The fields that become a [`super::ServiceSpec`].
-    service: pub(super) struct ServiceFields {
+    /// The fields that become a [`Scale`].
+    scale: pub(super) struct ScaleFields {
         /// Services: the number of tasks. Default: 1.
         instances: Option<u32>,
         /// Services: let the load decide the number of tasks. Use this instead of `instances`.
@@ -247,6 +252,10 @@ job_fields! {
         /// tasks stay on an agent that is drained.
         #[serde(skip_serializing_if = "is_default")]
         every_agent: bool,
+    }
+
+    /// The settings of a service.
+    service: pub struct ServiceSpec {
         /// Services: how to roll out a new version.
         #[cfg_attr(test, schemars(with = "UpdatePolicy"))]
         update: Sparse<UpdatePolicy>,
@@ -268,13 +277,13 @@ job_fields! {
         /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
         #[serde(skip_serializing_if = "is_default")]
         ingress: Option<Box<IngressSpec>>,
+    } with {
+        /// The number of instances.
+        scale: Scale,
     }
 
-    /// The fields that become a [`super::BatchSpec`].
-    batch: pub(super) struct BatchFields {
-        /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
-        /// task gets its index in MESETA_INDEX.
-        array: Option<Written<Array>>,
+    /// The fields that become a [`Gang`].
+    gang: pub(super) struct GangFields {
         /// Batch jobs: run on this many agents at once, with one task per agent. The tasks start together, and if
         /// one fails, the rest are stopped.
         nodes: Option<u32>,
@@ -286,10 +295,21 @@ job_fields! {
         /// 'meseta step', 'srun' or 'mpirun'. The job ends with the command.
         #[serde(skip_serializing_if = "is_default")]
         steps: Option<Box<StepsSpec>>,
+    }
+
+    /// Which failed batch tasks run again.
+    retry: pub struct RetryPolicy {
         /// Batch jobs: how many times to retry a failed task.
         retries: u32,
         /// Batch jobs: retry only on these exit statuses. Default: retry on any failure.
         retry_on: Vec<i32>,
+    }
+
+    /// The settings of a batch job, or of the runs of a schedule.
+    batch: pub struct BatchSpec {
+        /// Batch jobs: run one task per index. For example, "0-499%20" runs 500 tasks, at most 20 at a time. Each
+        /// task gets its index in MESETA_INDEX.
+        array: Option<Written<Array>>,
         /// Batch jobs: kill a task once it has run for this long. Default: the limit set by an administrator, if
         /// any.
         time_limit: Option<Written<Span>>,
@@ -305,5 +325,10 @@ job_fields! {
         /// Batch jobs: files for the command's input and output. 'meseta logs' still shows the output.
         #[serde(skip_serializing_if = "is_default")]
         streams: Option<Box<StreamFiles>>,
+    } with {
+        /// Present if tasks start together on several agents.
+        gang: Option<Gang>,
+        /// Which failed tasks run again.
+        retry: RetryPolicy,
     }
 }

@@ -6,7 +6,7 @@ use protocol::task_files::TemplateNeeds;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_PATH_BYTES};
-use super::validate::{Validity, require};
+use super::validate::{Validity, require, require_at_most};
 use super::{JobSpec, SpecError, TaskTemplate};
 
 /// The permission bits of a file without a mode. Many images switch to another user after their start.
@@ -182,11 +182,7 @@ impl JobSpec {
                 "has no files to rewrite: add 'files', or remove it",
             );
         }
-        require(
-            self.task.files.len() <= MAX_LIST_ITEMS,
-            "files",
-            &format!("can have at most {MAX_LIST_ITEMS} entries"),
-        )?;
+        require_at_most(self.task.files.len(), MAX_LIST_ITEMS, "files")?;
         let mut paths: BTreeSet<&String> =
             self.task.volumes.iter().map(|volume| &volume.path).chain(self.task.scripts.keys()).collect();
         for file in self.task.files.iter() {

@@ -1,8 +1,6 @@
 //! The fields that keep a job away from agents of Apache Mesos, which would run the job without their effects.
 
-use super::{
-    CheckSpec, JobSpec, PortSpec, Scale, Sidecar, TaskSize, TaskTemplate, VolumeSpec, Workload, is_default,
-};
+use super::{CheckSpec, JobSpec, PortSpec, Scale, Sidecar, TaskTemplate, VolumeSpec, Workload, is_default};
 
 impl TaskTemplate {
     /// Reports whether the job sets a field that Meseta has added to `ContainerInfo.MesosInfo`.
@@ -45,7 +43,7 @@ impl JobSpec {
             || awaits_sidecar
             || self.extends_execution()
             || self.task.extends_image()
-            || self.task.resources.needs_meseta_agent()
+            || self.task.resources.has_gpu_details()
             || self.task.ports.iter().any(PortSpec::needs_meseta_agent)
             || self.task.volumes.iter().any(VolumeSpec::needs_meseta_agent)
             || self.task.sidecars.iter().any(Sidecar::needs_meseta_agent)
@@ -69,15 +67,9 @@ impl Sidecar {
         self.init
             || self.may_fail
             || self.ready.is_some()
-            || self.resources.needs_meseta_agent()
+            || self.resources.has_gpu_details()
             || self.volumes.iter().any(VolumeSpec::needs_meseta_agent)
             || self.health.as_ref().is_some_and(|check| check.needs_meseta_agent())
-    }
-}
-
-impl TaskSize {
-    fn needs_meseta_agent(&self) -> bool {
-        self.gpus.is_part() || self.gpu_type.is_some() || self.gpu_mem.is_some()
     }
 }
 

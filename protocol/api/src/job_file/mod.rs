@@ -68,7 +68,7 @@ pub use balancing::PortBalancing;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
 pub use constraint::{Constraint, Pattern, Rule, read_constraints};
 pub use error::{FilePlace, FileProblem, JobFileError, SpecError, ValueError};
-pub use fields::{JobFile, LifecycleSpec, PlacementSpec, TaskTemplate};
+pub use fields::{BatchSpec, JobFile, LifecycleSpec, PlacementSpec, RetryPolicy, ServiceSpec, TaskTemplate};
 pub use file_pattern::{FilePattern, PatternField, PatternValues};
 pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
@@ -81,7 +81,7 @@ pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_h
 pub use runtime::{RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;
 pub use sparse::{SharedDefault, Sparse};
-pub use spec::{BatchSpec, Gang, JobSpec, RetryPolicy, Scale, ServiceSpec, Workload};
+pub use spec::{Gang, JobSpec, Scale, Workload};
 pub use steps::StepsSpec;
 pub use values::{Array, Dependency, DependencyScope, Portion, Progression};
 pub use words::{WordCondition, attribute_words};
@@ -115,6 +115,12 @@ pub enum JobKind {
     Batch,
     /// Starts batch runs on a schedule.
     Scheduled,
+}
+
+impl std::fmt::Display for JobKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
 }
 
 /// A shell command, or a program with its arguments.

@@ -3,7 +3,7 @@
 use protocol::upload::ChunkHash;
 
 use super::limits::MAX_LIST_ITEMS;
-use super::validate::{Validity, require};
+use super::validate::{Validity, require, require_at_most};
 use super::{JobSpec, TaskTemplate, Workplace};
 
 /// Maximum length of an entry of `results`, in bytes.
@@ -48,7 +48,7 @@ impl JobSpec {
                 "needs a command if the job has 'docker'",
             )?;
         }
-        let results = self.batch().map_or(&[][..], |batch| &batch.results);
+        let results = self.results();
         if results.is_empty() {
             return Ok(());
         }
@@ -57,11 +57,7 @@ impl JobSpec {
             "results",
             "has no effect, because a shared job writes into your directory: remove it",
         )?;
-        require(
-            results.len() <= MAX_LIST_ITEMS,
-            "results",
-            &format!("can have at most {MAX_LIST_ITEMS} entries"),
-        )?;
+        require_at_most(results.len(), MAX_LIST_ITEMS, "results")?;
         require(
             results.iter().all(|pattern| stays_inside(pattern) && pattern.len() <= MAX_PATTERN_BYTES),
             "results",

@@ -7,7 +7,7 @@ use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_ARRAY_TASKS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NOTE_BYTES, MAX_TITLE_BYTES};
-use super::validate::{Validity, require};
+use super::validate::{Validity, require, require_at_most};
 use super::{JobKind, JobSpec, Notation, ValueError, Written, is_default, parse_time};
 
 /// The attribute of an agent that lists its partitions, separated by commas.
@@ -100,8 +100,7 @@ impl JobSpec {
         check_line("queue.comment", options.comment.as_deref(), MAX_NOTE_BYTES)?;
         check_line("queue.submit_host", options.submit_host.as_deref(), MAX_TITLE_BYTES)?;
         check_line("queue.submit_dir", options.submit_dir.as_deref(), MAX_NOTE_BYTES)?;
-        let too_many = format!("can have at most {MAX_LIST_ITEMS} entries");
-        require(options.partitions.len() <= MAX_LIST_ITEMS, "queue.partitions", &too_many)?;
+        require_at_most(options.partitions.len(), MAX_LIST_ITEMS, "queue.partitions")?;
         for partition in &options.partitions {
             check_line("queue.partitions", Some(partition), MAX_NAME_BYTES)?;
         }

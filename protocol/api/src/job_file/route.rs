@@ -8,7 +8,7 @@ use protocol::notation::Span;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_DRAIN_TIMEOUT, MAX_HOST_BYTES, MAX_LIST_ITEMS, MAX_ROUTE_PATHS};
-use super::validate::{ONLY_FOR_INGRESS, Validity, require};
+use super::validate::{ONLY_FOR_INGRESS, Validity, require, require_at_most};
 use super::{JobKind, JobSpec, Notation, PortBalancing, TaskTemplate, ValueError, Written};
 
 /// Default time for which an instance that is being replaced may finish its streams.
@@ -154,8 +154,7 @@ impl RouteSpec {
             let problem = "has an IP address, which cannot get a certificate: use a host name, or plain HTTP with certificate = \"none\"";
             require(self.secures(&host) || !self.redirects(), hosts_field, problem)?;
         }
-        let too_many = format!("can have at most {MAX_ROUTE_PATHS} entries");
-        require(self.paths.len() <= MAX_ROUTE_PATHS, paths_field, &too_many)?;
+        require_at_most(self.paths.len(), MAX_ROUTE_PATHS, paths_field)?;
         require(
             self.paths.iter().all(|path| path.starts_with('/') && is_plain(path, "-._/~")),
             paths_field,

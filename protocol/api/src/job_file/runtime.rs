@@ -127,7 +127,7 @@ impl RuntimeSpec {
             dns: self.dns.clone(),
             dns_search: self.dns_search.clone(),
             group_add: self.group_add.clone(),
-            stop_signal: signal.map(|signal| signal.name().to_owned()),
+            stop_signal: signal.map(|signal| signal.to_string()),
             pids_limit: self.pids_limit,
             seeds: Vec::new(),
         }

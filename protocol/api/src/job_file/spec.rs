@@ -1,15 +1,13 @@
 //! A job as the scheduler stores and reads it. Each kind of job has only its own settings.
 
 use protocol::TeamName;
-use protocol::notation::Span;
-use protocol::time_limit::WarningSignal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::validate::{CHOSEN_BY_AUTOSCALE, NOT_FOR_SERVICES, NOT_ON_EVERY_AGENT, ONLY_FOR_SERVICES};
 use super::{
-    Array, AutoscaleSpec, BeforeUpdate, ChangeReaction, CheckSpec, DiscoverySpec, IngressSpec, JobFile,
-    JobId, JobKind, LifecycleSpec, PlacementSpec, Schedule, Sparse, SpecError, StepsSpec, StreamFiles,
-    TaskTemplate, UpdatePolicy, Written,
+    Array, AutoscaleSpec, BatchSpec, ChangeReaction, CheckSpec, IngressSpec, JobFile, JobId, JobKind,
+    LifecycleSpec, PlacementSpec, RetryPolicy, Schedule, ServiceSpec, Sparse, SpecError, StepsSpec,
+    StreamFiles, TaskTemplate, Written,
 };
 use crate::notifications::NotifyRule;
 
@@ -71,27 +69,6 @@ impl Default for Workload {
     }
 }
 
-/// The settings of a service.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ServiceSpec {
-    /// The number of instances.
-    pub scale: Scale,
-    /// How to roll out a new version.
-    pub update: Sparse<UpdatePolicy>,
-    /// A task that must succeed before a new version starts.
-    pub before_update: Option<Box<BeforeUpdate>>,
-    /// A check that an instance must pass to receive traffic.
-    pub readiness: Option<Box<CheckSpec>>,
-    /// The time between the end of an instance's traffic and SIGTERM.
-    pub shutdown_delay: Option<Written<Span>>,
-    /// The reaction to a changed file, secret or address.
-    pub on_change: ChangeReaction,
-    /// Further names, and other teams that may connect.
-    pub discovery: Sparse<DiscoverySpec>,
-    /// Present for the service that runs the ingress.
-    pub ingress: Option<Box<IngressSpec>>,
-}
-
 /// What decides the number of a service's instances.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Scale {
@@ -109,25 +86,6 @@ impl Default for Scale {
     }
 }
 
-/// The settings of a batch job, or of the runs of a schedule.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct BatchSpec {
-    /// The indices, if the job runs once for each.
-    pub array: Option<Written<Array>>,
-    /// Present if tasks start together on several agents.
-    pub gang: Option<Gang>,
-    /// Which failed tasks run again.
-    pub retry: RetryPolicy,
-    /// The time after which a task is killed.
-    pub time_limit: Option<Written<Span>>,
-    /// The signal that warns a task of that limit.
-    pub signal: Option<Written<WarningSignal>>,
-    /// The files to bring back from the sandboxes.
-    pub results: Vec<String>,
-    /// The files for the command's input and output.
-    pub streams: Option<Box<StreamFiles>>,
-}
-
 /// Tasks that start together, each on its own agent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Gang {
@@ -137,15 +95,6 @@ pub struct Gang {
     pub end_with_rank_0: bool,
     /// Present if only the first task runs the command, which starts steps on all nodes.
     pub steps: Option<Box<StepsSpec>>,
-}
-
-/// Which failed batch tasks run again.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct RetryPolicy {
-    /// The number of further attempts.
-    pub retries: u32,
-    /// The exit statuses that allow a retry. If this is empty, every failure does, except for the time limit.
-    pub retry_on: Vec<i32>,
 }
 
 impl RetryPolicy {
@@ -229,6 +178,11 @@ impl JobSpec {
     /// Returns the files for the input and output of a batch task.
     pub fn streams(&self) -> Option<&StreamFiles> {
         self.batch()?.streams.as_deref()
+    }
+
+    /// Returns the files to bring back from the sandboxes of a batch job.
+    pub fn results(&self) -> &[String] {
+        self.batch().map_or(&[], |batch| &batch.results)
     }
 
     /// Returns the readiness check of a service.

@@ -44,6 +44,10 @@ pub(super) fn require(holds: bool, field: &str, problem: &str) -> Validity {
     if holds { Ok(()) } else { Err(SpecError { field: field.to_owned(), problem: problem.to_owned() }) }
 }
 
+pub(super) fn require_at_most(length: usize, max: usize, field: &str) -> Validity {
+    require(length <= max, field, &format!("can have at most {max} entries"))
+}
+
 pub(super) fn is_word(text: &str) -> bool {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     text.starts_with(|letter: char| letter.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
@@ -197,11 +201,7 @@ impl JobSpec {
             "class",
             "can be \"service\" only for a service: choose urgent, normal or scavenger",
         )?;
-        require(
-            self.placement.prefer.len() <= MAX_PREFERENCES,
-            "prefer",
-            &format!("can have at most {MAX_PREFERENCES} entries"),
-        )?;
+        require_at_most(self.placement.prefer.len(), MAX_PREFERENCES, "prefer")?;
         for preference in &self.placement.prefer {
             require(
                 matches!(
@@ -313,7 +313,7 @@ impl JobSpec {
             ("constraints", self.placement.constraints.len()),
         ];
         for (field, length) in lists {
-            require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
+            require_at_most(length, MAX_LIST_ITEMS, field)?;
         }
         self.validate_patterns()?;
         let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
@@ -550,11 +550,7 @@ pub(super) fn validate_container(
         &field,
         "need cpus and mem above zero",
     )?;
-    require(
-        size.custom.len() <= MAX_LIST_ITEMS,
-        &format!("{field}.custom"),
-        &format!("can have at most {MAX_LIST_ITEMS} entries"),
-    )?;
+    require_at_most(size.custom.len(), MAX_LIST_ITEMS, &format!("{field}.custom"))?;
     let is_custom =
         |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());
     require(

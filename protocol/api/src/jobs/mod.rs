@@ -26,7 +26,7 @@ pub use self::selector::JobSelector;
 pub use self::signals::{SignalScope, TaskSignal};
 pub use self::timeline::{AgentPeriod, AgentTimeline, PeriodKind, TimelinePage, TimelineQuery};
 pub use crate::job_file::JobId;
-use crate::job_file::{JobFile, JobKind, Workplace};
+use crate::job_file::{JobFile, JobKind, JobSpec, Workplace};
 
 mod agents;
 mod environment;
@@ -103,20 +103,15 @@ pub const MAX_PAGE: usize = 1000;
 #[into_params(parameter_in = Query)]
 pub struct JobListQuery {
     /// The value of `next` in the previous page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Maximum number of jobs. Default and maximum: 1,000.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
     /// List only the jobs of this team.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>)]
     pub team: Option<TeamName>,
     /// List only the jobs in this state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<JobState>,
     /// List only jobs whose name or user contains this string (case-insensitive).
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
 }
 
@@ -129,7 +124,6 @@ pub struct QueueQuery {
     #[serde(default)]
     pub offset: usize,
     /// Maximum number of entries. Default and maximum: 1,000.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
 }
 
@@ -150,7 +144,6 @@ pub struct JobTasksQuery {
     /// A job name, or a task ID prefix that extends at least to the first dot.
     pub name: String,
     /// The job's team, if `name` does not include one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>)]
     pub team: Option<TeamName>,
 }
@@ -161,16 +154,13 @@ pub struct JobTasksQuery {
 #[into_params(parameter_in = Query)]
 pub struct EndpointsQuery {
     /// Return only this service. Default: all services.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<JobId>,
     /// Fail unless the client may see the services of all teams.
     #[serde(default)]
     pub all_teams: bool,
     /// Maximum number of services. Only the last page has fewer. Default: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
     /// The name of the last service in the previous page.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<JobId>,
 }
 
@@ -182,7 +172,6 @@ pub struct WatchQuery {
     /// The name of the job.
     pub name: JobId,
     /// The revision of the previous response. Without it, the response is immediate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Revision>,
     /// How long to wait for a change, in milliseconds, up to 30,000.
     #[serde(default)]
@@ -220,7 +209,7 @@ pub struct JobDefaults {
 
 /// A request to create or update a job. The plan endpoint accepts the same request, but only previews the
 /// changes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubmitRequest {
     /// The job file. `docs/job.schema.json` describes its fields.
@@ -276,16 +265,7 @@ pub struct TaskSpread {
 impl SubmitRequest {
     /// Creates a request for a job that is not attached.
     pub fn new(job: JobFile) -> Self {
-        Self {
-            job,
-            default_user: None,
-            environment: None,
-            lease_ms: None,
-            token: None,
-            hold: false,
-            require_fit: false,
-            spread: None,
-        }
+        Self { job, ..Self::default() }
     }
 
     /// Attaches the job with a lease between [`MIN_LEASE`] and [`MAX_LEASE`].
@@ -657,9 +637,8 @@ pub struct JobDetails {
     #[serde(flatten)]
     pub summary: JobSummary,
     /// The job definition. Fields set to their default values are omitted from the JSON.
-    #[serde(serialize_with = "JobFile::serialize_briefly")]
     #[schema(value_type = Object)]
-    pub spec: JobFile,
+    pub spec: JobSpec,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
     /// The names and addresses of a service in the network `cluster`.

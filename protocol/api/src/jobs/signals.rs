@@ -57,26 +57,10 @@ pub enum TaskSignal {
     WindowChange,
 }
 
-impl TaskSignal {
-    /// Returns the name of the signal, such as `SIGUSR1`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Hangup => "SIGHUP",
-            Self::Interrupt => "SIGINT",
-            Self::Quit => "SIGQUIT",
-            Self::Abort => "SIGABRT",
-            Self::Kill => "SIGKILL",
-            Self::User1 => "SIGUSR1",
-            Self::User2 => "SIGUSR2",
-            Self::Alarm => "SIGALRM",
-            Self::Terminate => "SIGTERM",
-            Self::Continue => "SIGCONT",
-            Self::Stop => "SIGSTOP",
-            Self::TerminalStop => "SIGTSTP",
-            Self::Urgent => "SIGURG",
-            Self::CpuLimit => "SIGXCPU",
-            Self::WindowChange => "SIGWINCH",
-        }
+/// Writes the name of the signal, such as `SIGUSR1`.
+impl std::fmt::Display for TaskSignal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
     }
 }
 

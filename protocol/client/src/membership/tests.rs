@@ -117,3 +117,20 @@ fn an_interrupted_replacement_keeps_the_new_disk() {
         assert_eq!(remaining.as_ref(), expected, "{role:?} {answers}");
     }
 }
+
+#[test]
+fn changes_are_requested_as_the_masters_expect_them() {
+    let address = || "host:5050".to_owned();
+    let add = Change::Add { id: MemberId(4), address: address() };
+    let replace = Change::Replace { old: MemberId(1), new: MemberId(4), address: address() };
+    for (change, path, body) in [
+        (add, "/masters/add", r#"{"id":4,"address":"host:5050"}"#),
+        (remove(1), "/masters/remove", r#"{"id":1}"#),
+        (replace, "/masters/replace", r#"{"old":1,"new":4,"address":"host:5050"}"#),
+        (Change::Transfer { to: None }, "/masters/transfer", r#"{"to":null}"#),
+    ] {
+        let request = change.request(None);
+        assert_eq!(request.target, path);
+        assert_eq!(request.body.unwrap(), body.as_bytes());
+    }
+}

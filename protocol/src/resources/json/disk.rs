@@ -1,11 +1,11 @@
 //! The parts of the JSON format for disks, persistent volumes and reservations.
 
 use crate::invalid::Invalid;
-use serde_json::{Map, Value as Json, json};
+use serde_json::Value as Json;
 
 use super::{Object, list, object, present, text};
 use crate::Label;
-use crate::resources::{Disk, DiskSource, PersistentVolume, Reservation, ReservationKind};
+use crate::resources::{Disk, DiskSource, PersistentVolume};
 
 /// Reads `disk` and `shared`. [`Disk::check`] applies the rules that do not depend on the format.
 pub(super) fn parse_disk(entry: &Object) -> Result<Option<Disk>, Invalid> {
@@ -46,30 +46,6 @@ fn parse_source(source: &Object) -> Result<DiskSource, Invalid> {
     }
 }
 
-/// Returns Mesos's `DiskInfo`.
-pub(crate) fn disk_to_json(disk: &Disk) -> Json {
-    let mut fields = Map::new();
-    match &disk.source {
-        Some(DiskSource::Path { root }) => {
-            fields.insert("source".into(), json!({ "type": "PATH", "path": { "root": root } }));
-        }
-        Some(DiskSource::Mount { root }) => {
-            fields.insert("source".into(), json!({ "type": "MOUNT", "mount": { "root": root } }));
-        }
-        None => {}
-    }
-    if let Some(volume) = &disk.volume {
-        let mut persistence = json!({ "id": volume.id });
-        if let Some(principal) = &volume.principal {
-            persistence["principal"] = json!(principal);
-        }
-        fields.insert("persistence".into(), persistence);
-        let mode = if volume.read_only { "RO" } else { "RW" };
-        fields.insert("volume".into(), json!({ "container_path": volume.container_path, "mode": mode }));
-    }
-    Json::Object(fields)
-}
-
 /// Reads the `labels` of a reservation, and sorts them.
 pub(super) fn parse_labels(reservation: &Object) -> Result<Vec<Label>, Invalid> {
     let labels = object(reservation, "labels")?.map(|labels| list(labels, "labels")).transpose()?.flatten();
@@ -81,28 +57,4 @@ pub(super) fn parse_labels(reservation: &Object) -> Result<Vec<Label>, Invalid> 
     let mut labels: Vec<Label> = labels.into_iter().flatten().map(label).collect::<Result<_, Invalid>>()?;
     labels.sort();
     Ok(labels)
-}
-
-/// Returns Mesos's `ReservationInfo`. The older format has neither the type nor the role.
-pub(crate) fn reservation_to_json(reservation: &Reservation, older: bool) -> Json {
-    let mut fields = Map::new();
-    if !older {
-        let kind = match reservation.kind {
-            ReservationKind::Static => "STATIC",
-            ReservationKind::Dynamic => "DYNAMIC",
-        };
-        fields.insert("type".into(), json!(kind));
-        fields.insert("role".into(), json!(reservation.role.as_str()));
-    }
-    if let Some(principal) = &reservation.principal {
-        fields.insert("principal".into(), json!(principal));
-    }
-    if !reservation.labels.is_empty() {
-        let labels = reservation.labels.iter().map(|label| match &label.value {
-            Some(value) => json!({ "key": label.key, "value": value }),
-            None => json!({ "key": label.key }),
-        });
-        fields.insert("labels".into(), json!({ "labels": labels.collect::<Vec<_>>() }));
-    }
-    Json::Object(fields)
 }

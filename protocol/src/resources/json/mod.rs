@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::invalid::Invalid;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 
 use super::{
     Ranges, Reservation, ReservationKind, Resource, Resources, ResourcesBuilder, Scalar, Value, name,
@@ -29,8 +29,6 @@ pub struct ParseJsonResourcesError {
     pub problem: String,
 }
 
-pub(crate) use disk::{disk_to_json, reservation_to_json};
-
 type Object = Map<String, Json>;
 
 impl Resources {
@@ -41,40 +39,6 @@ impl Resources {
     /// If a resource is invalid. The error contains its position in the list, from 1, and the field.
     pub fn from_json(text: &str) -> Result<Self, ParseJsonResourcesError> {
         parse(text).map_err(|Invalid(problem)| ParseJsonResourcesError { problem })
-    }
-
-    /// Returns a list of Mesos's `Resource` objects. Resources with at most one reservation also have the older
-    /// fields `role` and `reservation`.
-    pub fn to_json(&self) -> Json {
-        Json::Array(self.iter().map(print_one).collect())
-    }
-
-    /// Returns the summary that Mesos's older endpoints print: an object with a field for each name, where scalars
-    /// are numbers and other values are text. It covers all reservations but no revocable resources:
-    /// `{"cpus":4.0,"disk":0.0,"gpus":0.0,"mem":2048.0,"ports":"[31000-32000]"}`.
-    pub fn to_json_summary(&self) -> Json {
-        let plain = self.filtered(|resource| !resource.revocable);
-        let mut fields = Object::new();
-        for name in ["cpus", "gpus", "mem", "disk"] {
-            fields.insert(name.into(), json!(plain.scalar(name).as_f64()));
-        }
-        for resource in &plain {
-            let text = match &resource.value {
-                Value::Scalar(_) => json!(plain.scalar(&resource.name).as_f64()),
-                Value::Ranges(_) => json!(plain.ranges(&resource.name).to_string()),
-                Value::Set(_) => json!(format!("{{{}}}", plain.set_items(&resource.name).join(","))),
-            };
-            fields.insert(resource.name.to_string(), text);
-        }
-        Json::Object(fields)
-    }
-
-    fn set_items(&self, name: &str) -> Vec<&str> {
-        let sets = self.named(name).iter().filter_map(|resource| match &resource.value {
-            Value::Set(set) => Some(set.iter().map(String::as_str)),
-            _ => None,
-        });
-        sets.flatten().collect::<BTreeSet<_>>().into_iter().collect()
     }
 }
 
@@ -224,7 +188,7 @@ fn reservation(kind: ReservationKind, role: &str, fields: &Object) -> Result<Res
         return Err("resources can't be reserved for the role '*'".into());
     }
     let principal = text(fields, "principal")?.map(Into::into);
-    Ok(Reservation { kind, role, principal, labels: disk::parse_labels(fields)? })
+    Ok(Reservation::from_mesos(kind, role, principal, disk::parse_labels(fields)?))
 }
 
 /// Returns a field, unless it is null.
@@ -250,51 +214,10 @@ fn object<'a>(entry: &'a Object, field: &str) -> Result<Option<&'a Object>, Inva
         .transpose()
 }
 
-fn print_one(resource: &Resource) -> Json {
-    let mut fields = Object::new();
-    fields.insert("name".into(), json!(&*resource.name));
-    let (kind, field, value) = match &resource.value {
-        Value::Scalar(scalar) => ("SCALAR", "scalar", json!({ "value": scalar.as_f64() })),
-        Value::Ranges(ranges) => {
-            let ranges: Vec<Json> =
-                ranges.iter().map(|(begin, end)| json!({ "begin": begin, "end": end })).collect();
-            ("RANGES", "ranges", json!({ "range": ranges }))
-        }
-        Value::Set(set) => ("SET", "set", json!({ "item": set })),
-    };
-    fields.insert("type".into(), json!(kind));
-    fields.insert(field.into(), value);
-    if resource.revocable {
-        fields.insert("revocable".into(), json!({}));
-    }
-    match resource.reservations.as_slice() {
-        [] => {
-            fields.insert("role".into(), json!(Role::DEFAULT));
-        }
-        [only] => {
-            fields.insert("role".into(), json!(only.role.as_str()));
-            if only.kind == ReservationKind::Dynamic {
-                fields.insert("reservation".into(), reservation_to_json(only, true));
-            }
-        }
-        _ => {}
-    }
-    if !resource.reservations.is_empty() {
-        let all = resource.reservations.iter().map(|one| reservation_to_json(one, false));
-        fields.insert("reservations".into(), all.collect());
-    }
-    if let Some(disk) = &resource.disk {
-        fields.insert("disk".into(), disk_to_json(disk));
-    }
-    if resource.volume().is_some_and(|volume| volume.shared) {
-        fields.insert("shared".into(), json!({}));
-    }
-    Json::Object(fields)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::v0::{V0Full, V0Resources};
 
     const CPUS: &str = r#""name": "cpus", "type": "SCALAR", "scalar": {"value": 4}"#;
 
@@ -317,7 +240,10 @@ mod tests {
         assert!(entries[1].revocable && entries[1].reservations.len() == 2);
         let zones = &entries[4].reservations[0];
         assert_eq!((zones.kind, zones.principal.as_deref()), (ReservationKind::Dynamic, Some("ops")));
-        assert_eq!(Resources::from_json(&resources.to_json().to_string()), Ok(resources));
+        assert_eq!(
+            Resources::from_json(&serde_json::to_string(&V0Full::of(&resources)).unwrap()),
+            Ok(resources)
+        );
         assert_eq!(Resources::parse(&format!(" {{{CPUS}}}")), Ok("cpus:4".parse().unwrap()));
         assert_eq!(Resources::from_json("[]"), Ok(Resources::new()));
     }
@@ -342,10 +268,16 @@ mod tests {
             {"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 1, "end": 2}]}, "role": "*"},
             {"name": "zones", "type": "SET", "set": {"item": ["a"]}, "role": "*"}
         ]"#;
-        assert_eq!(resources.to_json(), serde_json::from_str::<Json>(expected).unwrap());
+        assert_eq!(
+            serde_json::to_value(V0Full::of(&resources)).unwrap(),
+            serde_json::from_str::<Json>(expected).unwrap()
+        );
         let more = resources + "cpus(prod):0.5;ports(prod):[4-4];zones(prod):{b}".parse().unwrap();
-        let expected = r#"{"cpus": 4.5, "disk": 0.0, "gpus": 0.0, "mem": 32.0, "ports": "[1-2, 4-4]", "zones": "{a,b}"}"#;
-        assert_eq!(more.to_json_summary(), serde_json::from_str::<Json>(expected).unwrap());
+        let expected = r#"{"cpus": 4.5, "disk": 0.0, "gpus": 0.0, "mem": 32.0, "ports": "[1-2, 4-4]", "zones": "{a, b}"}"#;
+        assert_eq!(
+            serde_json::to_value(V0Resources(&more)).unwrap(),
+            serde_json::from_str::<Json>(expected).unwrap()
+        );
     }
 
     fn assert_problem(text: &str, problem: &str) {

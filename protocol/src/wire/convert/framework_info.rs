@@ -8,9 +8,12 @@ use super::{ids, labels, labels_to_wire};
 use crate::limits::{MAX_DURATION_NANOS, MAX_NAMES_IN_ERROR};
 use crate::validate::Invalid;
 use crate::wire::v1;
-use crate::{Capability, FrameworkInfo, Role, validate};
+use crate::{Capability, FrameworkInfo, Label, Role, validate};
 use v1::framework_info::Capability as Wire;
 use v1::framework_info::capability::Type;
+
+/// The label that stands for [`FrameworkInfo::planning`], if its value is `true`.
+const PLANNING_LABEL: &str = "meseta.planning";
 
 /// The capabilities with their numbers in Mesos.
 const CAPABILITIES: [(Capability, Type); 8] = [
@@ -33,7 +36,7 @@ const CAPABILITIES: [(Capability, Type); 8] = [
 pub fn framework_info(info: v1::FrameworkInfo) -> Result<FrameworkInfo, Invalid> {
     let capabilities: BTreeSet<Capability> = info.capabilities.iter().filter_map(capability).collect();
     let roles = roles(info.role, info.roles, capabilities.contains(&Capability::MultiRole))?;
-    Ok(FrameworkInfo {
+    Ok(read_framework_labels(FrameworkInfo {
         user: info.user,
         name: info.name,
         id: ids::present(info.id.map(|id| id.value)),
@@ -46,7 +49,25 @@ pub fn framework_info(info: v1::FrameworkInfo) -> Result<FrameworkInfo, Invalid>
         capabilities,
         labels: labels(info.labels),
         offer_filters: offer_filters(info.offer_filters)?,
-    })
+        planning: false,
+    }))
+}
+
+fn planning_label() -> Label {
+    Label { key: PLANNING_LABEL.to_owned(), value: Some("true".to_owned()) }
+}
+
+/// Replaces the label of a planning framework with the field that it stands for.
+pub fn read_framework_labels(mut info: FrameworkInfo) -> FrameworkInfo {
+    let planning = planning_label();
+    info.planning |= info.labels.contains(&planning);
+    info.labels.retain(|label| *label != planning);
+    info
+}
+
+/// Returns the labels of a framework as Mesos's clients see them.
+pub fn framework_labels(info: &FrameworkInfo) -> Vec<Label> {
+    info.labels.iter().cloned().chain(info.planning.then(planning_label)).collect()
 }
 
 fn capability(wire: &Wire) -> Option<Capability> {
@@ -141,7 +162,7 @@ pub fn framework_info_to_wire(info: &FrameworkInfo) -> v1::FrameworkInfo {
         principal: info.principal.clone(),
         webui_url: info.webui_url.clone(),
         capabilities: info.capabilities.iter().filter_map(of).map(capability).collect(),
-        labels: labels_to_wire(&info.labels),
+        labels: labels_to_wire(&framework_labels(info)),
         offer_filters: offer_filters_to_wire(&info.offer_filters),
     }
 }
@@ -149,6 +170,12 @@ pub fn framework_info_to_wire(info: &FrameworkInfo) -> v1::FrameworkInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn planning_survives_the_messages_of_mesos() {
+        let info = FrameworkInfo { planning: true, ..FrameworkInfo::new("planner") };
+        assert_eq!(framework_info(framework_info_to_wire(&info)).unwrap(), info);
+    }
 
     #[test]
     fn numbers_are_printed_as_streams_of_cpp_print_them() {

@@ -64,7 +64,7 @@ pub use error::CallError;
 pub use executor_call::executor_call;
 pub use executor_event::{ExecutorEventContext, executor_event};
 pub use executor_info::{executor_info, executor_info_to_wire};
-pub use framework_info::{framework_info, framework_info_to_wire};
+pub use framework_info::{framework_info, framework_info_to_wire, framework_labels, read_framework_labels};
 pub use labels::{labels, labels_to_wire};
 pub use master_info::master_info_to_wire;
 pub use offer::{inverse_offer_to_wire, offer_to_wire, weight_to_wire};

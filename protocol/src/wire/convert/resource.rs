@@ -169,7 +169,7 @@ fn refined(stack: &[v1::resource::ReservationInfo]) -> Result<Vec<Reservation>, 
 fn reservation(kind: ReservationKind, role: Role, wire: &v1::resource::ReservationInfo) -> Reservation {
     let mut labels = labels(wire.labels.clone());
     labels.sort();
-    Reservation { kind, role, principal: wire.principal.clone(), labels }
+    Reservation::from_mesos(kind, role, wire.principal.clone(), labels)
 }
 
 /// Validates the older fields beside the refined ones: they must agree with a single reservation.
@@ -214,7 +214,7 @@ fn agrees(wire: &Wire, stack: &[Reservation]) -> Result<(), Invalid> {
                     excerpt(principal)
                 ));
             }
-            if reservation(only.kind, only.role.clone(), repeated).labels != only.labels {
+            if reservation(only.kind, only.role.clone(), repeated).mesos_labels() != only.mesos_labels() {
                 return wrong(
                     "'Resource.reservation.labels' does not match the labels in 'Resource.reservations'"
                         .to_owned(),
@@ -256,7 +256,7 @@ pub(super) fn resource_to_wire(resource: &Resource, allocated_to: Option<&Role>,
             wire.role = Some(only.role.to_string());
             wire.reservation = (only.kind == ReservationKind::Dynamic).then(|| {
                 let principal = only.principal.clone();
-                let labels = labels_to_wire(&only.labels);
+                let labels = labels_to_wire(&only.mesos_labels());
                 v1::resource::ReservationInfo { principal, labels, ..Default::default() }
             });
         }
@@ -280,7 +280,7 @@ pub(super) fn reservation_to_wire(reservation: &Reservation) -> v1::resource::Re
         r#type: Some(kind.into()),
         role: Some(reservation.role.to_string()),
         principal: reservation.principal.clone(),
-        labels: labels_to_wire(&reservation.labels),
+        labels: labels_to_wire(&reservation.mesos_labels()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! The labels that stand for typed fields of tasks and statuses, for peers that have only Mesos's messages.
 
 use super::{labels_to_wire, task_info_to_wire};
-use crate::planning::LaunchConflict;
 use crate::pod::{MemberPolicy, Purpose, Readiness};
 use crate::recovery::{Epoch, TaskOrigin, Work};
 use crate::task::{OnDrain, Supervision};
@@ -23,8 +22,6 @@ const STAYS: &str = "stays";
 const ORIGIN_LABEL: &str = "meseta.origin";
 /// Label of a status with `NAME@DIGEST` of an image.
 const IMAGE_LABEL: &str = "meseta.image";
-/// Label of a status with a [`LaunchConflict`].
-const CONFLICT_LABEL: &str = "meseta.conflict";
 
 fn label(key: &str, value: impl Into<String>) -> Label {
     Label { key: key.to_owned(), value: Some(value.into()) }
@@ -131,23 +128,17 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
     })
 }
 
-/// Returns the labels of a status as Mesos's clients see them. An executor cannot forge the label of a conflict.
+/// Returns the labels of a status as Mesos's clients see them.
 pub fn status_labels(status: &TaskStatus) -> Vec<Label> {
-    let own = status.labels.iter().filter(|one| one.key != CONFLICT_LABEL).cloned();
     let images = status.images.iter().map(|image| label(IMAGE_LABEL, image.pinned_name()));
-    let conflict = LaunchConflict::of(status).map(|conflict| match conflict {
-        LaunchConflict::Agent => "agent",
-        LaunchConflict::Role => "role",
-        LaunchConflict::Sibling => "sibling",
-    });
-    own.chain(images).chain(conflict.map(|name| label(CONFLICT_LABEL, name))).collect()
+    status.labels.iter().cloned().chain(images).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::wire::convert::labels;
-    use crate::{CommandInfo, Resources, Source, TaskState};
+    use crate::{CommandInfo, Resources};
 
     #[test]
     fn origin_and_treatment_in_a_drain_return_from_an_agent_of_mesos() {
@@ -160,12 +151,5 @@ mod tests {
             read_supervision(&mut returned, &labels(task_info_for_agent(&task).labels));
             assert_eq!(returned, task.supervision);
         }
-    }
-
-    #[test]
-    fn forged_label_of_a_conflict_reaches_no_client() {
-        let mut status = TaskStatus::new("t".into(), TaskState::Dropped, Source::Master);
-        status.labels.push(label(CONFLICT_LABEL, "agent"));
-        assert!(status_labels(&status).is_empty());
     }
 }

@@ -7,7 +7,7 @@ use crate::Format::{Json, Protobuf};
 use crate::v1::framework_info::capability::Type as Capability;
 use crate::v1::scheduler::{Call, call};
 use crate::v1::{DurationInfo, FrameworkInfo, IpStatistics, ResourceStatistics, master};
-use crate::{decode, encode, to_json_double};
+use crate::{decode, encode};
 
 /// Parses a JSON message, and compares what is printed.
 #[track_caller]
@@ -133,7 +133,7 @@ fn floating_point_numbers_are_printed_like_mesos() {
         (f64::MAX, "1.7976931348623157e308"),
     ] {
         let mut out = Vec::new();
-        to_json_double(number, &mut out);
+        crate::json::print::double(number, &mut out);
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }
 }

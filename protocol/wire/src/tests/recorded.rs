@@ -2,7 +2,6 @@
 
 use super::Codec;
 use crate::Format::{Json, Protobuf};
-use crate::to_json_double;
 
 fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.is_empty())
@@ -22,7 +21,7 @@ fn with_our_numbers(line: &str) -> String {
             match number.parse::<f64>() {
                 Ok(double) if index % 2 == 0 && number.contains('.') => {
                     let mut text = Vec::new();
-                    to_json_double(double, &mut text);
+                    crate::json::print::double(double, &mut text);
                     assert_eq!(text.len(), number.len(), "{number}");
                     out.push_str(std::str::from_utf8(&text).unwrap());
                     out.push_str(&part[number.len()..]);

@@ -75,6 +75,10 @@ impl ProcessTree {
         Ok(ProcessTree::Posix(sessions))
     }
 
+    fn cgroups(&self) -> Option<&ContainerCgroups> {
+        if let ProcessTree::Cgroup(cgroups) = self { Some(cgroups) } else { None }
+    }
+
     /// Removes the parent directory of the containers' cgroups, unless there are containers left.
     pub(crate) fn close(&self) {
         if let ProcessTree::Cgroup(cgroups) = self {
@@ -92,10 +96,7 @@ impl ProcessTree {
 
     /// Returns the directory that contains the containers' cgroups, if they have any.
     pub(crate) fn directory(&self) -> Option<PathBuf> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => Some(cgroups.directory().to_owned()),
-            ProcessTree::Posix(_) => None,
-        }
+        Some(self.cgroups()?.directory().to_owned())
     }
 
     /// Makes the processes of a container count as those of its parent too, if they are in cgroups.
@@ -107,10 +108,7 @@ impl ProcessTree {
 
     /// Prepares the launch of a container. Returns the cgroup in which its main process must start, if any.
     pub(crate) fn prepare(&self, container_id: &ContainerId) -> io::Result<Option<PathBuf>> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => cgroups.create(container_id).map(Some),
-            ProcessTree::Posix(_) => Ok(None),
-        }
+        self.cgroups().map(|cgroups| cgroups.create(container_id)).transpose()
     }
 
     /// Returns the resource usage of containers, which are given with the IDs of their main processes.
@@ -126,10 +124,7 @@ impl ProcessTree {
 
     /// Returns the CPU time of all processes that a container has had, if it has a cgroup.
     pub(crate) fn cpu_time(&self, container_id: &ContainerId) -> Option<Duration> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => cgroups.cpu_time(container_id),
-            ProcessTree::Posix(_) => None,
-        }
+        self.cgroups()?.cpu_time(container_id)
     }
 
     /// Returns the running processes of a container, given its main process.
@@ -142,18 +137,12 @@ impl ProcessTree {
 
     /// Returns the processes in the cgroup of a container. Without cgroups, nested containers are not part of their parent.
     pub(crate) fn processes_in_cgroup(&self, container_id: &ContainerId) -> Vec<i32> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => cgroups.processes(container_id),
-            ProcessTree::Posix(_) => Vec::new(),
-        }
+        self.cgroups().map(|cgroups| cgroups.processes(container_id)).unwrap_or_default()
     }
 
     /// Returns all containers that have a cgroup, including those of a previous agent process.
     pub(crate) fn containers(&self) -> Vec<ContainerId> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => cgroups.containers(),
-            ProcessTree::Posix(_) => Vec::new(),
-        }
+        self.cgroups().map(ContainerCgroups::containers).unwrap_or_default()
     }
 
     /// Registers a container of a previous agent process.
@@ -202,9 +191,6 @@ impl ProcessTree {
 
     /// Removes what [`prepare`](Self::prepare) has created. The container must not have any processes left.
     pub(crate) fn remove(&self, container_id: &ContainerId) -> io::Result<()> {
-        match self {
-            ProcessTree::Cgroup(cgroups) => cgroups.remove(container_id),
-            ProcessTree::Posix(_) => Ok(()),
-        }
+        self.cgroups().map_or(Ok(()), |cgroups| cgroups.remove(container_id))
     }
 }

@@ -14,6 +14,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use linux::procfs::{Environment, Matches, ProcessTable, Stat};
 use protocol::ContainerId;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -92,21 +93,17 @@ impl Sessions {
         } else {
             Recovered::WithoutMainProcess
         };
-        self.state().recovered.insert(container_id.clone(), found);
+        lock(&self.state).recovered.insert(container_id.clone(), found);
     }
 
     /// Records that the main process of a container has exited by itself. It has ended all others before.
     pub(crate) fn exited(&self, container_id: &ContainerId) {
-        self.state().recovered.remove(container_id);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        libactor::sync::lock(&self.state)
+        lock(&self.state).recovered.remove(container_id);
     }
 
     /// Removes a container whose main process has been reaped, and reaps its orphans.
     pub(crate) fn remove(&self, container_id: &ContainerId, main: i32) {
-        self.state().recovered.remove(container_id);
+        lock(&self.state).recovered.remove(container_id);
         remove_awaited(main);
         reap_orphans();
     }
@@ -145,7 +142,7 @@ impl Sessions {
     pub(crate) async fn kill_remaining(&self, container_id: &ContainerId, main: i32) -> io::Result<()> {
         // Subscribed before the first scan, so that no exit is missed.
         let mut exited = signal(SignalKind::child())?;
-        let recovered = self.state().recovered.get(container_id).copied();
+        let recovered = lock(&self.state).recovered.get(container_id).copied();
         if recovered.is_none() && has_no_orphans() {
             return Ok(());
         }
@@ -164,7 +161,8 @@ impl Sessions {
             let mut found =
                 syscalls::with_priority(|| processes.signal_all(|scan| search.find(scan), os::stop))?;
             reap_orphans();
-            found.undetermined = found.undetermined.difference(&self.state().given_up).copied().collect();
+            found.undetermined =
+                found.undetermined.difference(&lock(&self.state).given_up).copied().collect();
             if found.is_empty() {
                 return Ok(());
             }
@@ -191,7 +189,7 @@ impl Sessions {
             ?undecided,
             "cannot determine whether these processes belong to a terminated container; they may still be running"
         );
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.given_up.retain(|(pid, began)| Stat::read(*pid).is_some_and(|stat| stat.start_time == *began));
         state.given_up.extend(undecided);
     }
@@ -244,7 +242,7 @@ impl Search<'_> {
 /// exits. `start` returns a value and the ID of the new process.
 pub(crate) fn start_awaited<T, E>(start: impl FnOnce() -> Result<(T, i32), E>) -> Result<T, E> {
     // Locked until the ID is known: `reap_orphans` must not run in between.
-    let mut awaited = libactor::sync::lock(&AWAITED);
+    let mut awaited = lock(&AWAITED);
     let (value, pid) = start()?;
     awaited.insert(pid);
     Ok(value)
@@ -261,12 +259,12 @@ pub(crate) fn spawn_awaited(command: &mut std::process::Command) -> io::Result<s
 
 /// Registers a process that a previous agent process has started and that the caller will wait for.
 pub(crate) fn add_awaited(pid: i32) {
-    libactor::sync::lock(&AWAITED).insert(pid);
+    lock(&AWAITED).insert(pid);
 }
 
 /// Removes a process that has been waited for.
 pub(crate) fn remove_awaited(pid: i32) {
-    libactor::sync::lock(&AWAITED).remove(&pid);
+    lock(&AWAITED).remove(&pid);
 }
 
 /// Reaps orphans as they exit. Runs as long as the containerizer.
@@ -304,7 +302,7 @@ fn has_no_orphans() -> bool {
 }
 
 fn awaited() -> MutexGuard<'static, BTreeSet<i32>> {
-    libactor::sync::lock(&AWAITED)
+    lock(&AWAITED)
 }
 
 fn own_session() -> Option<i32> {

@@ -2,8 +2,9 @@
 //! a whole number of CPUs gets exclusive ones, and all others share the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,10 +61,6 @@ impl CpusetIsolator {
         Ok(Arc::new(Self { cgroups, all, pin: settings.pin, assignments: Mutex::default() }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Option<Cpus>>> {
-        libactor::sync::lock(&self.assignments)
-    }
-
     /// Chooses exclusive CPUs if the container requests a whole number and at least one CPU remains for the
     /// others.
     fn choose(
@@ -115,7 +112,7 @@ impl CpusetIsolator {
         container_id: &ContainerId,
         resources: &Resources,
     ) -> Result<Option<Cpus>, IsolationError> {
-        let mut assignments = self.lock();
+        let mut assignments = lock(&self.assignments);
         assignments.remove(container_id);
         let exclusive = self.choose(&assignments, resources);
         assignments.insert(container_id.clone(), exclusive.clone());
@@ -157,7 +154,7 @@ impl Isolator for CpusetIsolator {
         // Read from the cgroup, because the assignment may have changed since the container started.
         let path = self.cgroups.recover(container.container_id)?;
         let present = driver::read(&path.join("cpuset.cpus"))?;
-        let mut assignments = self.lock();
+        let mut assignments = lock(&self.assignments);
         let free = self.free(&assignments);
         let requested = container.resources.cpus().millis();
         // A container that shares CPUs may happen to share exactly as many as it requests.
@@ -175,12 +172,12 @@ impl Isolator for CpusetIsolator {
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        let is_known = self.lock().contains_key(container_id);
+        let is_known = lock(&self.assignments).contains_key(container_id);
         if is_known { self.assign(container_id, resources).map(drop) } else { Ok(()) }
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        let mut assignments = self.lock();
+        let mut assignments = lock(&self.assignments);
         if assignments.remove(container_id).flatten().is_some() {
             self.write(&assignments, None)?;
         }
@@ -256,7 +253,7 @@ mod tests {
                 };
                 isolator.recover(&container).unwrap();
             }
-            let assignments = isolator.lock().clone();
+            let assignments = lock(&isolator.assignments).clone();
             assert_eq!(
                 assignments,
                 BTreeMap::from([("own".into(), Some(Cpus::from([0]))), ("shares".into(), None)])

@@ -71,8 +71,6 @@ pub(crate) trait Driver: Send + Sync + 'static {
     fn set_memory(&self, path: &Path, bytes: Option<u64>, include_swap: bool) -> Result<(), CgroupError>;
     /// Sets the amount of memory that the kernel reclaims last.
     fn set_soft_memory(&self, path: &Path, bytes: u64) -> Result<(), CgroupError>;
-    /// Returns the memory that is currently charged.
-    fn memory_used(&self, path: &Path) -> Result<u64, CgroupError>;
     /// Adds the statistics of the memory controller.
     fn add_memory_usage(&self, path: &Path, usage: &mut Usage);
     /// Subscribes to processes being killed because the cgroup is out of memory.
@@ -84,10 +82,6 @@ pub(crate) trait Driver: Send + Sync + 'static {
     }
     /// Returns how many processes have been killed because the cgroup was out of memory.
     fn oom_kills(&self, path: &Path) -> Result<u64, CgroupError>;
-    /// Sets the maximum number of processes and threads. Absent for no limit.
-    fn set_pids(&self, path: &Path, limit: Option<u64>) -> Result<(), CgroupError>;
-    /// Adds the statistics of the process controller.
-    fn add_pids_usage(&self, path: &Path, usage: &mut Usage);
     /// Sets the I/O limits of one block device.
     fn set_io(&self, path: &Path, limit: &IoLimit) -> Result<(), CgroupError>;
     /// Removes the I/O limits of all block devices.

@@ -1,7 +1,6 @@
 //! Finds the cgroup hierarchy that has a controller: cgroup v1, cgroup v2, or a mix of both.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,27 +59,6 @@ pub(crate) enum Version {
     V2,
 }
 
-/// How the controllers of this host are mounted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Layout {
-    None,
-    V1,
-    V2,
-    /// Both versions are mounted.
-    Hybrid,
-}
-
-impl fmt::Display for Layout {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Layout::None => "none",
-            Layout::V1 => "version 1",
-            Layout::V2 => "version 2",
-            Layout::Hybrid => "versions 1 and 2",
-        })
-    }
-}
-
 /// Version and mount point of a cgroup hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hierarchy {
@@ -128,12 +106,12 @@ impl Hierarchies {
         hierarchies
     }
 
-    pub(crate) fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> &'static str {
         match (self.v1.is_empty(), &self.unified) {
-            (true, None) => Layout::None,
-            (false, None) => Layout::V1,
-            (true, Some(_)) => Layout::V2,
-            (false, Some(_)) => Layout::Hybrid,
+            (true, None) => "none",
+            (false, None) => "version 1",
+            (true, Some(_)) => "version 2",
+            (false, Some(_)) => "versions 1 and 2",
         }
     }
 
@@ -167,7 +145,7 @@ mod tests {
     fn hybrid_layout_prefers_v1_controllers() {
         let mut hierarchies = Hierarchies::parse(HYBRID, None);
         hierarchies.controllers = vec!["hugetlb".to_owned(), "pids".to_owned()];
-        assert_eq!(hierarchies.layout(), Layout::Hybrid);
+        assert_eq!(hierarchies.layout(), "versions 1 and 2");
         let v1 = |name: &str| {
             Some(Hierarchy { version: Version::V1, mount: Path::new("/sys/fs/cgroup").join(name) })
         };
@@ -192,13 +170,13 @@ mod tests {
         let v2 = "35 30 0:31 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,nsdelegate\n";
         let mut hierarchies = Hierarchies::parse(v2, None);
         hierarchies.controllers = vec!["io".to_owned()];
-        assert_eq!(hierarchies.layout(), Layout::V2);
+        assert_eq!(hierarchies.layout(), "version 2");
         let hierarchy = Some(Hierarchy { version: Version::V2, mount: "/sys/fs/cgroup".into() });
         assert_eq!((hierarchies.hierarchy(Io), hierarchies.hierarchy(Cpu)), (hierarchy, None));
         let first: String =
             HYBRID.lines().filter(|line| !line.contains("cgroup2")).map(|line| format!("{line}\n")).collect();
-        assert_eq!(Hierarchies::parse(&first, None).layout(), Layout::V1);
-        assert_eq!(Hierarchies::parse("", None).layout(), Layout::None);
+        assert_eq!(Hierarchies::parse(&first, None).layout(), "version 1");
+        assert_eq!(Hierarchies::parse("", None).layout(), "none");
         assert_eq!(Hierarchies::parse("", None).hierarchy(Cpu), None);
     }
 
@@ -206,7 +184,7 @@ mod tests {
     #[ignore = "system test: needs cgroups"]
     fn hierarchies_of_this_host_are_found() {
         let hierarchies = Hierarchies::find(None).unwrap();
-        assert_ne!(hierarchies.layout(), Layout::None, "cgroups must be mounted");
+        assert_ne!(hierarchies.layout(), "none", "cgroups must be mounted");
         for controller in Controller::ALL {
             if let Some(hierarchy) = hierarchies.hierarchy(controller) {
                 assert!(hierarchy.mount.join("cgroup.procs").exists(), "{controller:?}: {hierarchy:?}");

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use protocol::{ContainerId, Limit, Resources, Scalar};
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -101,7 +102,7 @@ impl MemoryIsolator {
         let watching = watch(self.inner.clone(), container_id.clone(), file);
         // Locked while the watcher starts. Otherwise a limitation that it reports at once would find no entry
         // and be lost.
-        let mut containers = self.inner.lock();
+        let mut containers = lock(&self.inner.containers);
         let watcher = self.runtime.spawn(watching).abort_handle();
         containers
             .insert(container_id.clone(), WatchedContainer { watcher, limitation: None, pressure: None });
@@ -131,10 +132,6 @@ fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), UnsupportedE
 }
 
 impl MemoryCgroups {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, WatchedContainer>> {
-        libactor::sync::lock(&self.containers)
-    }
-
     /// Describes the memory usage of a container that has exceeded its limit.
     fn limitation(&self, container_id: &ContainerId) -> Limitation {
         let path = self.cgroups.path(container_id);
@@ -178,7 +175,7 @@ async fn watch(inner: Arc<MemoryCgroups>, container_id: ContainerId, mut file: O
     };
     // Fails only if the runtime is shutting down.
     let Ok(limitation) = limitation else { return };
-    match inner.lock().get_mut(&container_id) {
+    match lock(&inner.containers).get_mut(&container_id) {
         Some(containers) => containers.limitation = Some(limitation.clone()),
         None => return,
     }
@@ -228,8 +225,9 @@ impl Isolator for MemoryIsolator {
     }
 
     fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
-        let limitation =
-            self.inner.lock().get(container_id).and_then(|containers| containers.limitation.clone());
+        let limitation = lock(&self.inner.containers)
+            .get(container_id)
+            .and_then(|containers| containers.limitation.clone());
         limitation
             .or_else(|| self.inner.was_oom_killed(container_id).then(|| self.inner.limitation(container_id)))
     }
@@ -242,7 +240,7 @@ impl Isolator for MemoryIsolator {
     fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
         let path = self.inner.cgroups.path(container_id);
         self.inner.cgroups.driver.add_memory_usage(&path, usage);
-        if let Some(containers) = self.inner.lock().get_mut(container_id) {
+        if let Some(containers) = lock(&self.inner.containers).get_mut(container_id) {
             if containers.pressure.is_none() {
                 let files = self.inner.cgroups.driver.watch_pressure(&path);
                 containers.pressure = files.map(|files| (files, [0; 3]));
@@ -261,7 +259,7 @@ impl Isolator for MemoryIsolator {
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        if let Some(containers) = self.inner.lock().remove(container_id) {
+        if let Some(containers) = lock(&self.inner.containers).remove(container_id) {
             containers.watcher.abort();
         }
         self.inner.cgroups.remove(container_id)

@@ -6,23 +6,19 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
-use cgroups_rs::MaxValue;
 use cgroups_rs::blkio::BlkIoController;
 use cgroups_rs::cpu::CpuController;
 use cgroups_rs::cpuset::CpuSetController;
 use cgroups_rs::memory::MemController;
-use cgroups_rs::pid::PidController;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::driver::{
-    CgroupError, CpuSetting, Driver, read, read_counter, read_number, verify, write, write_error,
-};
+use super::driver::{CgroupError, CpuSetting, Driver, read, read_number, verify, write, write_error};
 use super::hierarchy::Version;
 use super::oom::OomEvents;
 use crate::host::os;
 use crate::host::usage::field;
 use crate::isolation::settings::IoLimit;
-use crate::plan::{DeviceIo, DeviceRule, Pids, Throttling, Usage};
+use crate::plan::{DeviceIo, DeviceRule, Throttling, Usage};
 
 /// `cpu.shares` of one CPU. Source: the kernel's default.
 const SHARES_PER_CPU: f64 = 1024.0;
@@ -117,10 +113,6 @@ impl Driver for V1 {
         memory(path).set_soft_limit(expected).map_err(write_error(file, bytes))
     }
 
-    fn memory_used(&self, path: &Path) -> Result<u64, CgroupError> {
-        read_counter(path.join("memory.usage_in_bytes"))
-    }
-
     fn add_memory_usage(&self, path: &Path, usage: &mut Usage) {
         // Reads the file directly: the summary of `cgroups-rs` reads and parses ten files.
         let Ok(stat) = read(&path.join("memory.stat")) else { return };
@@ -148,14 +140,6 @@ impl Driver for V1 {
 
     fn oom_kills(&self, path: &Path) -> Result<u64, CgroupError> {
         Ok(field(&read(&path.join("memory.oom_control"))?, "oom_kill").unwrap_or_default())
-    }
-
-    fn set_pids(&self, path: &Path, limit: Option<u64>) -> Result<(), CgroupError> {
-        set_pids(&PidController::new(path.to_owned(), false), path, limit)
-    }
-
-    fn add_pids_usage(&self, path: &Path, usage: &mut Usage) {
-        usage.pids = pids(path);
     }
 
     fn set_io(&self, path: &Path, limit: &IoLimit) -> Result<(), CgroupError> {
@@ -246,25 +230,6 @@ fn event(path: &Path, name: &str, argument: &str) -> Result<File, CgroupError> {
     let line = format!("{} {}{argument}", event.as_fd().as_raw_fd(), file.as_raw_fd());
     write(&path.join("cgroup.event_control"), &line)?;
     Ok(OwnedFd::from(event).into())
-}
-
-/// Sets the limit of processes. The files are the same in both versions.
-pub(super) fn set_pids(pids: &PidController, path: &Path, limit: Option<u64>) -> Result<(), CgroupError> {
-    let expected =
-        limit.map_or(MaxValue::Max, |limit| MaxValue::Value(i64::try_from(limit).unwrap_or(i64::MAX)));
-    let file = path.join("pids.max");
-    pids.set_pid_max(expected).map_err(write_error(file.clone(), expected.to_string()))?;
-    verify(file.clone(), expected.to_string(), pids.get_pid_max().map_err(write_error(file, ""))?.to_string())
-}
-
-/// Reads the statistics of processes. The files are the same in both versions.
-pub(super) fn pids(path: &Path) -> Option<Pids> {
-    let events = read(&path.join("pids.events")).unwrap_or_default();
-    Some(Pids {
-        current: read_number(&path.join("pids.current"))?,
-        limit: read_number(&path.join("pids.max")),
-        refused: field(&events, "max").unwrap_or_default(),
-    })
 }
 
 fn parse_io(bytes: &str, counts: &str) -> Vec<DeviceIo> {

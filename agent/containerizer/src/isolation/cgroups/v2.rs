@@ -8,7 +8,6 @@ use std::time::Duration;
 use cgroups_rs::MaxValue;
 use cgroups_rs::cpu::CpuController;
 use cgroups_rs::memory::{MemController, SetMemory};
-use cgroups_rs::pid::PidController;
 
 use super::device_program::attach;
 use super::driver::{
@@ -110,7 +109,7 @@ impl Driver for V2 {
         // Unlike cgroup v1, the kernel would accept a limit below the current usage, and kill processes to
         // reach it.
         let current = read_number(&file).unwrap_or(u64::MAX);
-        if bytes < current && bytes < self.memory_used(path)? {
+        if bytes < current && bytes < read_counter(path.join("memory.current"))? {
             let source = io::Error::from(io::ErrorKind::ResourceBusy);
             return Err(CgroupError::Write { path: file, value: bytes.to_string(), source });
         }
@@ -142,10 +141,6 @@ impl Driver for V2 {
         verify(file.clone(), bytes / page, read_number(&file).unwrap_or_default() / page)
     }
 
-    fn memory_used(&self, path: &Path) -> Result<u64, CgroupError> {
-        read_counter(path.join("memory.current"))
-    }
-
     fn add_memory_usage(&self, path: &Path, usage: &mut Usage) {
         let Ok(stat) = read(&path.join("memory.stat")) else { return };
         usage.mem_total_bytes = read_number(&path.join("memory.current"));
@@ -168,14 +163,6 @@ impl Driver for V2 {
 
     fn oom_kills(&self, path: &Path) -> Result<u64, CgroupError> {
         Ok(field(&read(&path.join("memory.events"))?, "oom_kill").unwrap_or_default())
-    }
-
-    fn set_pids(&self, path: &Path, limit: Option<u64>) -> Result<(), CgroupError> {
-        v1::set_pids(&PidController::new(path.to_owned(), true), path, limit)
-    }
-
-    fn add_pids_usage(&self, path: &Path, usage: &mut Usage) {
-        usage.pids = v1::pids(path);
     }
 
     fn set_io(&self, path: &Path, limit: &IoLimit) -> Result<(), CgroupError> {

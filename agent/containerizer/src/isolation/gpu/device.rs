@@ -71,16 +71,7 @@ impl Proximity {
     /// Returns the benefit of assigning both GPUs to one container. Source: NVIDIA go-gpuallocator: ten
     /// points for each level of the PCI topology, a hundred for each NVLink connection.
     pub fn score(self) -> u32 {
-        let topology = match self.ancestor {
-            CommonAncestor::Unknown => 0,
-            CommonAncestor::System => 10,
-            CommonAncestor::Node => 20,
-            CommonAncestor::HostBridge => 30,
-            CommonAncestor::Bridges => 40,
-            CommonAncestor::Bridge => 50,
-            CommonAncestor::Board => 60,
-        };
-        topology + self.nvlinks.min(100) * 100
+        self.ancestor as u32 * 10 + self.nvlinks.min(100) * 100
     }
 }
 

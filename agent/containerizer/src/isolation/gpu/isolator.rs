@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
+use libactor::sync::lock;
 use linux::if_present;
 use protocol::gpus::{GpuStock, WHOLE_GPU, is_part};
 use protocol::resources::Resource;
@@ -79,11 +80,7 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
 
 impl ManagedGpus {
     pub(super) fn pool(&self) -> MutexGuard<'_, Pool> {
-        libactor::sync::lock(&self.pool)
-    }
-
-    fn killed(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Limitation>> {
-        libactor::sync::lock(&self.killed)
+        lock(&self.pool)
     }
 
     /// Requests that a container be killed because of its GPU.
@@ -94,7 +91,7 @@ impl ManagedGpus {
             message,
             resources: [one].into_iter().collect(),
         };
-        self.killed().entry(container_id.clone()).or_insert_with(|| limitation.clone());
+        lock(&self.killed).entry(container_id.clone()).or_insert_with(|| limitation.clone());
         // Fails only if the agent is shutting down.
         let _ = self.limitations.blocking_send((container_id, limitation));
     }
@@ -280,7 +277,7 @@ impl Isolator for GpuIsolator {
     }
 
     fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
-        self.inner.killed().get(container_id).cloned()
+        lock(&self.inner.killed).get(container_id).cloned()
     }
 
     fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
@@ -317,7 +314,7 @@ impl Isolator for GpuIsolator {
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
         self.inner.pool().release(container_id);
-        self.inner.killed().remove(container_id);
+        lock(&self.inner.killed).remove(container_id);
         let removed = if_present(fs::remove_file(self.inner.assignment_file(container_id))).map(drop);
         removed.map_err(|error| {
             IsolationError(format!("cannot remove the record of the container's GPUs: {error}"))

@@ -13,9 +13,10 @@ pub(crate) mod sockets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use linux::procfs::socket_inodes;
 use protocol::resources::Value as ResourceValue;
 use protocol::{ContainerId, Ranges, Reason, Resource, Resources};
@@ -93,12 +94,12 @@ impl Isolator for PortsIsolator {
             return Ok(EXEMPT);
         }
         let listener = Listener { ports: container.spec.resources.ranges("ports"), ..Listener::default() };
-        self.inner.lock().insert(container.spec.container_id.clone(), listener);
+        lock(&self.inner.containers).insert(container.spec.container_id.clone(), listener);
         Ok(Value::Null)
     }
 
     fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
-        if let Some(listener) = self.inner.lock().get_mut(container_id) {
+        if let Some(listener) = lock(&self.inner.containers).get_mut(container_id) {
             listener.pid = Some(pid);
         }
         Ok(())
@@ -111,30 +112,26 @@ impl Isolator for PortsIsolator {
         let pid = Some(container.pid);
         let ports = container.resources.ranges("ports");
         let listener = Listener { pid, ports, ..Listener::default() };
-        self.inner.lock().insert(container.container_id.clone(), listener);
+        lock(&self.inner.containers).insert(container.container_id.clone(), listener);
         Ok(())
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        if let Some(listener) = self.inner.lock().get_mut(container_id) {
+        if let Some(listener) = lock(&self.inner.containers).get_mut(container_id) {
             listener.ports = resources.ranges("ports");
         }
         Ok(())
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        self.inner.lock().remove(container_id);
+        lock(&self.inner.containers).remove(container_id);
         Ok(())
     }
 }
 
 impl PortWatch {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Listener>> {
-        libactor::sync::lock(&self.containers)
-    }
-
     fn scan(&self, pacer: &Pacer) {
-        let containers = self.lock().clone();
+        let containers = lock(&self.containers).clone();
         if containers.is_empty() {
             return;
         }
@@ -207,7 +204,7 @@ impl PortWatch {
 
     fn report(&self, container_id: ContainerId, pid: i32, socket: Socket) {
         let Socket { protocol, port } = socket;
-        let mut containers = self.lock();
+        let mut containers = lock(&self.containers);
         let Some(listener) = containers.get_mut(&container_id) else { return };
         let name = process_name(pid).unwrap_or_default();
         let message = format!(

@@ -20,10 +20,8 @@ use super::config::{BUNDLE, BundleConfig, CONFIG, OciProcess, OciTarget};
 use crate::host::context::{During, StepError};
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
-use crate::launch::proxies::{FORWARDED, report};
+use crate::launch::proxies::{FORWARDED, report, run_proxy};
 
-/// Exit status if the runtime cannot be started. Source: `docker run`.
-const RUNTIME_FAILED: u8 = 125;
 /// Pause before a signal is sent again to a container that is still starting.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The agent has set up the network, the cgroups and the writable layer, so gVisor must use them as they are.
@@ -34,19 +32,11 @@ const EXECUTOR_TOKEN: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
 
 /// Body of the proxy's `main`. Returns the exit status of the container or command.
 pub fn proxy_main() -> ExitCode {
-    ExitCode::from(serve().unwrap_or_else(|error| {
-        // The exit status reports the failure even if the sandbox is full.
-        let _ = writeln!(io::stderr(), "{error}");
-        report(&ProxyReport::Failed(error.to_string()));
-        RUNTIME_FAILED
-    }))
+    run_proxy(serve)
 }
 
-fn serve() -> Result<u8, StepError> {
-    let request = std::env::var(ProxyRequest::VARIABLE).during("an executor must start this process")?;
-    let request: ProxyRequest = serde_json::from_str(&request).during("invalid request")?;
-    let OciTarget { runtime, mut process, image } =
-        serde_json::from_str(&request.container).during("invalid container")?;
+fn serve(target: OciTarget, request: ProxyRequest) -> Result<u8, StepError> {
+    let OciTarget { runtime, mut process, image } = target;
     let config = fs::read(CONFIG).during("cannot read the bundle")?;
     let mut config: BundleConfig = serde_json::from_slice(&config).during("invalid bundle")?;
     let command = match &image {

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use linux::if_present;
 use protocol::ContainerId;
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,11 +20,8 @@ use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::manifest::RuntimeDefaults;
 use crate::provisioner::image::reference::{DOCKER_HUB, ImageName};
 
-/// Label with the identity of the agent that has created a container.
+/// Label with the [`address`] of a container. Unlike the name, it cannot change.
 pub(super) const AGENT_LABEL: &str = "meseta.agent";
-
-/// Label with the agent's ID for a container.
-pub(super) const CONTAINER_LABEL: &str = "meseta.container";
 
 /// File in which the proxy records the first process of the container.
 pub(super) const PROCESS_FILE: &str = "docker-process.json";
@@ -91,7 +89,7 @@ pub struct DockerSettings {
 #[derive(Clone, Debug, serde::Serialize, Deserialize)]
 pub(crate) struct DockerDaemon {
     pub(super) client: SocketClient,
-    /// Value of [`AGENT_LABEL`]: the [`Owner`].
+    /// The [`Owner`] of the containers that this agent creates.
     pub(super) owner: String,
 }
 
@@ -104,6 +102,16 @@ pub(crate) struct OwnContainer {
 /// Returns the name of a container in Docker. A Mesos agent on the same host would remove names that start with `mesos-`.
 pub(crate) fn container_name(container_id: &ContainerId) -> String {
     format!("meseta-{container_id}")
+}
+
+/// Returns the identity of the agent that creates a container, followed by its ID for the container.
+pub(super) fn address(owner: &str, container_id: &ContainerId) -> String {
+    format!("{owner}/{container_id}")
+}
+
+/// Returns the ID in an [`address`], unless the container belongs to another agent.
+fn own_id(owner: &str, address: &str) -> Option<ContainerId> {
+    Some(address.strip_prefix(owner)?.strip_prefix('/')?.into())
 }
 
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
@@ -212,22 +220,34 @@ impl DockerDaemon {
     /// Removes a container with its anonymous volumes, if it exists. `name` is its name or its ID in Docker.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         let path = format!("/containers/{}?force=true&v=true", escape(name));
-        match self.client.send("DELETE", &path, &[], &Value::Null) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        if_present(self.client.send("DELETE", &path, &[], &Value::Null)).map(drop)
     }
 
     /// Lists the containers that agents in this very work directory have created.
     pub(crate) fn own_containers(&self) -> io::Result<Vec<OwnContainer>> {
-        let filter = api::encode(&ListFilters { label: vec![format!("{AGENT_LABEL}={}", self.owner)] })?;
+        let filter = api::encode(&ListFilters { label: vec![AGENT_LABEL.to_owned()] })?;
         let all =
             self.client.get(&format!("/containers/json?all=true&filters={}", escape(&filter.to_string())))?;
         let describe = |one: Summary| {
-            let container_id = one.labels?.remove(CONTAINER_LABEL)?.into();
+            let container_id = own_id(&self.owner, one.labels?.get(AGENT_LABEL)?)?;
             Some(OwnContainer { container_id, docker_id: one.id })
         };
         let all: Option<Vec<Summary>> = api::decode(all)?;
         Ok(all.into_iter().flatten().filter_map(describe).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_own_addresses_lead_back_to_ids() {
+        let id = ContainerId::from("a-1");
+        for other in ["other", "owner2", "own", ""] {
+            assert_eq!(own_id("owner", &address(other, &id)), None, "{other}");
+        }
+        assert_eq!(own_id("owner", "owner"), None);
+        assert_eq!(own_id("owner", &address("owner", &id)), Some(id));
     }
 }

@@ -15,7 +15,7 @@ use super::api::{
     CreateRequest, DockerLimits, DockerMount, DriverConfig, Empty, HostConfig, MountKind, PortBinding,
     VolumeOptions,
 };
-use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
+use super::daemon::{AGENT_LABEL, DockerDaemon, address, container_name};
 use super::error::DockerError;
 use super::parameters::{self, apply};
 use super::{native, team_network};
@@ -101,10 +101,7 @@ impl DockerContainer {
         limits: DockerLimits,
     ) -> Self {
         let docker = info.docker.clone().unwrap_or_default();
-        let labels = BTreeMap::from([
-            (AGENT_LABEL.to_owned(), daemon.owner.clone()),
-            (CONTAINER_LABEL.to_owned(), container_id.to_string()),
-        ]);
+        let labels = BTreeMap::from([(AGENT_LABEL.to_owned(), address(&daemon.owner, container_id))]);
         let body = CreateRequest {
             host_config: HostConfig { limits, privileged: docker.privileged(), ..HostConfig::default() },
             image: docker.image,
@@ -183,9 +180,7 @@ impl DockerContainer {
         }
         self.body.host_config.network_mode = Some(self.team_network.unwrap_or(network.name()).to_owned());
         for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
-            if parameter.key == "label"
-                && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
-            {
+            if parameter.key == "label" && parameter.value.starts_with(AGENT_LABEL) {
                 return Err(DockerError::ReservedLabel);
             }
             apply(&mut self.body, &parameter.key, &parameter.value)?;

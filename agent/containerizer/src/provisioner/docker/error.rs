@@ -1,6 +1,6 @@
 //! The errors in the description of a Docker container.
 
-use super::daemon::{AGENT_LABEL, CONTAINER_LABEL};
+use super::daemon::AGENT_LABEL;
 use crate::host::context::StepError;
 
 /// Reason why a container of type DOCKER cannot run.
@@ -14,7 +14,7 @@ pub(crate) enum DockerError {
         "this daemon cannot isolate teams on its bridge; use a container of type MESOS, or another network"
     )]
     SharedBridge,
-    #[error("the labels {AGENT_LABEL} and {CONTAINER_LABEL} are reserved")]
+    #[error("the label {AGENT_LABEL} is reserved")]
     ReservedLabel,
     #[error("Docker cannot mount secrets or images as volumes; use a container of type MESOS")]
     SecretOrImageVolume,

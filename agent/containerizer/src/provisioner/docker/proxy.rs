@@ -27,34 +27,22 @@ use crate::host::context::{During, StepError};
 use crate::host::http::{Reply, SocketClient};
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
-use crate::launch::proxies::{FORWARDED, report};
+use crate::launch::proxies::{FORWARDED, RUNTIME_FAILED, report, run_proxy};
 use crate::provisioner::image::manifest::RuntimeDefaults;
 use crate::provisioner::network::request::describe_address;
 
-/// Exit status for a failure of Docker itself. Source: `docker run`.
-const DOCKER_FAILED: u8 = 125;
 /// Pause before a request to a daemon is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Body of the proxy's `main`. Returns the exit status of the container or command.
 pub fn proxy_main() -> ExitCode {
-    let run = || {
-        let request = std::env::var(ProxyRequest::VARIABLE).during("an executor must start this process")?;
-        let request: ProxyRequest = serde_json::from_str(&request).during("invalid request")?;
-        let container: DockerContainer =
-            serde_json::from_str(&request.container).during("invalid container")?;
+    run_proxy(|container: DockerContainer, request| {
         if request.joins {
             container.execute(request).during("cannot run a command in the Docker container")
         } else {
             container.run(request)
         }
-    };
-    ExitCode::from(run().unwrap_or_else(|error| {
-        // The exit status tells the failure even if the sandbox is full.
-        let _ = writeln!(io::stderr(), "{error}");
-        report(&ProxyReport::Failed(error.to_string()));
-        DOCKER_FAILED
-    }))
+    })
 }
 
 #[allow(clippy::disallowed_methods, reason = "a daemon that restarts does not announce its return")]
@@ -87,7 +75,7 @@ fn split(command: Command) -> (Option<String>, Vec<String>) {
 }
 
 fn exit_code(state: &ProcessState) -> u8 {
-    state.exit_code.and_then(|code| code.try_into().ok()).unwrap_or(DOCKER_FAILED)
+    state.exit_code.and_then(|code| code.try_into().ok()).unwrap_or(RUNTIME_FAILED)
 }
 
 impl DockerContainer {

@@ -14,6 +14,7 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use linux::if_present;
 use linux::netlink::route::{self, InterfacePair, PairOwner};
 use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
@@ -126,10 +127,7 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
 /// Changes a setting of an interface, unless the interface has no IPv6 or was removed.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn set_ipv6_option(interface: &str, option: &str, value: &str) -> io::Result<()> {
-    match fs::write(format!("{IPV6_SETTINGS}/{interface}/{option}"), value) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        written => written,
-    }
+    if_present(fs::write(format!("{IPV6_SETTINGS}/{interface}/{option}"), value)).map(drop)
 }
 
 /// Makes the host a router. A router ignores the advertisements of other routers by default, so the host would lose its own route.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use linux::if_present;
 use linux::netlink::{self, DUMP, Family, attribute, field, find, nested, route};
 use nix::libc;
 
@@ -112,11 +113,11 @@ pub(super) fn delete_flows(version: IpVersion, is_affected: impl Fn(&TrackedFlow
         Ok(())
     })?;
     for flow in flows {
-        match netlink::request(Family::Netfilter, &message(version, IPCTNL_MSG_CT_DELETE, 0, flow.key)) {
-            // The entry has expired meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            deleted => deleted?,
-        }
+        // The entry has expired meanwhile.
+        if_present(netlink::request(
+            Family::Netfilter,
+            &message(version, IPCTNL_MSG_CT_DELETE, 0, flow.key),
+        ))?;
     }
     Ok(())
 }

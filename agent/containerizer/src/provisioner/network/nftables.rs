@@ -5,6 +5,7 @@
 use std::io;
 use std::net::IpAddr;
 
+use linux::if_present;
 use linux::netlink::{self, APPEND, CREATE, Family, attribute, nested, text};
 use nix::libc;
 
@@ -349,10 +350,7 @@ pub(super) fn read_objects(
             objects.extend(body.get(HEADER_BYTES..).map(<[u8]>::to_vec));
             Ok(())
         });
-    match outcome {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(objects),
-    }
+    if_present(outcome).map(|_| objects)
 }
 
 /// Changes of one table, which take effect together or not at all.

@@ -255,9 +255,4 @@ impl Workloads {
         }
         tasks
     }
-
-    #[cfg(test)]
-    pub(crate) fn completed_executor_count(&self) -> usize {
-        self.history.executors
-    }
 }

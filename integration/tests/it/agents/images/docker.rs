@@ -170,10 +170,11 @@ fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
         usage[0]["statistics"]["processes"],
         "{usage}"
     );
-    let owner = shell(r#"docker ps -l --format '{{.Label "meseta.agent"}}'"#);
-    for (name, owner) in [("orphan", owner.as_str()), ("foreign", "other")] {
+    let address = shell(r#"docker ps -l --format '{{.Label "meseta.agent"}}'"#);
+    let (owner, _) = address.split_once('/').unwrap();
+    for (name, owner) in [("orphan", owner), ("foreign", "other")] {
         shell(&format!(
-            "docker create --name meseta-{name} -l meseta.agent={owner} -l meseta.container={name} {}/busybox true",
+            "docker create --name meseta-{name} -l meseta.agent={owner}/{name} {}/busybox true",
             test.registry.address
         ));
     }

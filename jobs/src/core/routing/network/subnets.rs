@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use api::cluster::AgentCapacity;
 use ipnet::Ipv4Net;
 use libactor::{Time, Timers};
 use protocol::AgentId;
 use protocol::directory::ListedHost;
-use protocol::planning::Capacity;
 
 use super::ClusterNetwork;
 use crate::core::alarms::Alarm;
@@ -17,7 +17,7 @@ use crate::limits::{SUBNET_GRACE, SUBNET_REST};
 
 impl ClusterNetwork {
     /// Returns an agent's entry without its subnet, if the agent can join the network.
-    fn applicant(&self, tables: &Tables, agent: &Capacity) -> Result<ListedHost, Obstacle> {
+    fn applicant(&self, tables: &Tables, agent: &AgentCapacity) -> Result<ListedHost, Obstacle> {
         let identity = agent.network.ok_or(Obstacle::NoClusterNetwork)?.identity;
         let address = agent.address.parse().map_err(|_| Obstacle::NoClusterNetwork)?;
         if matches!(address, SocketAddr::V4(own) if self.cluster_range(tables).0.contains(own.ip())) {
@@ -31,7 +31,7 @@ impl ClusterNetwork {
         &self,
         tables: &Tables,
         id: &AgentId,
-        agent: &Capacity,
+        agent: &AgentCapacity,
     ) -> Result<(), Obstacle> {
         self.applicant(tables, agent)?;
         let subnets = &tables.subnets;

@@ -10,7 +10,9 @@ use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option::of;
 use proptest::prelude::*;
 use protocol::limits::MAX_SCALAR_MILLIS;
-use protocol::resources::{Disk, DiskSource, PersistentVolume, Reservation, ReservationKind, Value};
+use protocol::resources::{
+    ClaimKind, Disk, DiskSource, PersistentVolume, Reservation, ReservationKind, Value, VolumeTag,
+};
 use protocol::{
     AgentId, AgentInfo, Attribute, AttributeValue, Attributes, Capability, FaultDomain, FrameworkId,
     FrameworkInfo, Label, Resource, Resources, Role, Scalar, UnixTime, Uuid,
@@ -195,15 +197,21 @@ fn some_resources() -> impl Strategy<Value = Resources> {
         ranges().prop_map(Value::Ranges),
         btree_set(text(), 0..4).prop_map(Value::Set),
     ];
-    let reservation =
-        (any::<bool>(), role(), of(text()), labels()).prop_map(|(fixed, role, principal, labels)| {
-            Reservation {
-                kind: if fixed { ReservationKind::Static } else { ReservationKind::Dynamic },
-                role,
-                principal,
-                labels,
-            }
-        });
+    let tag = text().prop_map(|key| VolumeTag {
+        key,
+        claim_id: "db-1".into(),
+        kind: ClaimKind::Named,
+        adds_to: None,
+    });
+    let reservation = (any::<bool>(), role(), of(text()), labels(), of(tag)).prop_map(
+        |(fixed, role, principal, labels, tag)| Reservation {
+            kind: if fixed { ReservationKind::Static } else { ReservationKind::Dynamic },
+            role,
+            principal,
+            labels,
+            volume: tag.map(Into::into),
+        },
+    );
     let source = (any::<bool>(), text())
         .prop_map(|(mount, root)| if mount { DiskSource::Mount { root } } else { DiskSource::Path { root } });
     let volume = (text(), any::<[bool; 2]>(), of(text()), text()).prop_map(
@@ -263,7 +271,7 @@ prop_compose! {
         id in of(framework_id()),
         texts in (text(), text(), of(text()), of(text()), of(text())),
         failover_timeout in span(),
-        checkpoint in any::<bool>(),
+        (checkpoint, planning) in any::<(bool, bool)>(),
         roles in btree_set(role(), 0..4),
         capabilities in proptest::sample::subsequence(CAPABILITIES.to_vec(), 0..=8),
         labels in labels(),
@@ -283,6 +291,7 @@ prop_compose! {
             capabilities: capabilities.into_iter().collect(),
             labels,
             offer_filters,
+            planning,
         }
     }
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use raft::eraftpb::{Entry, EntryType};
 
 use super::{Proposal, Replica, access};
-use crate::replication::input::{Membership, Output, Snapshot, SnapshotPosition};
+use crate::replication::input::{Output, Snapshot};
 use crate::replication::limits::PATIENCE_WITH_PULLERS;
+use crate::replication::log::{Membership, SnapshotPosition};
 use crate::replication::{convert, view};
 use crate::{MemberId, Operation, Outcome, codec};
 

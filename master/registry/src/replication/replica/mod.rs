@@ -40,7 +40,8 @@ use raft::eraftpb::{self, Message};
 use raft::{Config, RawNode, ReadOnlyOption};
 
 use super::config::ReplicaConfig;
-use super::input::{Entry, Identity, Input, Leadership, Membership, Output, Recovered, RequestId};
+use super::input::{Identity, Input, Leadership, Output, Recovered, RequestId};
+use super::log::{Entry, Membership};
 use super::view::LogView;
 use super::{convert, drain, limits};
 use crate::{DiskId, MemberId, Operation, State};
@@ -133,7 +134,7 @@ struct Snapshots {
     /// Size of the durable snapshot, in bytes.
     bytes: u64,
     /// Position of the snapshot that is being saved.
-    saving: Option<super::input::SnapshotPosition>,
+    saving: Option<super::log::SnapshotPosition>,
     /// Size of the entries since the last snapshot was started, in bytes.
     since_bytes: u64,
     /// Index of the last snapshot that was started.

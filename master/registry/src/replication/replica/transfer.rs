@@ -8,8 +8,9 @@ use raft::{ProgressState, SnapshotStatus};
 
 use super::Replica;
 use crate::replication::convert;
-use crate::replication::input::{Output, Snapshot, SnapshotPosition};
+use crate::replication::input::{Output, Snapshot};
 use crate::replication::limits::{MAX_SNAPSHOT_BYTES, RETRY_ELECTIONS, SNAPSHOT_ELECTIONS};
+use crate::replication::log::SnapshotPosition;
 use crate::replication::message::Body;
 use crate::{MemberId, State, codec};
 

@@ -1,5 +1,6 @@
 //! Views of frameworks and their offers.
 
+use protocol::wire::convert::framework_labels;
 use protocol::{AgentId, Capability, FrameworkId, OfferId, Role};
 use serde::Serialize;
 use serde_json::Value;
@@ -11,9 +12,6 @@ use crate::edge::web::query::{SortKey, passes, to_result};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::shorten;
 
-/// Label with the resources of the task that a framework wants to launch, so that pages can explain why it waits.
-const NEEDS_LABEL: &str = "meseta.task_resources";
-
 /// A framework in a list.
 #[derive(Serialize)]
 struct FrameworkRow<'a> {
@@ -23,8 +21,6 @@ struct FrameworkRow<'a> {
     user: &'a str,
     roles: Vec<&'a Role>,
     tasks: usize,
-    /// The value of [`NEEDS_LABEL`].
-    needs: Option<&'a str>,
     offers: usize,
     /// The resources of its tasks and executors.
     amounts: MainAmounts,
@@ -80,7 +76,6 @@ fn used(view: &FrameworkView) -> MainAmounts {
 }
 
 fn row(view: &FrameworkView) -> FrameworkRow<'_> {
-    let needs = view.info.labels.iter().find(|label| label.key == NEEDS_LABEL);
     FrameworkRow {
         id: &view.id,
         name: shorten(&view.info.name),
@@ -88,7 +83,6 @@ fn row(view: &FrameworkView) -> FrameworkRow<'_> {
         user: shorten(&view.info.user),
         roles: view.info.roles.iter().collect(),
         tasks: view.tasks.len(),
-        needs: needs.and_then(|label| label.value.as_deref()).map(shorten),
         offers: view.offers.len(),
         amounts: used(view),
         registered_at: view.registered_at.map(|at| seconds(at.as_nanos())),
@@ -136,7 +130,7 @@ impl Selection<'_> {
             checkpoint: info.checkpoint,
             failover_timeout: info.failover_timeout.as_secs(),
             capabilities: info.capabilities.iter().collect(),
-            labels: labels(&info.labels),
+            labels: labels(&framework_labels(info)),
             unregistered_at: view.unregistered_at.map(|at| seconds(at.as_nanos())),
         }))
     }

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use protocol::wire::v0::V0Task;
 use protocol::{AgentId, ExecutorId, FrameworkId, TaskId, TaskState, TaskStatus};
 use serde::Serialize;
 use serde_json::Value;
@@ -49,7 +50,7 @@ struct TaskDetails<'a> {
     user: &'a str,
     labels: Vec<String>,
     /// The task as `/state` shows it.
-    definition: v0::tasks::Task<'a>,
+    definition: V0Task<'a>,
 }
 
 /// An entry in the history of a task.
@@ -163,7 +164,7 @@ impl Selection<'_> {
             executor_id: &task.executor_id,
             user: task.user.as_deref().unwrap_or(&framework.info.user),
             labels: labels(&task.labels),
-            definition: v0::tasks::Task(view),
+            definition: v0::tasks::task(view),
         }))
     }
 

@@ -7,14 +7,14 @@ use std::{env, fs, io};
 
 use anyhow::{Context, ensure};
 use api::jobs::JobId;
-use client::Client;
+use client::{Client, if_found};
 use compose::{BuildRecipe, BuildSecret, ImageBuild};
 use protocol::TeamName;
 use protocol::upload::URI_PREFIX;
 
 use super::source::LoadedApplication;
 use crate::exit::usage;
-use crate::output::print_progress;
+use crate::output::print_note;
 use crate::tasks::flags::Uploader;
 
 const BUILDER_VARIABLE: &str = "MESETA_BUILDER";
@@ -122,7 +122,7 @@ impl LoadedApplication {
         let mut ids = BTreeMap::new();
         for (job, build) in &self.builds {
             if !ids.contains_key(build) {
-                print_progress("", &format!("building the image of '{job}' with {}", builder.program()));
+                print_note(&format!("building the image of '{job}' with {}", builder.program()));
                 ids.insert(
                     build,
                     builder.build(build).with_context(|| format!("cannot build 'services.{job}.build'"))?,
@@ -148,7 +148,7 @@ impl LoadedApplication {
             let problem = format!("'services.{job}.build' needs buildah or a running Docker");
             let image =
                 build.image.as_ref().with_context(|| format!("{problem}: install one, or set 'image'"))?;
-            print_progress("", &format!("{problem}, so the agents pull {image} instead"));
+            print_note(&format!("{problem}, so the agents pull {image} instead"));
         }
         Ok(())
     }
@@ -161,18 +161,13 @@ impl LoadedApplication {
     ) -> anyhow::Result<()> {
         for job in self.application.jobs.iter_mut().filter(|job| self.builds.contains_key(&job.name)) {
             let name = JobId::from(format!("{}/{}", self.application.name, job.name));
-            let current = match client.job(&team.map_or_else(|| name.clone(), |team| name.or_team(team))) {
-                Ok(details) => details.spec.image,
-                Err(error) if error.is_not_found() => None,
-                Err(error) => return Err(error.into()),
-            };
+            let details =
+                if_found(client.job(&team.map_or_else(|| name.clone(), |team| name.or_team(team))))?;
+            let current = details.and_then(|details| details.spec.task.image);
             job.image = current.filter(|image| image.starts_with(URI_PREFIX)).or(job.image.take());
         }
         if !self.builds.is_empty() {
-            print_progress(
-                "",
-                "a plan builds no images; 'meseta up' also updates the jobs whose images change",
-            );
+            print_note("a plan builds no images; 'meseta up' also updates the jobs whose images change");
         }
         Ok(())
     }

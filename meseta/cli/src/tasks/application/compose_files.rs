@@ -10,7 +10,7 @@ use compose::{ComposeError, ComposeSources};
 
 use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain};
 use crate::exit::usage;
-use crate::output::{print, print_error, print_progress};
+use crate::output::{print, print_error, print_note};
 
 /// The arguments of `meseta convert`.
 #[derive(Debug, Args)]
@@ -29,22 +29,18 @@ impl ConvertArgs {
         }
         let LoadedApplication { mut application, builds, .. } = self.source.load(ReadExtent::Whole)?;
         for note in &application.notes {
-            print_progress("", note);
+            print_note(note);
         }
         application.qualified_jobs().map_err(explain)?;
         for job in builds.keys() {
-            print_progress(
-                "",
-                &format!("the output lacks the build of '{job}'; to use it, push that image to a registry"),
-            );
+            print_note(&format!(
+                "the output lacks the build of '{job}'; to use it, push that image to a registry"
+            ));
         }
         for (name, origin) in &mut application.secrets {
             if matches!(origin, SecretOrigin::Value(_)) {
                 let variable = name.to_uppercase().replace(['-', '.'], "_");
-                print_progress(
-                    "",
-                    &format!("the output hides the secret '{name}', and reads it from ${variable}"),
-                );
+                print_note(&format!("the output hides the secret '{name}', and reads it from ${variable}"));
                 *origin = SecretOrigin::Env(variable);
             }
         }
@@ -56,7 +52,7 @@ impl ConvertArgs {
 /// Prints one line for each remark, and returns the error that ends the command.
 fn report(error: ComposeError) -> anyhow::Error {
     for warning in &error.warnings {
-        print_progress("", &warning.to_string());
+        print_note(&warning.to_string());
     }
     for problem in &error.problems {
         print_error("", &format!("error: {problem}"));

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use api::application::{ApplicationReceipt, ApplicationStatus, MemberEffect, start_order};
 use api::jobs::{JobAction, JobId, JobState};
 use clap::Args;
-use client::Client;
+use client::{Client, if_found};
 
 use super::source::{ApplicationFlags, is_application_file};
 use super::up::change_line;
@@ -51,18 +51,11 @@ fn await_end(client: &Client, name: &JobId) -> anyhow::Result<()> {
 fn stop_in_order(client: &Client, status: &ApplicationStatus) -> anyhow::Result<()> {
     let mut specs = Vec::new();
     for job in &status.jobs {
-        match client.job(&job.name.exact()) {
-            Err(error) if error.is_not_found() => {}
-            result => specs.push(result?.spec),
-        }
+        specs.extend(if_found(client.job(&job.name.exact()))?.map(|details| details.spec.into_file()));
     }
     for stage in start_order(&specs)?.iter().rev() {
         for job in stage {
-            if let Err(error) = client.change_job(&job.name.exact(), JobAction::Stop)
-                && !error.is_not_found()
-            {
-                return Err(error.into());
-            }
+            if_found(client.change_job(&job.name.exact(), JobAction::Stop))?;
         }
         for job in stage {
             await_end(client, &job.name.exact())?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::application::ApplicationStatus;
 use api::job_file::JobKind;
 use api::jobs::{JobDetails, JobId};
-use client::Client;
+use client::{Client, if_found};
 use protocol::features::FIRST_UNPRIVILEGED_PORT;
 
 use crate::output::{Listing, single_line};
@@ -36,8 +36,8 @@ fn is_closed_low_port(agent_host: &str, port: u16) -> bool {
 fn addresses_of(job: &JobDetails) -> Vec<String> {
     let mut addresses: Vec<String> = job.addresses.iter().map(ToString::to_string).collect();
     let serving = || job.tasks.iter().filter(|task| task.healthy == Some(true) && !task.outdated);
-    for (index, port) in job.spec.ports.iter().enumerate() {
-        if let Some(number) = port.service_port.filter(|_| job.spec.draft().task.joins_cluster_network()) {
+    for (index, port) in job.spec.task.ports.iter().enumerate() {
+        if let Some(number) = port.service_port.filter(|_| job.spec.task.joins_cluster_network()) {
             let Some(task) = serving().next() else { continue };
             let host = if port.loopback { "127.0.0.1" } else { &task.host };
             let remark =
@@ -47,7 +47,7 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
                     "every agent serves this port"
                 };
             addresses.push(format!("{host}:{number} ({remark})"));
-        } else if !job.spec.draft().task.is_routed(index) {
+        } else if !job.spec.task.is_routed(index) {
             let of_tasks = serving().filter_map(|task| {
                 Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
             });
@@ -61,10 +61,8 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
 pub(super) fn address_lines(client: &Client, status: &ApplicationStatus) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     for name in services(status) {
-        let addresses = match client.job(&name) {
-            Err(error) if error.is_not_found() => continue,
-            result => addresses_of(&result?),
-        };
+        let Some(job) = if_found(client.job(&name))? else { continue };
+        let addresses = addresses_of(&job);
         lines
             .extend(addresses.iter().map(|address| single_line(&format!("{}: {address}", name.canonical()))));
     }

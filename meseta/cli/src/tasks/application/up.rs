@@ -17,7 +17,7 @@ use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain, re
 use super::wait::ApplicationWait;
 use crate::commands::common::time_limit;
 use crate::exit::{self, usage};
-use crate::output::{print, print_progress, single_line};
+use crate::output::{print, print_note, print_progress, single_line};
 use crate::tasks::file_sources::read_file_sources;
 use crate::tasks::flags::{UploadMode, Uploader};
 use crate::tasks::job::{JobReportArgs, plan_text};
@@ -117,7 +117,7 @@ impl UpArgs {
         }
         let mut loaded = self.source.load(ReadExtent::Whole)?;
         for note in &loaded.application.notes {
-            print_progress("", note);
+            print_note(note);
         }
         let secrets = LocalSecrets::read(&loaded)?;
         let client = self.report.connect()?;
@@ -132,7 +132,7 @@ impl UpArgs {
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
             for hint in loaded.hints.explain(&refusal.to_string()) {
-                print_progress("", &hint);
+                print_note(&hint);
             }
         })?;
         if self.dry_run {

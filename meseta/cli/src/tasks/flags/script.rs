@@ -9,7 +9,7 @@ use slurm::SlurmJob;
 
 use super::{TaskFlags, files};
 use crate::exit::usage;
-use crate::output::print_progress;
+use crate::output::print_note;
 
 /// Returns the text of a script. It reads only regular files, because the content of a pipe would be lost.
 fn script_at(path: &Path) -> Option<String> {
@@ -35,7 +35,7 @@ impl TaskFlags {
             };
             if let Some(path) = words.iter().take(2).find(has_directives) {
                 let remedy = "start the script with #!, and submit it as the program";
-                print_progress("", &format!("the #SBATCH lines of {path} have no effect; {remedy}"));
+                print_note(&format!("the #SBATCH lines of {path} have no effect; {remedy}"));
             }
             return Ok(words);
         };
@@ -47,7 +47,7 @@ impl TaskFlags {
         let job = SlurmJob::of_script(&text, &words, self.nodes)
             .map_err(|error| usage(format!("{}: {error:#}", words[0])))?;
         for warning in &job.warnings {
-            print_progress("", warning);
+            print_note(warning);
         }
         self.nodes = None;
         self.script = Some(job);
@@ -60,7 +60,7 @@ impl TaskFlags {
             Some(_) if kind == JobKind::Service => {
                 Err(usage("a service cannot have #SBATCH lines; remove them"))
             }
-            Some(script) => Ok(script.to_spec().to_file()),
+            Some(script) => Ok(script.to_spec().into_file()),
             None => Ok(JobFile::default()),
         }
     }
@@ -83,18 +83,15 @@ impl TaskFlags {
         }
         if workplace == Workplace::Sandbox && request.job.workplace.is_none() {
             let remedy = "add --workplace=shared to run it here, as sbatch does";
-            print_progress(
-                "",
-                &format!("the script gets neither your directory nor your environment; {remedy}"),
-            );
+            print_note(&format!("the script gets neither your directory nor your environment; {remedy}"));
         }
         if workplace != Workplace::Shared && script.export.is_some() {
-            print_progress("", "#SBATCH --export has no effect without --workplace=shared; use --env");
+            print_note("#SBATCH --export has no effect without --workplace=shared; use --env");
         }
         if self.notify.is_empty()
             && let Some(warning) = slurm::drop_undeliverable_mail(client, request)
         {
-            print_progress("", &warning);
+            print_note(&warning);
         }
     }
 }

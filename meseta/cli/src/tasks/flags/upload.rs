@@ -16,7 +16,7 @@ use protocol::upload::ChunkHash;
 use super::workplace::WORKPLACE;
 use super::{TaskFlags, files};
 use crate::exit::invalid_flag;
-use crate::output::{print_progress, units};
+use crate::output::{print_note, units};
 use crate::tasks::project::{ChunkSender, FileTree, ResultPatterns, TreeKind, UploadTarget, scan_mount};
 
 /// Size above which an upload is probably a mistake.
@@ -65,16 +65,16 @@ impl TaskFlags {
         let mut uploader = Uploader::new(client, spec.named_team(), mode, self.transfer.upload_limit);
         uploader
             .send_mounts(spec, self.job_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")))?;
-        if spec.draft().task.is_shared() && !spec.results.is_empty() {
-            print_progress("", "the job works in your directory, so its results need not be copied");
+        let task = spec.draft().task;
+        if task.is_shared() && !spec.results.is_empty() {
+            print_note("the job works in your directory, so its results need not be copied");
             spec.results.clear();
         }
         if spec.project.is_some() {
-            print_progress(
-                "",
+            print_note(
                 "the job uses an earlier upload; remove 'project' from its file to upload your changes",
             );
-        } else if spec.draft().task.works_in_upload() {
+        } else if task.works_in_upload() {
             spec.project = Some(Box::new(uploader.send_project(spec)?));
             add_output_files(spec);
         }
@@ -129,10 +129,9 @@ impl<'a> Uploader<'a> {
         for volume in volumes {
             let Some(local) = volume.local.as_deref() else { continue };
             if volume.upload.is_some() {
-                print_progress(
-                    "",
-                    &format!("'{local}' uses an earlier upload; remove 'upload' to send your changes"),
-                );
+                print_note(&format!(
+                    "'{local}' uses an earlier upload; remove 'upload' to send your changes"
+                ));
                 continue;
             }
             let tree = scan_mount(directory, volume, &all, self.limit)?;
@@ -196,12 +195,12 @@ impl<'a> Uploader<'a> {
     fn report(&self, description: &str, sent_bytes: u64) {
         match self.mode {
             UploadMode::Quiet => {}
-            UploadMode::Preview => print_progress("", description),
+            UploadMode::Preview => print_note(description),
             UploadMode::Verbose if sent_bytes == 0 => {
-                print_progress("", &format!("{description}; nothing has changed"))
+                print_note(&format!("{description}; nothing has changed"))
             }
             UploadMode::Verbose => {
-                print_progress("", &format!("{description}; uploaded {}", units::size(sent_bytes)))
+                print_note(&format!("{description}; uploaded {}", units::size(sent_bytes)))
             }
         }
     }
@@ -227,21 +226,15 @@ fn warn_of_omissions(spec: &JobFile, tree: &FileTree) {
     if spec.fetch.is_empty()
         && let Some(file) = values.find(|value| tree.omits(&directory.join(value)))
     {
-        print_progress(
-            "",
-            &format!("the job does not get '{file}', which is ignored or outside the project"),
-        );
+        print_note(&format!("the job does not get '{file}', which is ignored or outside the project"));
     }
     let Some(program) = words.first().filter(|program| !program.contains('/')) else { return };
     let mut environments = ["VIRTUAL_ENV", "CONDA_PREFIX"].into_iter().filter_map(std::env::var_os);
     let is_of_environment = environments.any(|root| Path::new(&root).join("bin").join(program).exists());
     if is_of_environment && spec.image.is_none() && !spec.env.contains_key("PATH") {
         let remedy = "use --image, or install your packages in the job, for example with 'uv run'";
-        print_progress(
-            "",
-            &format!(
-                "your virtual environment is not uploaded, so the job uses the agent's '{program}'; {remedy}"
-            ),
-        );
+        print_note(&format!(
+            "your virtual environment is not uploaded, so the job uses the agent's '{program}'; {remedy}"
+        ));
     }
 }

@@ -8,7 +8,7 @@ use nix::unistd::{AccessFlags, access};
 
 use super::{TaskFlags, files, set_optional};
 use crate::exit::usage;
-use crate::output::print_progress;
+use crate::output::print_note;
 use crate::tasks::scheduler::{own_user, with_patience};
 use crate::tasks::workplace::{can_share_directory, share_workplace};
 
@@ -138,10 +138,7 @@ fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) ->
     };
     Ok(match defaults.workplace {
         Workplace::Upload if spec.cwd.is_some() => {
-            print_progress(
-                "",
-                "a job with --cwd gets no copy of your project unless you add --workplace=upload",
-            );
+            print_note("a job with --cwd gets no copy of your project unless you add --workplace=upload");
             Workplace::Sandbox
         }
         Workplace::Shared if spec.image.is_some() || !spec.fetch.is_empty() => Workplace::Sandbox,
@@ -158,10 +155,9 @@ fn warn_of_local_file(spec: &JobFile) {
     {
         let remedy =
             "add --workplace=shared if the agents share your file system, or else --workplace=upload";
-        print_progress(
-            "",
-            &format!("the job gets neither your files nor your PATH, and may not find '{file}'; {remedy}"),
-        );
+        print_note(&format!(
+            "the job gets neither your files nor your PATH, and may not find '{file}'; {remedy}"
+        ));
     }
 }
 
@@ -173,10 +169,7 @@ fn add_default_output(spec: &mut JobFile) {
     let directory = spec.cwd.as_deref().unwrap_or(".");
     if let Err(error) = access(directory, AccessFlags::W_OK) {
         let reason = error.desc();
-        print_progress(
-            "",
-            &format!("the job writes no output file in {directory}: {reason}; use 'meseta logs'"),
-        );
+        print_note(&format!("the job writes no output file in {directory}: {reason}; use 'meseta logs'"));
         return;
     }
     let pattern = if spec.array.is_some() { ARRAY_OUTPUT } else { JOB_OUTPUT };

@@ -12,7 +12,7 @@ use super::presence::Presence;
 use super::printer::Printer;
 use super::{CopyOptions, CopyRequest, Reader, TaskEnd};
 use crate::exit;
-use crate::output::print_progress;
+use crate::output::print_note;
 
 /// Shortest pause before the output is requested again. It is doubled each time that there is none.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
@@ -118,7 +118,7 @@ impl Copier {
                 }
                 // A closed pipe or terminal is the user's own doing.
                 if error.kind() != io::ErrorKind::BrokenPipe && !is_hangup(&error) {
-                    print_progress("", &format!("cannot write the output: {error}"));
+                    print_note(&format!("cannot write the output: {error}"));
                     self.status = exit::FAILED;
                 }
                 if round == Round::NobodyReads {
@@ -249,25 +249,19 @@ impl FollowedTask {
         let task_id = &self.sandbox.task_id;
         let needs_times = self.request.since.is_some() || self.printer.has_timestamps();
         if needs_times && part.state == OutputState::Unrecorded && !self.has_sandbox {
-            print_progress(
-                "",
-                &format!(
-                    "the agent of {task_id} has recorded no times; all its output is shown without them"
-                ),
-            );
+            print_note(&format!(
+                "the agent of {task_id} has recorded no times; all its output is shown without them"
+            ));
         }
         for (piece, bytes) in part.contents() {
             if piece.missing {
                 self.printer.flush(piece.stream);
-                print_progress(
-                    "",
-                    &format!(
-                        "{} bytes of {} of {task_id} are missing here: its agent has removed them to limit the size of the \
+                print_note(&format!(
+                    "{} bytes of {} of {task_id} are missing here: its agent has removed them to limit the size of the \
                      output, or the disk or the task's 'disk' quota was full",
-                        piece.length,
-                        piece.stream.name()
-                    ),
-                );
+                    piece.length,
+                    piece.stream.name()
+                ));
                 if self.reader == Reader::Attached {
                     self.status = exit::FAILED;
                 }
@@ -309,7 +303,7 @@ impl FollowedTask {
 
     fn give_up_end(&mut self, reason: &str) -> Turn {
         let turn = self.done();
-        print_progress("", &format!("the last output of {} may be missing: {reason}", self.sandbox.task_id));
+        print_note(&format!("the last output of {} may be missing: {reason}", self.sandbox.task_id));
         if self.reader == Reader::Attached {
             self.status = exit::FAILED;
         }
@@ -343,12 +337,12 @@ impl FollowedTask {
         let problem = format!("cannot read the output of {}: {error}", self.sandbox.task_id);
         if error.is_denied() || self.has_stalled(clock, patience) {
             let turn = self.done();
-            print_progress("", &problem);
+            print_note(&problem);
             self.status = exit::status_of(&error.into());
             return turn;
         }
         if self.failures == FAILURES_BEFORE_NOTE {
-            print_progress("", &format!("{problem}; still trying"));
+            print_note(&format!("{problem}; still trying"));
         }
         Turn::Idle
     }

@@ -278,7 +278,7 @@ impl JobCommand {
             Self::Hold { names, change } => change.apply(&names, JobAction::Hold, "is held"),
             Self::Requeue { names, change } => change.apply(&names, JobAction::Requeue, "is requeued"),
             Self::Signal { signal, names, only, change } => {
-                change.apply(&names, signal_action(signal, only), &format!("gets {}", signal.name()))
+                change.apply(&names, signal_action(signal, only), &format!("gets {signal}"))
             }
             Self::Release { names, change } => change.apply(&names, JobAction::Release, "is released"),
             Self::Restart { names, replace_lost_volumes: true, change } => change.apply(

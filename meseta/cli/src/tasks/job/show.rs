@@ -15,29 +15,6 @@ const ACTIVE_TASKS: usize = 20;
 /// Number of ended tasks, runs and events in such a status.
 const RECENT: usize = 5;
 
-fn kind_name(kind: JobKind) -> &'static str {
-    match kind {
-        JobKind::Service => "service",
-        JobKind::Batch => "batch",
-        JobKind::Scheduled => "scheduled",
-    }
-}
-
-fn state_name(state: JobState) -> &'static str {
-    match state {
-        JobState::Pending => "pending",
-        JobState::Running => "running",
-        JobState::Failing => "failing",
-        JobState::Updating => "updating",
-        JobState::Paused => "paused",
-        JobState::Scheduled => "scheduled",
-        JobState::Stopping => "stopping",
-        JobState::Succeeded => "succeeded",
-        JobState::Failed => "failed",
-        JobState::Stopped => "stopped",
-    }
-}
-
 fn counts(job: &JobSummary) -> String {
     if job.kind == JobKind::Service && job.state == JobState::Succeeded {
         return format!("{} finished", job.desired);
@@ -60,8 +37,7 @@ fn counts(job: &JobSummary) -> String {
 pub(in crate::tasks) fn headline(job: &JobSummary) -> String {
     let time = optional(job.ended_at.map(|end| format!(" after {}", duration(end - job.submitted_at))));
     let noun = if job.kind == JobKind::Scheduled { "runs" } else { "tasks" };
-    let mut parts =
-        vec![format!("{}: {}{time}", job.name, state_name(job.state)), format!("{noun}: {}", counts(job))];
+    let mut parts = vec![format!("{}: {}{time}", job.name, job.state), format!("{noun}: {}", counts(job))];
     if job.desired > 1 && !job.failed_indices.is_empty() {
         parts.push(format!("failed indices: {:.200}", job.failed_indices));
     }
@@ -86,12 +62,7 @@ pub(in crate::tasks) fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary
     headers.extend(["USER", "AGE", "NUMBER", "MESSAGE"]);
     let mut listing = Listing::new(&headers, &["VERSION", "ENDED", "TITLE"]);
     for job in jobs {
-        let mut cells = vec![
-            job.name.to_string(),
-            kind_name(job.kind).to_owned(),
-            state_name(job.state).to_owned(),
-            counts(job),
-        ];
+        let mut cells = vec![job.name.to_string(), job.kind.to_string(), job.state.to_string(), counts(job)];
         if shows_owners {
             cells.extend([job.team.to_string(), optional(job.submitter.as_ref())]);
         }
@@ -195,13 +166,16 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.push(String::new());
     notes.extend((job.summary.number > 0).then(|| format!("number: {}", job.summary.number)));
     notes.extend(job.spec.title.iter().map(|title| single_line(&format!("title: {title}"))));
-    notes.extend(job.spec.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))));
+    notes.extend(
+        job.spec.placement.queue.comment.iter().map(|comment| single_line(&format!("comment: {comment}"))),
+    );
     notes.extend(network_lines(&job));
     notes.extend(job.addresses.iter().map(crate::tasks::ingress::address_line));
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
     notes.extend(job.scaling.iter().flat_map(scaling_lines));
-    notes.extend(job.spec.class.map(|class| format!("class: {class}")));
-    notes.extend(job.spec.time_limit.as_ref().map(|limit| format!("time limit: {limit}")));
+    notes.extend(job.spec.placement.class.map(|class| format!("class: {class}")));
+    let time_limit = job.spec.batch().and_then(|batch| batch.time_limit.as_ref());
+    notes.extend(time_limit.map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
 }
@@ -209,8 +183,8 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 /// Returns the ports, names and virtual addresses of a service.
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
     let mut lines = Vec::new();
-    for (port, number) in job.spec.ports.iter().zip(&job.service_ports) {
-        let is_member = job.spec.draft().task.joins_cluster_network();
+    for (port, number) in job.spec.task.ports.iter().zip(&job.service_ports) {
+        let is_member = job.spec.task.joins_cluster_network();
         if !is_member && (port.route.is_none() || port.service_port.is_some()) {
             lines.push(format!("service port: {number}"));
         } else if port.service_port.is_some() {

@@ -10,7 +10,7 @@ use client::Client;
 
 use super::show::headline;
 use crate::exit::{self, usage};
-use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress, single_line};
+use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_note, print_progress, single_line};
 use crate::tasks::ingress::{address_line, await_addresses};
 use crate::tasks::scheduler::JobWatch;
 
@@ -98,7 +98,7 @@ pub(in crate::tasks) fn wait_for_status(client: &Client, name: &JobId) -> anyhow
     let JobOutcome { job, exit_status } = wait_for(client, name)?;
     // Such a job has no output file that could explain its failure.
     if job.exit_status == api::jobs::exit_status::NOT_STARTED {
-        print_progress("", &headline(&job));
+        print_note(&headline(&job));
     }
     Ok(exit_status.into())
 }

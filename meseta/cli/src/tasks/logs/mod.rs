@@ -27,7 +27,7 @@ use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
 const MAX_MISSES: u32 = 60;
 
 /// The arguments of `meseta logs`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct LogsArgs {
     /// Tasks, jobs, or the names or files of applications; 'meseta ps --all' lists the tasks (default: the application
     /// in the current directory)
@@ -84,21 +84,7 @@ fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
 impl LogsArgs {
     /// Returns the arguments that print the last lines of a task.
     pub(super) fn tail_of(task: String, lines: u64, scheduler: SchedulerArgs) -> Self {
-        Self {
-            names: vec![task],
-            applications: Vec::new(),
-            follow: false,
-            tail: Some(lines),
-            since: None,
-            timestamps: false,
-            previous: false,
-            stdout: false,
-            stderr: false,
-            prefix: None,
-            all: false,
-            framework: FrameworkArg { framework: None },
-            scheduler,
-        }
+        Self { names: vec![task], tail: Some(lines), scheduler, ..Self::default() }
     }
 
     /// Moves the arguments that stand for applications out of the names. A job has precedence.

@@ -59,10 +59,10 @@ impl Notes {
 
     pub(super) fn print(&self) {
         for line in &self.shown {
-            crate::output::print_progress("", line);
+            crate::output::print_note(line);
         }
         if self.omitted > 0 {
-            crate::output::print_progress("", &format!("... and {} more", self.omitted));
+            crate::output::print_note(&format!("... and {} more", self.omitted));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use anyhow::bail;
-use api::job_file::JobFile;
+use api::job_file::{JobFile, JobSpec};
 use api::jobs::{JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
@@ -20,7 +20,7 @@ use super::selection::{MAX_RESULTS, ResultPatterns};
 use super::{Notes, STAMPS_FILE, stamp};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::usage;
-use crate::output::{Progress, print_progress, units};
+use crate::output::{Progress, print_note, units};
 use crate::tasks::cp::permission_bits;
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
@@ -54,25 +54,25 @@ impl ResultsArgs {
         if let Some(run) = job.runs.iter().rfind(|run| run.state.has_ended()) {
             job = client.job(&run.name.exact())?;
         }
-        if job.spec.draft().task.is_shared() {
-            let directory = job.spec.cwd.unwrap_or_default();
+        if job.spec.task.is_shared() {
+            let directory = job.spec.task.cwd.unwrap_or_default();
             return Err(usage(format!("the job '{name}' writes its results directly into {directory}")));
         }
         if !self.patterns.is_empty() {
-            job.spec.results = self.patterns;
-            job.spec.validate().map_err(usage)?;
+            let file = JobFile { results: self.patterns, ..job.spec.into_file() };
+            job.spec = file.convert().map_err(usage)?;
         }
-        if job.spec.results.is_empty() {
+        if job.spec.results().is_empty() {
             return Err(usage(format!(
                 "the job '{name}' names no results; add their paths, or use 'meseta results {name} .' for all new files"
             )));
         }
-        let mut expected_tasks = job.spec.draft().size() as usize;
+        let mut expected_tasks = job.spec.size() as usize;
         let is_part = name.base() != job.summary.name.base() && name.base() != job.summary.number.to_string();
-        if is_part && job.spec.array.is_some() {
+        if is_part && job.spec.array().is_some() {
             job.tasks = client.job_tasks(name)?.jobs.remove(&job.summary.name).unwrap_or_default();
             let elements: BTreeSet<u32> = job.tasks.iter().map(|task| task.index).collect();
-            expected_tasks = elements.len().max(1) * job.spec.draft().members() as usize;
+            expected_tasks = elements.len().max(1) * job.spec.members() as usize;
         }
         let mut transfer = ResultTransfer::new(&client, &job, &self.into)?;
         transfer.expected_tasks = expected_tasks;
@@ -84,7 +84,7 @@ impl ResultsArgs {
 pub(in crate::tasks) fn fetch_results(client: &Client, name: &JobId) -> bool {
     let fetch = || anyhow::Ok(ResultTransfer::new(client, &client.job(name)?, Path::new("."))?.run());
     fetch().unwrap_or_else(|error| {
-        print_progress("", &format!("cannot copy the results: {error:#}; try 'meseta results {name}' later"));
+        print_note(&format!("cannot copy the results: {error:#}; try 'meseta results {name}' later"));
         false
     })
 }
@@ -107,10 +107,10 @@ struct TaskPlace {
 }
 
 impl TaskPlace {
-    fn directory_name(self, spec: &JobFile) -> String {
+    fn directory_name(self, spec: &JobSpec) -> String {
         let Self { element, rank } = self;
-        match spec.array {
-            Some(_) if spec.nodes > Some(1) => format!("{element}.{rank}"),
+        match spec.array() {
+            Some(_) if spec.members() > 1 => format!("{element}.{rank}"),
             Some(_) => element.to_string(),
             None => rank.to_string(),
         }
@@ -141,15 +141,11 @@ struct ResultTransfer<'a> {
 /// Repeats a request until the masters have had the time to elect a leader, and the agent to register with it.
 fn across_failover<T>(
     client: &Client,
-    mut request: impl FnMut() -> Result<T, ClientError>,
+    request: impl FnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let deadline = client.clock().now() + DEFAULT_MASTER_TIMEOUT;
-    loop {
-        match request() {
-            Err(error) if error.is_unreachable() && client.clock().now() < deadline => client.pause(),
-            result => return result,
-        }
-    }
+    client.poll(DEFAULT_MASTER_TIMEOUT, request, |result| {
+        result.as_ref().is_err_and(ClientError::is_unreachable)
+    })
 }
 
 fn is_unreachable(error: &anyhow::Error) -> bool {
@@ -161,9 +157,9 @@ impl<'a> ResultTransfer<'a> {
         Ok(Self {
             client,
             job,
-            expected_tasks: job.spec.draft().size() as usize,
+            expected_tasks: job.spec.size() as usize,
             sandboxes: SandboxClient::new(client.clone()),
-            patterns: ResultPatterns::parse(&job.spec.results)?,
+            patterns: ResultPatterns::parse(job.spec.results())?,
             destination: Destination::new(directory, job.summary.number, job.summary.submitted_at),
             stamps: BTreeMap::new(),
             progress: Progress::transient(),
@@ -204,10 +200,7 @@ impl<'a> ResultTransfer<'a> {
         let is_complete = self.problems.shown.is_empty();
         if !is_complete {
             let name = &self.job.summary.name;
-            print_progress(
-                "",
-                &format!("the results are incomplete; 'meseta results {name} [PATH]...' tries again"),
-            );
+            print_note(&format!("the results are incomplete; 'meseta results {name} [PATH]...' tries again"));
         }
         is_complete
     }
@@ -217,7 +210,7 @@ impl<'a> ResultTransfer<'a> {
         let JobDetails { spec, summary, tasks, .. } = self.job;
         let mut newest = BTreeMap::new();
         for task in tasks.iter().filter(|task| !task.earlier) {
-            let element = if spec.array.is_some() { task.index } else { 0 };
+            let element = if spec.array().is_some() { task.index } else { 0 };
             newest.entry(TaskPlace { element, rank: task.rank }).or_insert(task);
         }
         newest.retain(|_, task| task.ended_at.is_some());
@@ -244,7 +237,7 @@ impl<'a> ResultTransfer<'a> {
         };
         let list = |path: &str| Ok(across_failover(self.client, || self.sandboxes.browse(&sandbox, path))?);
         let mut files = self.patterns.search(list)?;
-        if self.job.spec.project.is_some() && !self.stamps.contains_key(&task.version) {
+        if self.job.spec.task.project.is_some() && !self.stamps.contains_key(&task.version) {
             match across_failover(self.client, || {
                 self.sandboxes.download(&sandbox, STAMPS_FILE, MAX_STAMPS_BYTES)
             }) {
@@ -301,14 +294,13 @@ impl<'a> ResultTransfer<'a> {
         }
         self.progress.erase();
         if copied > 0 {
-            print_progress("", &format!("brought back {} ({})", counted(copied, "file"), units::size(bytes)));
+            print_note(&format!("brought back {} ({})", counted(copied, "file"), units::size(bytes)));
         }
         if let Some(path) = common {
             let aside = self.destination.aside.display();
-            print_progress(
-                "",
-                &format!("files that several tasks have written, such as '{path}', are in {aside}/INDEX/"),
-            );
+            print_note(&format!(
+                "files that several tasks have written, such as '{path}', are in {aside}/INDEX/"
+            ));
         }
     }
 

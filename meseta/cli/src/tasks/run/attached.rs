@@ -21,7 +21,7 @@ use super::signals::{JobSignals, SignalEffect};
 use super::states::ContainerStates;
 use crate::exit::ExitError;
 use crate::output::streams::for_stderr;
-use crate::output::{Progress, REFRESH_INTERVAL, print_progress, printable};
+use crate::output::{Progress, REFRESH_INTERVAL, print_note, printable};
 use crate::tasks::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
 use crate::tasks::project::fetch_in_background;
 
@@ -56,13 +56,14 @@ pub(super) async fn run_attached(
     Attachment { request, lease, all_states, queue }: Attachment<'_>,
     mut signals: JobSignals,
 ) -> anyhow::Result<ExitCode> {
+    let spec = request.job.draft();
     let has_results = !request.job.results.is_empty();
     signals.is_interactive = request.job.session.is_some();
     let is_pod = !request.job.sidecars.is_empty();
     let copy = CopyOptions {
         streams: &Stream::ALL,
         since: None,
-        whole_lines: is_pod || request.job.draft().size() > 1,
+        whole_lines: is_pod || spec.size() > 1,
         has_prefix: is_pod,
         has_timestamps: false,
         reader: Reader::Attached,
@@ -74,7 +75,7 @@ pub(super) async fn run_attached(
         all_states,
         has_downloads: !request.job.fetch.is_empty() || request.job.project.is_some(),
         has_steps: request.job.steps.is_some(),
-        kill_grace: request.job.draft().kill_grace(),
+        kill_grace: spec.kill_grace(),
         note_grace_at: None,
         connection: TaskConnection::new(client, &request.job),
         session: JobSession::start(client, request, lease)?,
@@ -102,7 +103,7 @@ async fn finish_results(
 ) -> anyhow::Result<i32> {
     tokio::select! {
         number = signals.next_interrupt() => {
-            print_progress("", &format!("not waiting for the results; 'meseta results {name}' copies them"));
+            print_note(&format!("not waiting for the results; 'meseta results {name}' copies them"));
             Ok(SIGNALED + number)
         }
         is_complete = fetch_in_background(client.clone(), name.clone()) => {
@@ -167,7 +168,7 @@ impl AttachedJob<'_> {
                 // to.
                 _ = self.output.ended() => bail!("the thread that copies the output has failed"),
                 Some(()) = self.queue.expired(&self.clock), if self.abort.is_none() => {
-                    print_progress("", NODES_BUSY);
+                    print_note(NODES_BUSY);
                     self.stop(crate::exit::FAILED.into());
                 }
                 Some(ended) = self.connection.ended() => self.handle_disconnection(ended),
@@ -183,7 +184,7 @@ impl AttachedJob<'_> {
                 () = self.clock.sleep_until(self.note_grace_at.unwrap_or_default()), if self.note_grace_at.is_some() => {
                     self.note_grace_at = None;
                     let grace = Span(self.kill_grace);
-                    print_progress("", &format!("the tasks have {grace} to end; press Ctrl-C again to stop waiting"));
+                    print_note(&format!("the tasks have {grace} to end; press Ctrl-C again to stop waiting"));
                 }
                 () = self.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
             }
@@ -194,7 +195,7 @@ impl AttachedJob<'_> {
         if let Err(error) = result
             && self.abort.is_none()
         {
-            print_progress("", &format!("{error:#}; stopping the job"));
+            print_note(&format!("{error:#}; stopping the job"));
             self.stop(OUTPUT_INCOMPLETE);
         }
     }
@@ -205,7 +206,7 @@ impl AttachedJob<'_> {
             tokio::select! {
                 number = signals.next_interrupt() => status = SIGNALED + number,
                 ended = self.connection.ended() => if let Some(Err(error)) = ended {
-                    print_progress("", &format!("{error:#}"));
+                    print_note(&format!("{error:#}"));
                     status = if status == 0 { OUTPUT_INCOMPLETE } else { status };
                 },
                 () = self.clock.sleep(OUTPUT_TIMEOUT), if self.abort.is_some() || status == LOST => {}
@@ -226,10 +227,7 @@ impl AttachedJob<'_> {
             SignalEffect::Interrupt(number) => self.stop(SIGNALED + number),
             SignalEffect::Forward(signal) => {
                 if !self.session.request(JobAction::Signal(signal)) {
-                    print_progress(
-                        "",
-                        &format!("{} is not forwarded: the scheduler does not answer", signal.name()),
-                    );
+                    print_note(&format!("{signal} is not forwarded: the scheduler does not answer"));
                 }
             }
         }
@@ -255,14 +253,11 @@ impl AttachedJob<'_> {
         match self.stage {
             JobStage::Submitting => {}
             JobStage::Submitted => {
-                print_progress("", "the scheduler does not answer; it stops the job when the lease expires");
+                print_note("the scheduler does not answer; it stops the job when the lease expires");
             }
             JobStage::Stopping if self.states.is_empty() => {}
             JobStage::Stopping => {
-                print_progress(
-                    "",
-                    "not waiting for the end of the tasks; their agents kill them when they can",
-                );
+                print_note("not waiting for the end of the tasks; their agents kill them when they can");
             }
         }
         abort.exit_status
@@ -275,7 +270,7 @@ impl AttachedJob<'_> {
             // The other thread of the session has overtaken this event.
             SessionEvent::Submitted => {}
             SessionEvent::Stopping => self.stage = JobStage::Stopping,
-            SessionEvent::Note(note) => print_progress("", &note),
+            SessionEvent::Note(note) => print_note(&note),
             SessionEvent::Update(update) => return self.update(&update),
             SessionEvent::Rejected(error) => return Err(rejection(error)),
             SessionEvent::Failed(error) => return Err(error).context("cannot follow the job"),
@@ -298,7 +293,7 @@ impl AttachedJob<'_> {
             && self.states.is_empty()
             && self.abort.is_none()
         {
-            print_progress("", &job.message);
+            print_note(&job.message);
             self.stop(REJECTED);
         }
         self.ended = (job.state.has_ended() && !self.states.is_empty()).then(|| job.name.exact());
@@ -343,14 +338,11 @@ impl AttachedJob<'_> {
         let is_explained = self.abort.is_some() || (job.state == JobState::Failed && job.failed > 0);
         // The message of a successful job names the ranks that had to be stopped.
         if (job.state != JobState::Succeeded || !job.message.is_empty()) && !is_explained {
-            print_progress("", &crate::tasks::job::headline(job));
+            print_note(&crate::tasks::job::headline(job));
         }
         let missed = (job.succeeded + job.failed).saturating_sub(self.states.ended_tasks());
         if missed > 0 {
-            print_progress(
-                "",
-                &format!("the output of {missed} tasks is missing: the job no longer lists them"),
-            );
+            print_note(&format!("the output of {missed} tasks is missing: the job no longer lists them"));
         }
         match job.state {
             JobState::Succeeded if missed > 0 => OUTPUT_INCOMPLETE,
@@ -370,7 +362,7 @@ impl AttachedJob<'_> {
             }
             // The agent of an interrupted task may not answer.
             () = self.clock.sleep(OUTPUT_TIMEOUT), if self.abort.is_some() => {
-                print_progress("", "not waiting for the rest of the output; 'meseta logs' shows it");
+                print_note("not waiting for the rest of the output; 'meseta logs' shows it");
                 status
             }
         }

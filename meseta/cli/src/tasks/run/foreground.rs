@@ -20,7 +20,7 @@ use super::queue_wait::{NODES_BUSY, QueueWait};
 use super::session::{JobSession, SessionEvent};
 use super::signals::{JobSignals, SignalEffect};
 use crate::exit;
-use crate::output::print_progress;
+use crate::output::print_note;
 use crate::tasks::console::can_read_input;
 use crate::tasks::container::ReachedContainer;
 use crate::tasks::job::headline;
@@ -107,7 +107,7 @@ impl HeldJob {
         loop {
             match self.session.next().await.context("the threads that watch the job have failed")? {
                 SessionEvent::Submitted | SessionEvent::Stopping => {}
-                SessionEvent::Note(note) => print_progress("", &note),
+                SessionEvent::Note(note) => print_note(&note),
                 SessionEvent::Update(update) => {
                     self.is_released = update.summary.state.has_ended();
                     return Ok(update.summary);
@@ -144,7 +144,7 @@ impl HeldJob {
                 }
                 ended = self.ended(), if is_watched => {
                     is_watched = false;
-                    print_progress("", &ended.map_or_else(|error| format!("{error:#}"), |job| revocation(&job)));
+                    print_note(&ended.map_or_else(|error| format!("{error:#}"), |job| revocation(&job)));
                 }
             }
         }
@@ -181,10 +181,7 @@ impl HeldJob {
             _ = signals.next_interrupt() => {}
             () = clock.sleep(RELEASE_TIMEOUT) => {}
         }
-        print_progress(
-            "",
-            "the job has not ended yet; the scheduler stops it when its lease expires, at the latest",
-        );
+        print_note("the job has not ended yet; the scheduler stops it when its lease expires, at the latest");
     }
 }
 

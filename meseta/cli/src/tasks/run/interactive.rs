@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::exit::{self, usage};
-use crate::output::print_progress;
+use crate::output::print_note;
 use crate::tasks::console::{
     CHUNK_BYTES, InputSender, RawMode, RemoteOutput, RemoteStreams, terminal_type, window_size,
 };
@@ -163,10 +163,9 @@ impl ConnectionSettings {
                 Err(error) if exit::status_of(&error) != exit::DENIED => {
                     failures += 1;
                     if failures == 2 {
-                        print_progress(
-                            "",
-                            &format!("cannot reach the task: {error:#}; still trying, Ctrl-C stops the job"),
-                        );
+                        print_note(&format!(
+                            "cannot reach the task: {error:#}; still trying, Ctrl-C stops the job"
+                        ));
                     }
                 }
                 result => return result,
@@ -199,7 +198,7 @@ impl ConnectionSettings {
             return Err(error.context(INPUT_INCOMPLETE));
         }
         // A long computation must not end only because it has inherited a terminal or an unused pipe.
-        print_progress("", &format!("{error:#}; the task continues without input"));
+        print_note(&format!("{error:#}; the task continues without input"));
         if is_terminal { Ok(()) } else { expect_no_data(stdin).await }
     }
 
@@ -214,9 +213,7 @@ impl ConnectionSettings {
             };
             drop((raw, input, output));
             match shown {
-                Err(error) if !error.is::<io::Error>() => {
-                    print_progress("", &format!("{error:#}; reconnecting"))
-                }
+                Err(error) if !error.is::<io::Error>() => print_note(&format!("{error:#}; reconnecting")),
                 ended => return ended.context("cannot use the local terminal"),
             }
             self.client.clock().sleep(RECONNECT_INTERVAL).await;

@@ -5,7 +5,8 @@ use std::io;
 use api::jobs::TaskSignal;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::output::print_progress;
+use crate::exit::is_ignored;
+use crate::output::print_note;
 
 /// The meaning of a signal for a job.
 #[derive(Clone, Copy, Debug)]
@@ -67,10 +68,9 @@ impl JobSignals {
             }
             if !self.expects_hangup {
                 let pid = std::process::id();
-                print_progress(
-                    "",
-                    &format!("the terminal was closed (SIGHUP); the job continues, and 'kill {pid}' ends it"),
-                );
+                print_note(&format!(
+                    "the terminal was closed (SIGHUP); the job continues, and 'kill {pid}' ends it"
+                ));
             }
         }
     }
@@ -81,17 +81,9 @@ impl JobSignals {
             match self.next().await {
                 SignalEffect::Interrupt(number) => return number,
                 SignalEffect::Forward(signal) => {
-                    print_progress("", &format!("{} is not forwarded, because no task runs", signal.name()));
+                    print_note(&format!("{signal} is not forwarded, because no task runs"));
                 }
             }
         }
     }
-}
-
-/// Returns whether this process ignores a signal. If that is unknown, it does not.
-fn is_ignored(kind: SignalKind) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
-    mask >> (kind.as_raw_value() - 1) & 1 == 1
 }

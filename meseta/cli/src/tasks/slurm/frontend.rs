@@ -35,8 +35,8 @@ impl Frontend for SlurmFrontend {
         settings()?.connect()
     }
 
-    fn submission(&self, job: &JobSpec, export: &Export) -> Result<SubmitRequest> {
-        let mut request = settings()?.submission(job.to_file());
+    fn submission(&self, job: JobSpec, export: &Export) -> Result<SubmitRequest> {
+        let mut request = settings()?.submission(job.into_file());
         share_workplace(&mut request, export)?;
         Ok(request)
     }

@@ -9,8 +9,8 @@ use anyhow::{bail, ensure};
 use api::job_file::Written;
 use api::volumes::{VolumeAction, VolumeState, VolumeSummary, VolumeUsage, to_bytes};
 use clap::{Args, Subcommand};
-use client::{Client, VolumeFiles};
-use protocol::notation::ByteSize;
+use client::{Client, VolumeFiles, if_found};
+use protocol::notation::{ByteSize, counted};
 use serde::Serialize;
 
 use super::scheduler::SchedulerArgs;
@@ -172,12 +172,7 @@ fn description(client: &Client, volume: &VolumeSummary) -> Listing {
 }
 
 fn amount(usage: VolumeUsage) -> String {
-    format!(
-        "{} in {} {}",
-        units::size(usage.used_bytes),
-        usage.files,
-        if usage.files == 1 { "file" } else { "files" }
-    )
+    format!("{} in {}", units::size(usage.used_bytes), counted(usage.files as usize, "file"))
 }
 
 fn connect(client: &Client, volume: &VolumeSummary) -> anyhow::Result<VolumeFiles> {
@@ -242,11 +237,9 @@ fn remove(scope: &VolumeScope, ids: &[String]) -> anyhow::Result<()> {
         volumes.push(volume);
     }
     for volume in &volumes {
-        match client.change_volume(&volume.address, VolumeAction::Remove { together_with: ids.to_vec() }) {
-            // The volume has gone with another one of its instance.
-            Err(error) if error.is_not_found() => {}
-            changed => changed?,
-        }
+        let action = VolumeAction::Remove { together_with: ids.to_vec() };
+        // The volume may have gone with another one of its instance.
+        if_found(client.change_volume(&volume.address, action))?;
         if volume.state == VolumeState::Unreachable {
             report(volume, &format!("is destroyed when {} returns", volume.host));
             continue;

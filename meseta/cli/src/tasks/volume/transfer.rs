@@ -129,18 +129,8 @@ fn require_unused(volume: &VolumeSummary, alternative: &str) -> anyhow::Result<(
 
 /// Repeats a call while the agent is busy: a container exists a little longer than its task.
 fn when_unmounted<T>(client: &Client, call: impl Fn() -> Result<T, ClientError>) -> Result<T, ClientError> {
-    let start = client.clock().now();
-    loop {
-        match call() {
-            Err(error)
-                if error.code() == ErrorCode::Unavailable
-                    && client.clock().now().since(start) < UNMOUNT_TIMEOUT =>
-            {
-                client.pause()
-            }
-            result => return result,
-        }
-    }
+    let is_busy = |error: &ClientError| error.code() == ErrorCode::Unavailable;
+    client.poll(UNMOUNT_TIMEOUT, call, |result| result.as_ref().is_err_and(is_busy))
 }
 
 fn copy(archive: impl Read, out: &mut impl Write) -> io::Result<u64> {

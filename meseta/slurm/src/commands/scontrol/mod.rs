@@ -68,7 +68,7 @@ fn change_jobs(
 
 /// Returns the script that was submitted with a job.
 pub(super) fn batch_script(client: &Client, job: &JobSelector) -> Result<String> {
-    let scripts = client.job(&job.to_id())?.spec.scripts;
+    let scripts = client.job(&job.to_id())?.spec.task.scripts;
     scripts.into_values().next().with_context(|| format!("job {job} has no script"))
 }
 

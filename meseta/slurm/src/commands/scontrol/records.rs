@@ -15,8 +15,8 @@ pub(super) fn job(job: &ShownJob) -> Vec<String> {
     identity
         .extend(job.indices().map(|indices| format!(" ArrayJobId={} ArrayTaskId={indices}", row.job_number)));
     identity.extend(row.array_limit.map(|limit| format!(" ArrayTaskThrottle={limit}")));
-    let requeue = u8::from(job.spec.as_ref().is_none_or(|spec| !spec.queue.no_requeue));
-    let batch = u8::from(job.spec.as_ref().is_none_or(|spec| !spec.scripts.is_empty()));
+    let requeue = u8::from(job.spec.as_ref().is_none_or(|spec| !spec.placement.queue.no_requeue));
+    let batch = u8::from(job.spec.as_ref().is_none_or(|spec| !spec.task.scripts.is_empty()));
     let start = job.clock.format(job.expected_start(), "Unknown");
     let end = job.clock.format(job.expected_end(), "Unknown");
     let mut lines = vec![
@@ -61,7 +61,7 @@ pub(super) fn job(job: &ShownJob) -> Vec<String> {
     ]);
     lines.extend(row.comment.as_ref().map(|comment| format!("Comment={comment}")));
     lines.extend((!row.message.is_empty()).then(|| format!("SystemComment={}", row.message)));
-    if job.spec.as_ref().is_some_and(|spec| spec.streams.is_some()) {
+    if job.spec.as_ref().is_some_and(|spec| spec.streams().is_some()) {
         lines.push(format!("StdErr={}", job.stderr()));
         lines.push(format!("StdIn={}", job.stdin()));
         lines.push(format!("StdOut={}", job.stdout()));

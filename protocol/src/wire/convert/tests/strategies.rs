@@ -36,7 +36,7 @@ fn labels() -> impl Strategy<Value = Vec<Label>> {
 fn reservations() -> impl Strategy<Value = Vec<Reservation>> {
     let one = |kind, role: &str, principal: Option<String>| {
         let labels = principal.iter().map(|key| Label { key: key.clone(), value: None }).collect();
-        Reservation { kind, role: role.into(), principal, labels }
+        Reservation { kind, role: role.into(), principal, labels, volume: None }
     };
     prop_oneof![
         3 => Just(Vec::new()),
@@ -353,6 +353,7 @@ prop_compose! {
             webui_url,
             capabilities: capabilities.into_iter().collect(),
             labels,
+            planning: false,
             offer_filters: filtered.into_iter().map(filter).collect(),
         }
     }

@@ -8,8 +8,10 @@ use api::tasks::TaskQuery;
 use client::{Client, SandboxClient, TaskSandbox};
 use protocol::output::{Cursor, OutputRequest, Stream};
 
-use super::poller::Poller;
+use crate::commands::{agents, framework, role};
 use crate::output::{Listing, REFRESH_INTERVAL, single_line};
+use crate::tasks::{job_listing, search, task_listing};
+use crate::tui::Poller;
 
 /// Maximum number of tasks, and of lines of a log, in a view.
 pub(super) const MAX_ROWS: usize = 5000;
@@ -18,16 +20,6 @@ const MAX_LINE_BYTES: usize = 4096;
 /// Maximum number of parts of a log that are read for one update.
 const MAX_PARTS: usize = 4;
 const LOG_INTERVAL: Duration = Duration::from_millis(300);
-
-/// The functions with which the other commands list the objects of a cluster.
-#[derive(Clone, Copy)]
-pub struct ClusterLists {
-    pub tasks: fn(&Client, &TaskQuery) -> anyhow::Result<Listing>,
-    pub agents: fn(&Client) -> anyhow::Result<Listing>,
-    pub jobs: fn(&Client) -> anyhow::Result<Listing>,
-    pub frameworks: fn(&Client) -> anyhow::Result<Listing>,
-    pub roles: fn(&Client) -> anyhow::Result<Listing>,
-}
 
 /// The subject of a view.
 #[derive(Clone, Debug)]
@@ -57,19 +49,15 @@ pub(super) fn all_tasks() -> TaskQuery {
 
 impl Topic {
     /// Starts to fetch the content. An update without content means that nothing has changed.
-    pub(super) fn watch(
-        self,
-        client: Client,
-        lists: ClusterLists,
-    ) -> io::Result<Poller<Option<PaneContent>>> {
+    pub(super) fn watch(self, client: Client) -> io::Result<Poller<Option<PaneContent>>> {
         match self {
             Self::Text(lines) => Poller::once(|| Ok(Some(PaneContent::Lines(lines)))),
             Self::Log(sandbox, stream) => watch_log(SandboxClient::new(client), sandbox, stream),
-            Self::Tasks(query) => watch_list(move || (lists.tasks)(&client, &query)),
-            Self::Agents => watch_list(move || (lists.agents)(&client)),
-            Self::Jobs => watch_list(move || (lists.jobs)(&client)),
-            Self::Frameworks => watch_list(move || (lists.frameworks)(&client)),
-            Self::Roles => watch_list(move || (lists.roles)(&client)),
+            Self::Tasks(query) => watch_list(move || Ok(task_listing(&search(&client, &query)?))),
+            Self::Agents => watch_list(move || agents::listing(&client)),
+            Self::Jobs => watch_list(move || job_listing(&client)),
+            Self::Frameworks => watch_list(move || framework::listing(&client)),
+            Self::Roles => watch_list(move || role::listing(&client)),
         }
     }
 }

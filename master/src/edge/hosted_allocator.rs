@@ -1,5 +1,5 @@
-//! Contains the panics of custom allocators and sorters. The built-in allocator receives the same calls and grants, so it can
-//! take over at any time.
+//! Hosts the allocator: measures its runs, and contains the panics of custom allocators and sorters. The built-in allocator
+//! receives the same calls and grants as a custom one, so it can take over at any time.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,12 +9,13 @@ use std::time::Duration;
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role};
 
+use super::metrics::allocation_meter::AllocationMeter;
 use crate::core::MasterConfig;
 use allocator::{Allocator, FrameworkDemand, Grant, Hierarchical, SorterKind, Withheld};
 use registry::Quota;
 
 /// Creates the allocator of a term.
-pub(crate) fn create(config: &MasterConfig, seed: u64) -> Box<dyn Allocator> {
+pub(crate) fn create(config: &MasterConfig, seed: u64, meter: AllocationMeter) -> Box<dyn Allocator> {
     let mut plain = config.allocator();
     let mut has_plugins = config.allocator_factory.is_some();
     for sorter in [&mut plain.role_sorter, &mut plain.framework_sorter] {
@@ -23,10 +24,10 @@ pub(crate) fn create(config: &MasterConfig, seed: u64) -> Box<dyn Allocator> {
             has_plugins = true;
         }
     }
-    let fallback = Hierarchical::new(plain, seed);
+    let built_in = Hierarchical::new(plain, seed);
     let failed = Cell::new(false);
     if !has_plugins {
-        return Box::new(fallback);
+        return Box::new(HostedAllocator { custom: None, built_in, failed, meter });
     }
     if cfg!(panic = "abort") {
         tracing::warn!(
@@ -37,18 +38,16 @@ pub(crate) fn create(config: &MasterConfig, seed: u64) -> Box<dyn Allocator> {
         Some(factory) => factory.create(config.allocator(), seed),
         None => Box::new(Hierarchical::new(config.allocator(), seed)),
     });
-    match custom {
-        Some(custom) => Box::new(GuardedAllocator { custom, fallback, failed }),
-        None => Box::new(fallback),
-    }
+    Box::new(HostedAllocator { custom, built_in, failed, meter })
 }
 
 #[derive(Debug)]
-struct GuardedAllocator {
-    custom: Box<dyn Allocator>,
-    fallback: Hierarchical,
+struct HostedAllocator {
+    custom: Option<Box<dyn Allocator>>,
+    built_in: Hierarchical,
     /// Whether the custom allocator has panicked. Its state may be inconsistent then, and it is not called again.
     failed: Cell<bool>,
+    meter: AllocationMeter,
 }
 
 /// Returns the result of custom code, unless that panics now or has done so before.
@@ -67,8 +66,10 @@ fn guard<T>(failed: &Cell<bool>, call: impl FnOnce() -> T) -> Option<T> {
 macro_rules! change_both {
     ($($method:ident($($name:ident: $kind:ty),*);)*) => {$(
         fn $method(&mut self, $($name: $kind),*) {
-            guard(&self.failed, || self.custom.$method($(<$kind>::clone(&$name)),*));
-            self.fallback.$method($($name),*);
+            if let Some(custom) = &mut self.custom {
+                guard(&self.failed, || custom.$method($(<$kind>::clone(&$name)),*));
+            }
+            self.built_in.$method($($name),*);
         }
     )*};
 }
@@ -77,16 +78,29 @@ macro_rules! change_both {
 macro_rules! query_current {
     ($($method:ident($($name:ident: $kind:ty),*) -> $result:ty;)*) => {$(
         fn $method(&self, $($name: $kind),*) -> $result {
-            guard(&self.failed, || self.custom.$method($($name),*)).unwrap_or_else(|| self.fallback.$method($($name),*))
+            let answer = self.custom.as_ref().and_then(|custom| guard(&self.failed, || custom.$method($($name),*)));
+            answer.unwrap_or_else(|| self.built_in.$method($($name),*))
         }
     )*};
 }
 
-impl Allocator for GuardedAllocator {
+impl Allocator for HostedAllocator {
     fn allocate(&mut self, now: Time, due: Time) -> Vec<Grant> {
-        guard(&self.failed, || self.custom.allocate(now, due))
-            .inspect(|grants| self.fallback.adopt(now, grants))
-            .unwrap_or_else(|| self.fallback.allocate(now, due))
+        let grants = self.meter.measure(due, || {
+            self.custom
+                .as_mut()
+                .and_then(|custom| guard(&self.failed, || custom.allocate(now, due)))
+                .inspect(|grants| self.built_in.adopt(now, grants))
+                .unwrap_or_else(|| self.built_in.allocate(now, due))
+        });
+        if self.meter.take_due_update(now) {
+            self.meter.publish(self.gauges());
+        }
+        grants
+    }
+
+    fn last_run(&self) -> Duration {
+        self.meter.last_run()
     }
 
     change_both! {
@@ -126,6 +140,7 @@ impl Allocator for GuardedAllocator {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::edge::metrics::allocation_meter::AllocationMetrics;
     use allocator::{SortOrder, SortedClient};
 
     /// Prefers the framework `b`, and panics at its third offer.
@@ -147,7 +162,9 @@ mod tests {
     fn built_in_allocator_takes_over_after_a_panic_and_offers_nothing_twice() {
         let mut config = MasterConfig::default();
         config.allocator.framework_sorter = SorterKind::Custom(&FragileOrder);
-        let mut allocator = create(&config, 1);
+        let metrics = AllocationMetrics::new(&libactor::Metrics::default());
+        let meter = AllocationMeter::new(libactor::Clock::manual(Time::default()), metrics);
+        let mut allocator = create(&config, 1, meter);
         let demand = FrameworkDemand { roles: [Role::default()].into(), active: true, ..Default::default() };
         for id in ["a", "b"] {
             allocator.add_framework(&id.into(), demand.clone(), &BTreeMap::new());

@@ -9,8 +9,8 @@ use ratatui::widgets::{Paragraph, TableState};
 use serde::Deserialize;
 
 use super::source::{PaneContent, Topic};
-use super::widgets::table;
 use crate::output::{ListedObject, Listing, UnknownColumn};
+use crate::tui::table;
 
 /// Number of columns by which a text moves sideways.
 const SHIFT_COLUMNS: u16 = 20;

@@ -4,26 +4,29 @@
 //! whom the operator has exempted from logins (`--authenticate_http_frameworks=false`). As in Mesos, it acts for the principal that
 //! it names. So does an administrator, who could create a token for any principal.
 
+use std::collections::BTreeMap;
+
 use access::change::prohibition;
 use access::launch::{AuthorizedOwner, authorize_task};
 use access::{Action, ActionKind, Level, Reason, Requirement, Subject, decide};
 use protocol::validate::Invalid;
-use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
+use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Quota, Role, TaskId, TaskInfo};
 
-use super::frameworks::{Framework, SchedulingLabels};
-use super::{Master, OperatorRequest, RejectionKind, Response};
+use super::Permissions;
+use crate::core::agents::table::Agents;
+use crate::core::frameworks::Framework;
+use crate::core::frameworks::table::Frameworks;
+use crate::core::operations::with_recorded_creators;
+use crate::core::{OperatorRequest, RejectionKind, Response};
 
-/// Reason for an agent that may not register.
-pub(super) const UNAUTHORIZED_AGENT: &str =
-    "the ACL 'register_agents' of the master does not permit this agent to register";
-
-impl Master {
+impl Permissions {
     /// Checks that a subject may describe a framework like this, and fills in its principal if the description has none.
     ///
     /// # Errors
     /// The reason for the framework. Source of the sentences: Mesos.
-    pub(super) fn authorize_subscription(
+    pub(in crate::core) fn authorize_subscription(
         &self,
+        quotas: &BTreeMap<Role, Quota>,
         subject: &Subject,
         info: &mut FrameworkInfo,
     ) -> Result<(), Invalid> {
@@ -36,18 +39,18 @@ impl Master {
         }
         let claimed = Subject { level: subject.level, principal: info.principal.clone() };
         if self.policy.separates_teams() {
-            super::teams::check_role_components(info)?;
+            super::team_limits::check_role_components(info)?;
         }
         self.authorize_roles(&claimed, info)?;
         let team = Owner::of_framework(info).team;
-        info.roles.iter().try_for_each(|role| self.check_charged_role(&team, role))
+        info.roles.iter().try_for_each(|role| self.check_charged_role(quotas, &team, role))
     }
 
     /// Checks that a subject may subscribe a framework for its team and roles. A framework that acts for others also
     /// gets the offers of their roles.
-    pub(super) fn authorize_roles(&self, subject: &Subject, info: &FrameworkInfo) -> Result<(), Invalid> {
+    fn authorize_roles(&self, subject: &Subject, info: &FrameworkInfo) -> Result<(), Invalid> {
         let team = Owner::of_framework(info).team;
-        if SchedulingLabels::parse(info).is_ok_and(|labels| labels.planning) {
+        if info.planning {
             let decision =
                 decide(&self.policy, subject, &Action::all(ActionKind::ActForOthers).in_team(&team));
             if !decision.allowed {
@@ -78,8 +81,9 @@ impl Master {
     ///
     /// # Errors
     /// The reason for the framework.
-    pub(super) fn authorize_launch(
+    pub(in crate::core) fn authorize_launch(
         &self,
+        quotas: &BTreeMap<Role, Quota>,
         scheduler: &Subject,
         framework: &FrameworkInfo,
         role: &Role,
@@ -109,19 +113,20 @@ impl Master {
             }
         }
         self.task_memory.check_room(&team)?;
-        self.check_charged_role(&team, role)
+        self.check_charged_role(quotas, &team, role)
     }
 
     /// Checks that a subject may act for a subscribed framework. From then on, it has the principal of the framework.
     ///
     /// # Errors
     /// The reason for the client. Source of the sentence about principals: Mesos.
-    pub(super) fn authorize_call(
+    pub(in crate::core) fn authorize_call(
         &self,
+        frameworks: &Frameworks,
         subject: &mut Subject,
         id: &FrameworkId,
     ) -> Result<(), (RejectionKind, String)> {
-        let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
+        let Some(framework) = frameworks.get(id) else { return Ok(()) };
         let owner = &framework.info.principal;
         subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason.0))?;
         if subject.level == Some(Level::Admin) {
@@ -153,8 +158,10 @@ impl Master {
     ///
     /// # Errors
     /// The response to the client.
-    pub(super) fn authorize_operator(
+    pub(in crate::core) fn authorize_operator(
         &self,
+        frameworks: &Frameworks,
+        agents: &Agents,
         subject: &Subject,
         request: &OperatorRequest,
     ) -> Result<(), Response> {
@@ -168,7 +175,7 @@ impl Master {
         };
         match request {
             OperatorRequest::Teardown { framework_id } => {
-                let framework = self.frameworks.get(framework_id);
+                let framework = frameworks.get(framework_id);
                 let owner = framework.map(|one| Owner::of_framework(&one.info)).unwrap_or_default();
                 check(stopping(&owner))?;
                 if framework.is_some_and(|framework| self.works_for_others(framework)) {
@@ -177,7 +184,7 @@ impl Master {
                 Ok(())
             }
             OperatorRequest::KillTask { framework_id, task_id, .. } => {
-                let framework = self.frameworks.get(framework_id);
+                let framework = frameworks.get(framework_id);
                 check(stopping(&framework.map(|one| owner_of_task(one, task_id)).unwrap_or_default()))
             }
             OperatorRequest::ConfirmRecovery(_) => self.require_level(subject, Level::Admin),
@@ -196,9 +203,8 @@ impl Master {
             OperatorRequest::ChangeResources { agent_id, change } => {
                 // Frameworks may only change what is offered to them. This request reaches the volumes of all roles.
                 self.require_level(subject, Level::Operator)?;
-                let existing = self.agents.get(agent_id).map(|agent| agent.info.resources.clone());
-                let change =
-                    super::operations::with_recorded_creators(change.clone(), &existing.unwrap_or_default());
+                let existing = agents.get(agent_id).map(|agent| agent.info.resources.clone());
+                let change = with_recorded_creators(change.clone(), &existing.unwrap_or_default());
                 match prohibition(&self.policy, subject, &change) {
                     None => Ok(()),
                     Some(decision) => {
@@ -207,9 +213,9 @@ impl Master {
                 }
             }
             OperatorRequest::ReplaceReservations { agent_id, steps } => steps.iter().try_for_each(|step| {
-                let agent_id = agent_id.clone();
-                let change = step.clone();
-                self.authorize_operator(subject, &OperatorRequest::ChangeResources { agent_id, change })
+                let request =
+                    OperatorRequest::ChangeResources { agent_id: agent_id.clone(), change: step.clone() };
+                self.authorize_operator(frameworks, agents, subject, &request)
             }),
             OperatorRequest::UpdateWeights { weights } => {
                 if weights.is_empty() {
@@ -232,6 +238,24 @@ impl Master {
         Requirement::Level(level)
             .check(&self.policy, subject)
             .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason.0))
+    }
+
+    /// Returns the frameworks whose principals may not subscribe them, with the reasons.
+    pub(in crate::core) fn denied_frameworks(
+        &self,
+        frameworks: &Frameworks,
+    ) -> BTreeMap<FrameworkId, Invalid> {
+        let mut denied = BTreeMap::new();
+        for (id, framework) in frameworks.all() {
+            let subject =
+                Subject { level: Some(Level::Framework), principal: framework.info.principal.clone() };
+            if subject.principal.is_some()
+                && let Err(reason) = self.authorize_roles(&subject, &framework.info)
+            {
+                denied.insert(id.clone(), reason);
+            }
+        }
+        denied
     }
 }
 

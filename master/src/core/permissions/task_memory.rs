@@ -11,12 +11,14 @@ use protocol::team::{SUBMITTER_LABEL, TEAM_LABEL};
 use protocol::validate::{Invalid, task_record_size};
 use protocol::{FrameworkId, FrameworkInfo, Owner, Task, TeamName};
 
-use super::frameworks::Framework;
-use super::limits::{
+use super::Permissions;
+use crate::core::Change;
+use crate::core::frameworks::Framework;
+use crate::core::frameworks::table::Frameworks;
+use crate::core::limits::{
     LARGE_TASK_BYTES, MIN_UNCOUNTED_TASK_BYTES, REVIEW_INTERVAL, TASK_BYTES_PER_STORED_BYTE,
 };
-use super::turn::Turn;
-use super::{Change, Master};
+use crate::core::turn::Turn;
 
 /// Part of their size by which the records can grow before they are counted again.
 const UNCOUNTED_PART: u64 = 8;
@@ -36,13 +38,6 @@ pub(super) struct TaskMemory {
 }
 
 impl TaskMemory {
-    /// Notes a new or changed record.
-    pub(super) fn add(&mut self, framework: &FrameworkInfo, task: &Task) {
-        if !Owner::of(&task.labels, framework).team.is_default() {
-            self.uncounted_bytes += task_record_size(task) as u64;
-        }
-    }
-
     /// Checks that a team has room for further tasks.
     pub(super) fn check_room(&self, team: &TeamName) -> Result<(), Invalid> {
         if !self.full.contains(team) {
@@ -55,9 +50,9 @@ impl TaskMemory {
     }
 }
 
-impl Master {
+impl Permissions {
     /// Counts the records if that is due, and applies the limits.
-    pub(super) fn limit_task_memory(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::core) fn limit_task_memory(&mut self, frameworks: &mut Frameworks, turn: &mut Turn<'_>) {
         let memory = &self.task_memory;
         let has_grown =
             memory.uncounted_bytes > MIN_UNCOUNTED_TASK_BYTES.max(memory.counted_bytes / UNCOUNTED_PART);
@@ -65,28 +60,31 @@ impl Master {
         if !(has_grown || may_have_room) || !self.policy.separates_teams() {
             return;
         }
-        self.count_task_memory(turn.now);
+        self.count_task_memory(frameworks, turn.now);
         let full = std::mem::take(&mut self.task_memory.full);
         if full.is_empty() {
             return;
         }
         tracing::warn!(teams = ?full, "records of tasks exceed the limit of their team; dropping details");
-        let completed =
-            self.completed_frameworks().filter(|one| full.contains(&Owner::of_framework(&one.info).team));
-        let forgotten: Vec<FrameworkId> = completed.map(|framework| framework.id.clone()).collect();
+        let completed = frameworks
+            .completed()
+            .iter()
+            .map(|(_, one)| one)
+            .filter(|one| full.contains(&Owner::of_framework(&one.info).team));
+        let forgotten: BTreeSet<FrameworkId> = completed.map(|framework| framework.id.clone()).collect();
         for id in forgotten {
-            self.frameworks.forget(&id);
+            frameworks.forget(&id);
             turn.changed(Change::FrameworkForgotten(id));
         }
-        for framework in self.frameworks.all_mut() {
+        for framework in frameworks.all_mut() {
             shorten_large_records(turn, framework, &full);
         }
-        self.count_task_memory(turn.now);
+        self.count_task_memory(frameworks, turn.now);
     }
 
-    fn count_task_memory(&mut self, now: Time) {
+    fn count_task_memory(&mut self, frameworks: &Frameworks, now: Time) {
         let mut by_team: BTreeMap<TeamName, u64> = BTreeMap::new();
-        for framework in self.frameworks().values().chain(self.completed_frameworks()) {
+        for framework in frameworks.all().values().chain(frameworks.completed().iter().map(|(_, one)| one)) {
             for task in records(framework) {
                 let team = Owner::of(&task.labels, &framework.info).team;
                 *by_team.entry(team).or_default() += task_record_size(task) as u64;
@@ -99,6 +97,13 @@ impl Master {
         });
         let full = by_team.into_keys().collect();
         self.task_memory = TaskMemory { counted_at: now, counted_bytes, uncounted_bytes: 0, full };
+    }
+
+    /// Notes a new or changed record.
+    pub(in crate::core) fn charge_record(&mut self, framework: &FrameworkInfo, task: &Task) {
+        if !Owner::of(&task.labels, framework).team.is_default() {
+            self.task_memory.uncounted_bytes += task_record_size(task) as u64;
+        }
     }
 }
 

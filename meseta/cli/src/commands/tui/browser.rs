@@ -13,11 +13,9 @@ use ratatui::widgets::Tabs;
 use serde::Deserialize as _;
 
 use super::pane::{Pane, RowIdentity};
-use super::poller::Poller;
-use super::screen::{Key, Screen};
-use super::source::{ClusterLists, MAX_ROWS, PaneContent, Topic, all_tasks};
-use super::widgets::render_status;
+use super::source::{MAX_ROWS, PaneContent, Topic, all_tasks};
 use crate::output::{ListedObject, single_line};
+use crate::tui::{Key, Poller, Screen, render_status};
 
 const HELP: &str = "\
 Tab, 1-9         switch between the lists
@@ -61,7 +59,6 @@ enum KeyMode {
 
 struct Browser {
     client: Client,
-    lists: ClusterLists,
     /// Name of the context, or the addresses of the masters.
     cluster: String,
     /// Flags with which other commands reach the same cluster.
@@ -84,18 +81,12 @@ struct Browser {
 ///
 /// # Errors
 /// The terminal fails, or a thread cannot be started.
-pub fn browse(
-    client: Client,
-    lists: ClusterLists,
-    cluster: String,
-    cluster_flags: Vec<String>,
-) -> anyhow::Result<()> {
+pub(super) fn browse(client: Client, cluster: String, cluster_flags: Vec<String>) -> anyhow::Result<()> {
     let pane = tab_pane(0);
     let mut browser = Browser {
-        updates: pane.topic.clone().watch(client.clone(), lists)?,
+        updates: pane.topic.clone().watch(client.clone())?,
         screen: Screen::open()?,
         client,
-        lists,
         cluster,
         cluster_flags,
         tab: 0,
@@ -359,7 +350,7 @@ impl Browser {
     }
 
     fn reload(&mut self) -> io::Result<()> {
-        self.updates = self.pane.topic.clone().watch(self.client.clone(), self.lists)?;
+        self.updates = self.pane.topic.clone().watch(self.client.clone())?;
         self.problem = None;
         Ok(())
     }

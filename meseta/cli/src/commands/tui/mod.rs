@@ -1,17 +1,19 @@
 //! `meseta tui`: a full-screen view of a cluster.
 
+mod browser;
+mod pane;
+mod source;
+
 use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
 use client::contexts::Contexts;
 
-use super::{agents, framework, role};
+use self::browser::browse;
 use crate::connection::ConnectionArgs;
 use crate::exit::usage;
 use crate::output::is_terminal;
-use crate::tasks::{job_listing, search, task_listing};
-use crate::tui::{ClusterLists, browse};
 
 /// Arguments of `meseta tui`.
 #[derive(Debug, Args)]
@@ -35,14 +37,7 @@ impl TuiArgs {
         }
         let mut cluster_flags = vec![format!("--master={masters}")];
         cluster_flags.extend(context.iter().map(|name| format!("--context={name}")));
-        let lists = ClusterLists {
-            tasks: |client, query| Ok(task_listing(&search(client, query)?)),
-            agents: agents::listing,
-            jobs: job_listing,
-            frameworks: framework::listing,
-            roles: role::listing,
-        };
-        browse(client.without_retries(), lists, context.unwrap_or(masters), cluster_flags)?;
+        browse(client.without_retries(), context.unwrap_or(masters), cluster_flags)?;
         Ok(ExitCode::SUCCESS)
     }
 }
