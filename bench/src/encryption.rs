@@ -1,13 +1,12 @@
 //! B17: messages and requests between two nodes, with and without TLS.
 
-use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use actix::Actor;
 use anyhow::anyhow;
-use libactor::security::{Authority, NodeCertificate, Policy, Security};
+use libactor::security::{Authority, Policy, Security};
 use libactor::{Answer, Clock, Context, Node, NodeConfig, Pid, Receive, Reply, Request};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -88,33 +87,36 @@ pub(super) fn run(scale: Scale) -> Results {
 
 /// Returns the number of messages per second, and the durations of the requests.
 fn measure(encrypted: bool, messages: u32, requests: u32) -> anyhow::Result<(f64, Vec<Duration>)> {
-    let security = || Security::closed(Arc::new(EveryNode), None, None);
     let authority = Authority::create(Clock::real().now())?;
-    let certificate = || authority.issue_own("node", &[], Clock::real().now(), LIFETIME);
-    let certificates = if encrypted { Some([certificate()?, certificate()?]) } else { None };
-    let [own, other] = match certificates {
-        Some(certificates) => certificates.map(|certificate| (security(), Some(certificate))),
-        None => [(); 2].map(|()| (Security::open(), None)),
+    let config = || {
+        let mut security = Security::open();
+        if encrypted {
+            security = Security::closed(Arc::new(EveryNode), None, None);
+            security.set_certificate(authority.issue_own("node", &[], Clock::real().now(), LIFETIME)?)?;
+        }
+        anyhow::Ok(NodeConfig { security, ..NodeConfig::default() })
     };
+    let own = config()?;
+    let other = config()?;
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel::<()>();
     let server = thread::Builder::new().name("receiver".into()).spawn(move || {
         libactor::run(async {
-            let node = bind(other).await?;
+            let node = Node::bind(other).await?;
             let install = |install: &mut libactor::Install<UpdateSink>| {
                 install.message::<Update>().request::<Sync>();
             };
-            let pid = node.spawn_with("receiver", |_| UpdateSink, install).map_err(io::Error::other)?;
+            let pid = node.spawn_with("receiver", |_| UpdateSink, install)?;
             // An error means that the other thread has failed.
             let _ = ready.send(pid);
             let _ = stopped.await;
             node.shutdown().await;
-            Ok::<_, io::Error>(())
+            anyhow::Ok(())
         })
     })?;
     let measured = libactor::run(async {
         let to = started.await?;
-        let node = bind(own).await?;
+        let node = Node::bind(own).await?;
         node.ask(&to, Sync, STALL_TIMEOUT).await?;
         let clock = Clock::real();
         let start = clock.now();
@@ -136,11 +138,4 @@ fn measure(encrypted: bool, messages: u32, requests: u32) -> anyhow::Result<(f64
     let _ = stop.send(());
     server.join().map_err(|_| anyhow!("the thread of the receiver has panicked"))??;
     measured
-}
-
-async fn bind((security, certificate): (Security, Option<NodeCertificate>)) -> io::Result<Node> {
-    if let Some(certificate) = certificate {
-        security.set_certificate(certificate).map_err(io::Error::other)?;
-    }
-    Node::bind(NodeConfig { security, ..NodeConfig::default() }).await.map_err(io::Error::other)
 }

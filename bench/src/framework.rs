@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use libactor::Clock;
 use protocol::wire::v1;
 use protocol::{CommandInfo, Filters, FrameworkInfo, Offer, Resources, TaskInfo, TaskState, TaskStatus};
@@ -109,23 +109,14 @@ impl TaskRunner {
     }
 }
 
-enum FrameworkEvent {
-    Update(Box<TaskStatus>),
-    /// The master has rejected the framework, for this reason.
-    Rejected(String),
-}
-
 struct RunningFramework {
     driver: SchedulerDriver,
-    events: Receiver<FrameworkEvent>,
+    events: Receiver<anyhow::Result<TaskStatus>>,
 }
 
 impl RunningFramework {
     fn next_update(&self) -> anyhow::Result<TaskStatus> {
-        match self.events.recv_timeout(UPDATE_TIMEOUT).context("the framework receives no status update")? {
-            FrameworkEvent::Update(status) => Ok(*status),
-            FrameworkEvent::Rejected(reason) => bail!("the master has rejected the framework: {reason}"),
-        }
+        self.events.recv_timeout(UPDATE_TIMEOUT).context("the framework receives no status update")?
     }
 
     fn stop(self) {
@@ -142,7 +133,7 @@ struct EqualTasks {
     container: Option<v1::ContainerInfo>,
     resources: Resources,
     unlaunched: usize,
-    events: SyncSender<FrameworkEvent>,
+    events: SyncSender<anyhow::Result<TaskStatus>>,
 }
 
 impl EqualTasks {
@@ -162,7 +153,7 @@ impl EqualTasks {
         tasks
     }
 
-    fn report(&self, event: FrameworkEvent) {
+    fn report(&self, event: anyhow::Result<TaskStatus>) {
         // Callbacks run on a thread of their own, which may block.
         if self.events.send(event).is_err() {
             tracing::debug!("the benchmark no longer reads the events of its framework");
@@ -189,10 +180,10 @@ impl Scheduler for EqualTasks {
         if status.state.is_terminal() && self.unlaunched > 0 {
             driver.revive_offers([]);
         }
-        self.report(FrameworkEvent::Update(Box::new(status.clone())));
+        self.report(Ok(status.clone()));
     }
 
     fn error(&mut self, _: &SchedulerDriver, message: &str) {
-        self.report(FrameworkEvent::Rejected(message.to_owned()));
+        self.report(Err(anyhow::anyhow!("the master has rejected the framework: {message}")));
     }
 }

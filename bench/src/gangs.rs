@@ -48,12 +48,8 @@ impl GangBench {
         let mut bench = Self { master: Master::new(config, 1, now, allocator), now, offers: Vec::new() };
         for number in 0..agents {
             let agent = AgentInfo {
-                hostname: format!("host-{number}"),
-                port: 1,
-                resources: resources(total),
                 attributes: format!("zone:z{}", number % 3).parse().expect("the attribute must be valid"),
-                domain: None,
-                id: None,
+                ..AgentInfo::new(format!("host-{number}"), 1, resources(total))
             };
             let call = AgentCall::Register { agent, version: "bench".into() };
             bench.feed(Input::Agent { from: pid(&format!("slave({number})")), node: None, call });

@@ -204,12 +204,8 @@ fn main() -> Result<()> {
     let cluster = Cluster::select(Selection { masters: settings.master.clone(), ..Selection::default() })?;
     let client = Client::new(cluster).with_leader_timeout(settings.timeout.0);
     let model = AgentInfo {
-        hostname: String::new(),
-        port: 0,
-        resources: settings.resources.clone(),
         attributes: settings.attributes.clone(),
-        domain: None,
-        id: None,
+        ..AgentInfo::new(String::new(), 0, settings.resources.clone())
     };
     let name = attribute_words(&model, POOL_ATTRIBUTE)
         .pop()

@@ -4,6 +4,8 @@
 //! feeds it from an actor's mailbox and executes its outputs. Tests feed it from scripts, and the simulator
 //! runs a whole cluster of machines from one seed.
 
+use std::time::Duration;
+
 use crate::Time;
 
 /// A state machine.
@@ -64,6 +66,16 @@ impl Random {
     /// Returns true with a probability of `thousandths` / 1000.
     pub fn chance(&mut self, thousandths: u64) -> bool {
         self.below(1000) < thousandths
+    }
+
+    /// Returns one of some items, unless there are none.
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| items[self.below(items.len() as u64) as usize].clone())
+    }
+
+    /// Returns a whole number of milliseconds from zero up to and including `max_millis`.
+    pub fn delay(&mut self, max_millis: u64) -> Duration {
+        Duration::from_millis(self.below(max_millis.saturating_add(1)))
     }
 
     /// Shuffles a slice (Fisher and Yates).

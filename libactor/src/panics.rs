@@ -3,6 +3,7 @@
 //! By default, a panic ends only its actor or its thread. A daemon that cannot work without those calls
 //! [`abort_unless_contained`] at its start, and runs its replaceable parts within [`contain`].
 
+use std::any::Any;
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 
@@ -26,11 +27,14 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, ContainedPanic> {
     let outer = IS_CONTAINED.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(work));
     IS_CONTAINED.set(outer);
-    result.map_err(|payload| {
-        let literal = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
-        let message = literal.or_else(|| payload.downcast_ref::<String>().cloned());
-        ContainedPanic { message: message.unwrap_or_else(|| "panic without a message".to_owned()) }
-    })
+    result.map_err(|payload| ContainedPanic { message: message(&*payload) })
+}
+
+/// Returns the message of a panic, as far as it has a text.
+pub fn message(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "panic without a message".to_owned())
 }
 
 /// Reports whether [`contain`] would catch a panic of this thread.

@@ -31,14 +31,8 @@ use registry::{AgentHosts, AgentNode, Operation, State};
 /// work.
 const MAILBOX: usize = 64 * 1024;
 
-/// Makes operations durable.
-pub(crate) trait Registry: Send {
-    /// Proposes an operation. It is reported as [`Input::Applied`] when it is durable, in the order of the calls.
-    fn apply(&mut self, operation: Operation);
-
-    /// Sends the operations of a turn together.
-    fn flush(&mut self);
-}
+/// Proposes the operations of a turn. Each is reported as [`Input::Applied`] when it is durable, in this order.
+pub(crate) type Propose = Box<dyn Fn(Vec<Operation>) + Send>;
 
 /// Ends the process with a reason.
 pub(crate) type EndProcess = Box<dyn Fn(String) + Send>;
@@ -51,7 +45,7 @@ pub(crate) struct MachineStart<'a> {
     pub(crate) seed: u64,
     /// Content of the registry.
     pub(crate) state: Arc<State>,
-    pub(crate) registry: Box<dyn Registry>,
+    pub(crate) propose: Propose,
     /// Ends the process, so that another master can lead.
     pub(crate) give_up: EndProcess,
     pub(crate) metrics: Arc<Mutex<MasterMetrics>>,
@@ -69,7 +63,7 @@ pub(crate) struct RunningMachine {
 /// # Errors
 /// The node is shutting down.
 pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnError> {
-    let MachineStart { site, mut config, seed, state, registry, give_up, metrics, max_event_subscribers } =
+    let MachineStart { site, mut config, seed, state, propose, give_up, metrics, max_event_subscribers } =
         begin;
     config.rules = site.policy.current().rules;
     config.pid = site.node.pid(NAME).to_string();
@@ -92,7 +86,8 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         scheduler_revision: site.scheduler_revision.subscribe(),
         wire,
         give_up,
-        registry,
+        propose,
+        operations: Vec::new(),
         metrics,
         metrics_period,
         mirror: Mirror::new(&machine, now),
@@ -128,35 +123,20 @@ async fn follow_directory(api: Arc<Api>, shell: ShellHandle<Input>) {
     }
 }
 
-/// Reports each change of the hosts to the machine.
-async fn follow_hosts(mut hosts: watch::Receiver<Arc<AgentHosts>>, shell: ShellHandle<Input>) {
-    while hosts.changed().await.is_ok() {
-        let current = hosts.borrow_and_update().clone();
-        if shell.feed(Input::Hosts(current)).await.is_err() {
-            return;
+/// Starts a task that reports each change of a value to the machine.
+fn follow<T: Clone + Send + Sync + 'static>(
+    mut values: watch::Receiver<T>,
+    shell: ShellHandle<Input>,
+    input: fn(T) -> Input,
+) -> JoinHandle<()> {
+    libactor::task::spawn(async move {
+        while values.changed().await.is_ok() {
+            let current = values.borrow_and_update().clone();
+            if shell.feed(input(current)).await.is_err() {
+                return;
+            }
         }
-    }
-}
-
-/// Reports the protocol version that all masters understand to the machine, now and at each change.
-async fn follow_protocol(mut common: watch::Receiver<u32>, shell: ShellHandle<Input>) {
-    loop {
-        let current = *common.borrow_and_update();
-        if shell.feed(Input::MastersProtocol(current)).await.is_err() || common.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Reports the writes of the built-in scheduler to the machine.
-async fn follow_scheduler(mut revisions: watch::Receiver<u64>, shell: ShellHandle<Input>) {
-    loop {
-        let revision = *revisions.borrow_and_update();
-        if shell.feed(Input::SchedulerWrote { revision }).await.is_err() || revisions.changed().await.is_err()
-        {
-            return;
-        }
-    }
+    })
 }
 
 struct MasterEdge {
@@ -165,7 +145,9 @@ struct MasterEdge {
     hosts: watch::Receiver<Arc<AgentHosts>>,
     wire: Arc<MasterWire>,
     give_up: EndProcess,
-    registry: Box<dyn Registry>,
+    propose: Propose,
+    /// Operations of the current turn, for the registry.
+    operations: Vec<Operation>,
     metrics: Arc<Mutex<MasterMetrics>>,
     metrics_period: MetricsPeriod,
     mirror: Mirror,
@@ -217,12 +199,16 @@ impl Edge<Master> for MasterEdge {
         self.api.begin(shell);
         libactor::task::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
-        self.watchers.push(libactor::task::spawn(follow_directory(self.api.clone(), shell.clone())));
-        self.watchers.push(libactor::task::spawn(follow_hosts(self.hosts.clone(), shell.clone())));
-        self.watchers
-            .push(libactor::task::spawn(follow_protocol(self.masters_protocol.clone(), shell.clone())));
-        self.watchers
-            .push(libactor::task::spawn(follow_scheduler(self.scheduler_revision.clone(), shell.clone())));
+        // The machine also needs the present values of these two.
+        self.masters_protocol.mark_changed();
+        self.scheduler_revision.mark_changed();
+        let wrote = |revision| Input::SchedulerWrote { revision };
+        self.watchers.extend([
+            libactor::task::spawn(follow_directory(self.api.clone(), shell.clone())),
+            follow(self.hosts.clone(), shell.clone(), Input::Hosts),
+            follow(self.masters_protocol.clone(), shell.clone(), Input::MastersProtocol),
+            follow(self.scheduler_revision.clone(), shell.clone(), wrote),
+        ]);
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
@@ -293,7 +279,7 @@ impl Edge<Master> for MasterEdge {
                 self.changes.push(change);
             }
             // The registry reports operations in this order, so tickets need not be passed along.
-            Output::Apply { ticket: _, operation } => self.registry.apply(operation),
+            Output::Apply { ticket: _, operation } => self.operations.push(operation),
             Output::GiveUp { reason } => (self.give_up)(reason),
         }
     }
@@ -307,7 +293,9 @@ impl Edge<Master> for MasterEdge {
     }
 
     fn after(&mut self, machine: &Master, now: Time) {
-        self.registry.flush();
+        if !self.operations.is_empty() {
+            (self.propose)(std::mem::take(&mut self.operations));
+        }
         lock(&self.metrics).update(self.metrics_period, machine, &mut self.mirror, now);
         self.api.hub.publish(machine, &self.changes);
         lock(&self.api.live.timeline).record(machine, &self.changes, now);

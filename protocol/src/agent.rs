@@ -22,3 +22,10 @@ pub struct AgentInfo {
     /// The ID that the master assigned; absent until the first registration.
     pub id: Option<AgentId>,
 }
+
+impl AgentInfo {
+    /// Describes an agent without attributes, a domain and an ID.
+    pub fn new(hostname: String, port: u16, resources: Resources) -> Self {
+        Self { hostname, port, resources, attributes: Attributes::default(), domain: None, id: None }
+    }
+}

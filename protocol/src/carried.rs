@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// Types of the vocabulary have at most one field of this type, `details`. It holds the fields of Mesos's message that
 /// the type does not model, so that they can be stored, printed and passed on.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Carried<T> {
     encoded: Bytes,
@@ -38,19 +38,7 @@ impl<T> Carried<T> {
     }
 }
 
-impl<T> Clone for Carried<T> {
-    fn clone(&self) -> Self {
-        Self { encoded: self.encoded.clone(), of: std::marker::PhantomData }
-    }
-}
-
-impl<T> PartialEq for Carried<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.encoded == other.encoded
-    }
-}
-
-impl<T> Eq for Carried<T> {}
+impl<T: PartialEq> Eq for Carried<T> {}
 
 impl<T: Message + Default + PartialEq + fmt::Debug> fmt::Debug for Carried<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -70,16 +70,8 @@ impl CommandInfo {
 
     /// Creates a command that runs a program. `arguments` include `argv[0]`.
     pub fn argv<S: Into<String>>(path: impl Into<String>, arguments: impl IntoIterator<Item = S>) -> Self {
-        Self {
-            command: Command::Argv {
-                path: path.into(),
-                arguments: arguments.into_iter().map(Into::into).collect(),
-            },
-            environment: Environment::default(),
-            secrets: Vec::new(),
-            uris: Vec::new(),
-            user: None,
-        }
+        let arguments = arguments.into_iter().map(Into::into).collect();
+        Self { command: Command::Argv { path: path.into(), arguments }, ..Self::shell("") }
     }
 
     /// Adds an environment variable.

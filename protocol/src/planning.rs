@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::task::{OnDrain, StatusCause};
+use crate::task::OnDrain;
 use crate::{AgentId, Amounts, OfferId, Reason, Role, Source, TaskState, TaskStatus};
 
 /// The start of an ID that names an agent and a role in place of an offer.
@@ -34,7 +34,7 @@ impl DirectOffer {
 }
 
 /// The reason why the master has dropped a valid task of a direct launch. The task has reached no agent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchConflict {
     /// The task's agent is not available, or its resources are not what the framework has assumed.
     Agent,
@@ -47,12 +47,14 @@ pub enum LaunchConflict {
 impl LaunchConflict {
     /// Returns the conflict that the master reports in a status update.
     pub fn of(status: &TaskStatus) -> Option<Self> {
-        let Some(StatusCause::Conflict(conflict)) = status.cause else { return None };
-        is_dropped_by_master(status).then_some(conflict)
+        if status.source != Source::Master || status.state != TaskState::Dropped {
+            return None;
+        }
+        [Self::Agent, Self::Role, Self::Sibling].into_iter().find(|one| status.reason == Some(one.reason()))
     }
 
-    /// Returns the reason by which Mesos's clients recognize the conflict.
-    pub(crate) fn reason(self) -> Reason {
+    /// Returns the reason of the status that reports the conflict.
+    pub fn reason(self) -> Reason {
         match self {
             Self::Agent => Reason::ResourcesUnknown,
             Self::Role => Reason::TaskUnauthorized,
@@ -62,17 +64,10 @@ impl LaunchConflict {
 
     /// Removes everything from a status that a framework would read as a conflict.
     pub fn erase(status: &mut TaskStatus) {
-        status.cause.take_if(|cause| matches!(cause, StatusCause::Conflict(_)));
-        if is_dropped_by_master(status) {
-            status.reason.take_if(|reason| {
-                [Self::Agent, Self::Role, Self::Sibling].map(Self::reason).contains(reason)
-            });
+        if Self::of(status).is_some() {
+            status.reason = None;
         }
     }
-}
-
-fn is_dropped_by_master(status: &TaskStatus) -> bool {
-    status.source == Source::Master && status.state == TaskState::Dropped
 }
 
 /// The master's settings of roles.
@@ -109,9 +104,8 @@ mod tests {
     fn erased_conflict_reaches_no_client() {
         for conflict in [LaunchConflict::Agent, LaunchConflict::Role, LaunchConflict::Sibling] {
             let mut status = TaskStatus::new("t".into(), TaskState::Dropped, Source::Master);
-            status.cause = Some(StatusCause::Conflict(conflict));
-            status.reason = task_status_to_wire(&status).reason.and_then(Reason::from_number);
-            assert_eq!(status.reason, Some(conflict.reason()));
+            status.reason = Some(conflict.reason());
+            assert_eq!(LaunchConflict::of(&status), Some(conflict));
             LaunchConflict::erase(&mut status);
             assert_eq!(task_status_to_wire(&status).reason, None);
         }

@@ -141,21 +141,6 @@ impl Source {
     /// All sources, in the order of their numbers.
     pub const ALL: [Source; 3] = [Source::Master, Source::Agent, Source::Executor];
 
-    /// Returns the name of the source in Mesos, such as `SOURCE_MASTER`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Source::Master => "SOURCE_MASTER",
-            Source::Agent => "SOURCE_AGENT",
-            Source::Executor => "SOURCE_EXECUTOR",
-        }
-    }
-
-    /// Returns the source with this name. Accepts Mesos's older `SOURCE_SLAVE` too.
-    pub fn from_name(name: &str) -> Option<Self> {
-        let name = if name == "SOURCE_SLAVE" { "SOURCE_AGENT" } else { name };
-        Self::ALL.into_iter().find(|source| source.name() == name)
-    }
-
     /// Returns the number of the source in protobuf messages.
     pub const fn number(self) -> u8 {
         self as u8
@@ -175,10 +160,9 @@ mod tests {
     fn sources_have_the_numbers_and_names_of_the_wire() {
         for (number, name) in [(0, "SOURCE_MASTER"), (1, "SOURCE_AGENT"), (2, "SOURCE_EXECUTOR")] {
             let source = Source::from_number(number).unwrap();
-            assert_eq!((i32::from(source.number()), source.name()), (number, name));
-            assert_eq!(Source::from_name(name), Some(source));
+            assert_eq!(i32::from(source.number()), number);
+            assert_eq!(format!("SOURCE_{source:?}").to_uppercase(), name);
         }
-        assert_eq!(Source::from_name("SOURCE_SLAVE"), Some(Source::Agent));
-        assert_eq!((Source::from_number(3), Source::from_name("")), (None, None));
+        assert_eq!(Source::from_number(3), None);
     }
 }

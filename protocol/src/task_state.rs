@@ -89,23 +89,8 @@ impl TaskState {
 
     /// Returns the name of the state in Mesos, such as `TASK_RUNNING`.
     pub fn name(self) -> &'static str {
-        use TaskState::*;
-        match self {
-            Staging => "TASK_STAGING",
-            Starting => "TASK_STARTING",
-            Running => "TASK_RUNNING",
-            Killing => "TASK_KILLING",
-            Finished => "TASK_FINISHED",
-            Failed => "TASK_FAILED",
-            Killed => "TASK_KILLED",
-            Error => "TASK_ERROR",
-            Lost => "TASK_LOST",
-            Dropped => "TASK_DROPPED",
-            Unreachable => "TASK_UNREACHABLE",
-            Gone => "TASK_GONE",
-            GoneByOperator => "TASK_GONE_BY_OPERATOR",
-            Unknown => "TASK_UNKNOWN",
-        }
+        let wire = mesos_wire::v1::TaskState::try_from(i32::from(self.number()));
+        wire.expect("each state must have a number of Mesos").as_str_name()
     }
 
     /// Whether a task on one agent may change from this state to `next`. The agent and its executor report changes;

@@ -94,14 +94,7 @@ impl NodeVersion {
 /// Describes this program, given the version of Mesos that it shows.
 impl From<&str> for NodeVersion {
     fn from(mesos: &str) -> Self {
-        Self {
-            mesos: mesos.to_owned(),
-            release: Some(RELEASE.to_owned()),
-            protocol: PROTOCOL,
-            missing_features: MissingFeatures::default(),
-            gpus: Vec::new(),
-            network: None,
-        }
+        Self { release: Some(RELEASE.to_owned()), protocol: PROTOCOL, ..Self::of_mesos(mesos.to_owned()) }
     }
 }
 

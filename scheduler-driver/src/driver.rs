@@ -308,19 +308,13 @@ impl SchedulerDriver {
     /// Acknowledges an update, if acknowledgements are explicit. Updates without a UUID or an agent need none and are
     /// ignored.
     pub fn acknowledge_status_update(&self, status: &TaskStatus) -> Status {
-        let (Some(uuid), Some(agent_id)) = (status.uuid, status.agent_id.clone()) else {
-            return self.status();
-        };
-        self.call(Call::Acknowledge { agent_id, task_id: status.task_id.clone(), uuid })
+        status.acknowledgement().map_or_else(|| self.status(), |call| self.call(call))
     }
 
     /// Acknowledges the status of an operation, if acknowledgements are explicit. Statuses without a UUID need none and
     /// are ignored.
     pub fn acknowledge_operation_update(&self, status: &OperationStatus) -> Status {
-        let (Some(uuid), Some(agent_id)) = (status.uuid, status.agent_id.clone()) else {
-            return self.status();
-        };
-        self.call(Call::AcknowledgeOperation { agent_id, operation_id: status.operation_id.clone(), uuid })
+        status.acknowledgement().map_or_else(|| self.status(), |call| self.call(call))
     }
 
     /// Requests the state of some operations, or of all pending and unacknowledged ones if `operations` is empty.

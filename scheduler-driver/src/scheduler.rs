@@ -11,40 +11,29 @@ use crate::SchedulerDriver;
 /// The driver runs callbacks one at a time, on a thread of their own. A slow callback delays only the callbacks after
 /// it; [`crate::core`] describes which of them are shed when too many wait. A panic in a callback aborts the driver, if
 /// the program is built to unwind panics.
+#[expect(unused_variables, reason = "the names document the arguments")]
 pub trait Scheduler: Send + 'static {
     /// The framework has subscribed for the first time since the driver was started. `framework_id` is new, or the one
     /// in the [`FrameworkInfo`](protocol::FrameworkInfo) of a framework that failed over.
-    fn registered(&mut self, driver: &SchedulerDriver, framework_id: &FrameworkId, master: &MasterInfo) {
-        let _ = (driver, framework_id, master);
-    }
+    fn registered(&mut self, driver: &SchedulerDriver, framework_id: &FrameworkId, master: &MasterInfo) {}
 
     /// The framework has subscribed again after [`disconnected`](Self::disconnected), perhaps with another master.
-    fn reregistered(&mut self, driver: &SchedulerDriver, master: &MasterInfo) {
-        let _ = (driver, master);
-    }
+    fn reregistered(&mut self, driver: &SchedulerDriver, master: &MasterInfo) {}
 
     /// The driver has lost its master. All offers are invalid; tasks keep running.
-    fn disconnected(&mut self, driver: &SchedulerDriver) {
-        let _ = driver;
-    }
+    fn disconnected(&mut self, driver: &SchedulerDriver) {}
 
     /// The master offers resources. Accept or decline each offer: no other framework can use its resources until then.
     fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>);
 
     /// The master has rescinded an offer. Tasks launched with it will be lost.
-    fn offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {
-        let _ = (driver, offer_id);
-    }
+    fn offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {}
 
     /// The master asks the framework to release resources, before a maintenance or a preemption. An answer is optional.
-    fn inverse_offers(&mut self, driver: &SchedulerDriver, offers: Vec<InverseOffer>) {
-        let _ = (driver, offers);
-    }
+    fn inverse_offers(&mut self, driver: &SchedulerDriver, offers: Vec<InverseOffer>) {}
 
     /// The master no longer needs the resources of an inverse offer.
-    fn inverse_offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {
-        let _ = (driver, offer_id);
-    }
+    fn inverse_offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {}
 
     /// The state of a task has changed. The same update may be delivered more than once.
     ///
@@ -55,9 +44,7 @@ pub trait Scheduler: Send + 'static {
     /// The state of an operation with an ID has changed. The same status may be delivered more than once.
     ///
     /// With implicit acknowledgements, the driver acknowledges the status when this method returns.
-    fn operation_update(&mut self, driver: &SchedulerDriver, status: &OperationStatus) {
-        let _ = (driver, status);
-    }
+    fn operation_update(&mut self, driver: &SchedulerDriver, status: &OperationStatus) {}
 
     /// An executor has sent a message.
     fn framework_message(
@@ -67,14 +54,11 @@ pub trait Scheduler: Send + 'static {
         agent_id: &AgentId,
         data: Bytes,
     ) {
-        let _ = (driver, executor_id, agent_id, data);
     }
 
     /// The master has removed an agent. Updates report the state of its tasks.
     #[doc(alias = "slave_lost")]
-    fn agent_lost(&mut self, driver: &SchedulerDriver, agent_id: &AgentId) {
-        let _ = (driver, agent_id);
-    }
+    fn agent_lost(&mut self, driver: &SchedulerDriver, agent_id: &AgentId) {}
 
     /// A custom executor of the framework has terminated. `status` is its exit status, 128 + the signal that killed it,
     /// or -1 if neither is known.
@@ -85,11 +69,8 @@ pub trait Scheduler: Send + 'static {
         agent_id: &AgentId,
         status: i32,
     ) {
-        let _ = (driver, executor_id, agent_id, status);
     }
 
     /// An error has aborted the driver. No other callback follows.
-    fn error(&mut self, driver: &SchedulerDriver, message: &str) {
-        let _ = (driver, message);
-    }
+    fn error(&mut self, driver: &SchedulerDriver, message: &str) {}
 }

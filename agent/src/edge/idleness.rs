@@ -21,7 +21,6 @@ fn sampled_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, S
     let mut all = BTreeMap::new();
     for view in snapshot.framework_views() {
         for run in &view.runs {
-            let mut labels = run.launched.iter().flat_map(|task| &task.labels);
             let has_gpus = run.resources().scalar("gpus").millis() > 0;
             let mut limits = IdleLimits::of(&directory, &Owner::of(&run.info.labels, view.info));
             limits.gpus.take_if(|_| !has_gpus);
@@ -29,7 +28,7 @@ fn sampled_containers(api: &Api, snapshot: &Snapshot) -> BTreeMap<ContainerId, S
             let reports_load = run.launched.iter().any(|task| task.supervision.reports_load);
             if let Some(pid) = run.os_pid
                 && (reports_load || limits.shortest().is_some())
-                && labels.any(|label| label.key == ::api::jobs::JOB_LABEL)
+                && run.launched.iter().any(|task| task.supervision.origin.is_some())
             {
                 all.insert(
                     run.container_id.clone(),

@@ -10,14 +10,14 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::anyhow;
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Me, Node, NodeConfig, Pid, Time};
 use protocol::{Role, Uuid};
 use registry::disk::{DiskEvent, Sled, Storage};
 use registry::replication::{Input, NAME, Output, Parcel, Recovered, Replica, ReplicaConfig};
 use registry::{DiskId, MemberId, Operation};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::measurement::{Measurement, Results};
 use crate::setup::random_seed;
@@ -74,32 +74,27 @@ struct Measured {
 /// Replica on its own thread.
 struct Member {
     address: SocketAddr,
-    /// Tells the replica the addresses of all members, with which it starts.
-    start: Option<oneshot::Sender<BTreeMap<MemberId, String>>>,
     /// Dropped to stop the replica.
     running: oneshot::Sender<()>,
-    thread: Option<JoinHandle<anyhow::Result<()>>>,
+    thread: JoinHandle<anyhow::Result<()>>,
 }
 
 fn measure(directory: &Path, clients: usize, commits: usize) -> anyhow::Result<Measured> {
     let (done, measured) = sync_channel(1);
+    // The replicas start when they get the addresses of all members.
+    let (announce, announced) = watch::channel(BTreeMap::new());
     let mut members: Vec<Member> = Vec::new();
     for id in 1..=MASTERS {
-        members.push(start(MemberId(id), &directory.join(id.to_string()), clients, commits, done.clone())?);
+        let load = CommitLoad::new(clients, commits, done.clone());
+        members.push(start(MemberId(id), &directory.join(id.to_string()), announced.clone(), load)?);
     }
     let addresses: BTreeMap<_, _> =
         (1..).map(MemberId).zip(members.iter().map(|one| one.address.to_string())).collect();
-    for member in &mut members {
-        let start = member.start.take().context("a member starts only once")?;
-        start.send(addresses.clone()).map_err(|_| anyhow!("a member has stopped"))?;
-    }
+    announce.send(addresses)?;
     let measured = measured.recv_timeout(STALL_TIMEOUT)?;
     for member in members {
-        let Member { running, thread, .. } = member;
-        drop(running);
-        if let Some(thread) = thread {
-            thread.join().map_err(|_| anyhow!("the thread of a member has panicked"))??;
-        }
+        drop(member.running);
+        member.thread.join().map_err(|_| anyhow!("the thread of a member has panicked"))??;
     }
     Ok(measured)
 }
@@ -107,11 +102,9 @@ fn measure(directory: &Path, clients: usize, commits: usize) -> anyhow::Result<M
 fn start(
     id: MemberId,
     directory: &Path,
-    clients: usize,
-    commits: usize,
-    done: SyncSender<Measured>,
+    mut members: watch::Receiver<BTreeMap<MemberId, String>>,
+    load: CommitLoad,
 ) -> anyhow::Result<Member> {
-    let (start, members) = oneshot::channel();
     let (running, stopped) = oneshot::channel::<()>();
     let (bound, address): (_, Receiver<SocketAddr>) = sync_channel(1);
     let directory = directory.to_owned();
@@ -119,8 +112,8 @@ fn start(
         let run = async {
             let node = Node::bind(NodeConfig::default()).await?;
             bound.send(node.address())?;
-            let Ok(masters) = members.await else { return Ok(()) };
-            spawn(&node, id, &masters, &directory, CommitLoad::new(clients, commits, done))?;
+            members.changed().await?;
+            spawn(&node, id, &members.borrow(), &directory, load)?;
             // Returns an error when the sender is dropped.
             drop(stopped.await);
             node.shutdown().await;
@@ -128,12 +121,7 @@ fn start(
         };
         libactor::run(run)
     });
-    Ok(Member {
-        address: address.recv_timeout(STALL_TIMEOUT)?,
-        start: Some(start),
-        running,
-        thread: Some(thread),
-    })
+    Ok(Member { address: address.recv_timeout(STALL_TIMEOUT)?, running, thread })
 }
 
 fn spawn(

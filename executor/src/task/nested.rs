@@ -172,7 +172,7 @@ impl NestedContainer {
                     }
                     socket.queue(&order);
                 }
-                () = clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => return last,
+                () = clock.sleep_until_some(deadline) => return last,
             }
         }
     }

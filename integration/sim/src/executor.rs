@@ -79,10 +79,6 @@ impl ExecutorHost {
         self.session.config()
     }
 
-    fn random_delay(&mut self, max_millis: u64) -> Duration {
-        Duration::from_millis(self.random.below(max_millis + 1))
-    }
-
     fn feed(&mut self, now: Time, input: Input, cx: &mut Context<Message>) {
         let mut out = Vec::new();
         self.session.handle(now, input, &mut out);
@@ -111,7 +107,7 @@ impl ExecutorHost {
             self.http = Some(stream);
             number = Some(stream);
             if self.random.chance(500) {
-                let at = now + self.random_delay(40_000);
+                let at = now + self.random.delay(40_000);
                 self.timers.set(Timer::BreakStream(stream), at);
             }
         }
@@ -126,7 +122,7 @@ impl ExecutorHost {
     }
 
     fn handle_callback(&mut self, now: Time, callback: Callback, cx: &mut Context<Message>) {
-        let delay = self.random_delay(20);
+        let delay = self.random.delay(20);
         self.timers.set(Timer::CallbackReturns, now + delay);
         match callback {
             Callback::Launch(info) => self.launch(now, info, cx),
@@ -147,7 +143,7 @@ impl ExecutorHost {
     fn launch(&mut self, now: Time, info: TaskInfo, cx: &mut Context<Message>) {
         let task_id = info.task_id.clone();
         assert!(!self.tasks.contains_key(&task_id), "{task_id} is launched twice");
-        let started_at = now + self.random_delay(500);
+        let started_at = now + self.random.delay(500);
         if let Some(duration) = sleep_duration(&info) {
             self.tasks.insert(task_id.clone(), Task { info, final_state: TaskState::Finished });
             self.report(now, &task_id, TaskState::Starting, cx);
@@ -162,7 +158,7 @@ impl ExecutorHost {
             40..65 => (TaskState::Finished, 120_000),
             65..80 => (TaskState::Failed, 30_000),
             80..84 => {
-                let at = now + self.random_delay(60_000);
+                let at = now + self.random.delay(60_000);
                 self.timers.set(Timer::Crash, at);
                 (TaskState::Finished, 120_000)
             }
@@ -170,7 +166,7 @@ impl ExecutorHost {
         };
         self.tasks.insert(task_id.clone(), Task { info, final_state });
         self.report(now, &task_id, TaskState::Starting, cx);
-        let completed_at = started_at + self.random_delay(max_millis);
+        let completed_at = started_at + self.random.delay(max_millis);
         self.timers.set(Timer::TaskStarted(task_id.clone()), started_at);
         self.timers.set(Timer::TaskCompleted(task_id), completed_at);
     }
@@ -179,7 +175,7 @@ impl ExecutorHost {
         let Some(task) = self.tasks.get(task_id) else { return };
         let grace = policy.or(task.info.kill_policy).unwrap_or_default().grace();
         let ignores_term = self.random.chance(200);
-        let exit_delay = self.random_delay(50);
+        let exit_delay = self.random.delay(50);
         self.timers
             .set(Timer::TaskKilled(task_id.clone()), now + if ignores_term { grace } else { exit_delay });
     }

@@ -154,10 +154,6 @@ impl FrameworkHost {
         &self.session
     }
 
-    pub(super) fn random_delay(&mut self, max_millis: u64) -> Duration {
-        Duration::from_millis(self.random.below(max_millis + 1))
-    }
-
     pub(super) fn is_quiet(&self) -> bool {
         self.setup.phase.get() >= RunPhase::Quiet
     }
@@ -231,7 +227,7 @@ impl FrameworkHost {
                 }
                 Output::Send { to, call } => cx.send(&to, Message::Scheduler(call)),
                 Output::Callback(callback) => {
-                    let delay = self.random_delay(20);
+                    let delay = self.random.delay(20);
                     self.timers.set(Timer::CallbackReturns, now + delay);
                     self.handle_callback(now, callback);
                 }
@@ -262,7 +258,7 @@ impl FrameworkHost {
                 }
                 let max_delay = if self.random.chance(100) { 20_000 } else { 200 };
                 if !self.timers.is_set(&Timer::UseOffers) {
-                    let at = now + self.random_delay(max_delay);
+                    let at = now + self.random.delay(max_delay);
                     self.timers.set(Timer::UseOffers, at);
                 }
             }
@@ -274,7 +270,7 @@ impl FrameworkHost {
                 if let (Some(uuid), Some(agent_id), false) =
                     (status.uuid, status.agent_id, self.setup.implicit_acknowledgements)
                 {
-                    let at = now + self.random_delay(300);
+                    let at = now + self.random.delay(300);
                     self.timers.set(Timer::AcknowledgeOperation(agent_id, status.operation_id, uuid), at);
                 }
             }
@@ -289,11 +285,11 @@ impl FrameworkHost {
 
     fn subscribed(&mut self, now: Time) {
         if self.behavior() != Behavior::Trusting {
-            let soon = now + self.random_delay(2_000);
+            let soon = now + self.random.delay(2_000);
             self.timers.set(Timer::Reconcile, soon);
         }
         if !self.timers.is_set(&Timer::Act) {
-            let at = now + self.random_delay(10_000);
+            let at = now + self.random.delay(10_000);
             self.timers.set(Timer::Act, at);
         }
     }
@@ -303,7 +299,7 @@ impl FrameworkHost {
             (status.uuid, status.agent_id.clone(), self.setup.implicit_acknowledgements)
         {
             self.unacknowledged.insert(uuid, (agent_id, status.task_id.clone()));
-            let at = now + self.random_delay(300);
+            let at = now + self.random.delay(300);
             self.timers.set(Timer::Acknowledge(uuid), at);
         }
         let mut store = self.setup.store.borrow_mut();

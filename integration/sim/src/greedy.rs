@@ -5,7 +5,7 @@ use std::time::Duration;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Pid, Random, Time};
 use protocol::messages::{Call, Event, SchedulerCall};
-use protocol::{CommandInfo, Filters, FrameworkInfo, Offer, Operation, Resources, TaskInfo, TaskStatus};
+use protocol::{CommandInfo, Filters, FrameworkInfo, Offer, Operation, Resources, TaskInfo};
 
 use super::Message;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
@@ -58,8 +58,6 @@ impl GreedyScheduler {
 impl Host for GreedyScheduler {
     type Message = Message;
 
-    fn start(&mut self, _: Time, _: &Pid, _: &mut Context<Message>) {}
-
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
         if let Some(change) = self.finder.message(now, &from, &message, cx) {
             return subscribe(change, cx);
@@ -70,13 +68,10 @@ impl Host for GreedyScheduler {
                     send(&from, self.fill(offer), cx);
                 }
             }
-            Message::Event(Event::Update(TaskStatus {
-                agent_id: Some(agent_id),
-                task_id,
-                uuid: Some(uuid),
-                ..
-            })) => {
-                send(&from, Call::Acknowledge { agent_id, task_id, uuid }, cx);
+            Message::Event(Event::Update(status)) => {
+                if let Some(call) = status.acknowledgement() {
+                    send(&from, call, cx);
+                }
             }
             _ => {}
         }

@@ -313,8 +313,6 @@ fn advance<M: Machine>(machine: &mut M, now: Time, input: Option<M::Input>) -> V
 impl Host for JobsHost {
     type Message = Message;
 
-    fn start(&mut self, _: Time, _: &Pid, _: &mut Context<Message>) {}
-
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
         if let Some(change) = self.finder.message(now, &from, &message, cx) {
             return self.follow(change);
@@ -324,8 +322,8 @@ impl Host for JobsHost {
             Message::ClusterChanges { query, changes } => {
                 let is_leader = self.leader.as_ref().is_some_and(|leader| leader.pid == from);
                 if is_leader && self.term.is_some() && query.after == self.cursor {
-                    self.cursor = Some(changes.cursor);
-                    self.step(now, Some(Input::Cluster(changes.update)), cx);
+                    self.cursor = Some(changes.cursor.clone());
+                    self.step(now, Some(Input::Cluster(*changes)), cx);
                 }
             }
             Message::MembershipResponse { id, response } => {

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use access::{Directory, Subject};
 use allocator::{AllocatorConfig, Hierarchical};
-use libactor::sim::{Context, Host, Incarnation};
+use libactor::sim::{Context, Host};
 use libactor::{Machine, Pid, Random, Time};
 use master::core::observer::Observer;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, Ticket};
 use master::undelivered::Substitute;
 use protocol::messages::AgentEvent;
-use protocol::{AgentId, FrameworkId, Resources, Role, TaskId, TaskState};
+use protocol::{AgentId, Resources, Role};
 use registry::replication::Leadership;
 use registry::{Drain, Operation, State};
 
@@ -73,19 +73,13 @@ pub struct Standby {
 
 impl Standby {
     /// Starts a process, whose replica does not lead yet.
-    pub fn new(setup: MasterSetup, incarnation: Incarnation) -> Self {
-        Self::with_leadership(setup, Random::new(incarnation.seed), Leadership::Leaderless)
-    }
-
-    fn with_leadership(setup: MasterSetup, random: Random, leadership: Leadership) -> Self {
-        Self { setup, random, leadership }
+    pub fn new(setup: MasterSetup, seed: u64) -> Self {
+        Self { setup, random: Random::new(seed), leadership: Leadership::Leaderless }
     }
 }
 
 impl Host for Standby {
     type Message = Message;
-
-    fn start(&mut self, _now: Time, _me: &Pid, _cx: &mut Context<Message>) {}
 
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
         match message {
@@ -112,14 +106,6 @@ impl Host for Standby {
             other => panic!("masters do not accept {other:?}"),
         }
     }
-
-    fn exited(&mut self, _now: Time, _pid: Pid, _cx: &mut Context<Message>) {}
-
-    fn deadline(&self) -> Option<Time> {
-        None
-    }
-
-    fn tick(&mut self, _now: Time, _cx: &mut Context<Message>) {}
 }
 
 /// Adds the values of secrets to a launch, as the edge of a real master does.
@@ -163,14 +149,6 @@ pub struct AgentView {
     pub total: Resources,
     pub offered: Resources,
     pub used: Resources,
-}
-
-/// A task as the master knows it.
-#[derive(Clone, Debug)]
-pub struct TaskView {
-    pub framework_id: FrameworkId,
-    pub task_id: TaskId,
-    pub state: TaskState,
 }
 
 impl MasterHost {
@@ -224,18 +202,6 @@ impl MasterHost {
         views.collect()
     }
 
-    /// Returns the tasks of all frameworks.
-    pub fn tasks(&self) -> Vec<TaskView> {
-        let tasks = self.machine.frameworks().values().flat_map(|framework| {
-            framework.tasks.iter().map(|(task_id, record)| TaskView {
-                framework_id: framework.id.clone(),
-                task_id: task_id.clone(),
-                state: record.task.state,
-            })
-        });
-        tasks.collect()
-    }
-
     /// Sends a random operator request, if one is due.
     fn send_random_request(&mut self, now: Time, cx: &mut Context<Message>) {
         let Some(at) = self.next_request.filter(|at| *at <= now) else { return };
@@ -260,7 +226,7 @@ impl MasterHost {
                 let registered = self.machine.agents().keys();
                 let away = self.machine.unreachable_agents().map(|(id, _)| id);
                 let agents: Vec<_> = registered.chain(away).cloned().collect();
-                pick(&mut self.random, &agents).map(|agent_id| match kind {
+                self.random.pick(&agents).map(|agent_id| match kind {
                     0 => OperatorRequest::MarkAgentGone { agent_id },
                     1 => OperatorRequest::DeactivateAgent { agent_id },
                     2 => {
@@ -275,7 +241,7 @@ impl MasterHost {
                 // A teardown would stop all jobs.
                 let random = self.machine.frameworks().keys().filter(|id| !id.as_str().starts_with("jobs-"));
                 let frameworks: Vec<_> = random.cloned().collect();
-                let one = pick(&mut self.random, &frameworks);
+                let one = self.random.pick(&frameworks);
                 one.map(|framework_id| OperatorRequest::Teardown { framework_id })
             }
         };
@@ -290,8 +256,7 @@ impl MasterHost {
     fn handle_group_message(&mut self, now: Time, message: GroupMessage, cx: &mut Context<Message>) {
         match message {
             GroupMessage::Deposed { term } if term == self.term => {
-                let random = Random::new(self.random.next_u64());
-                let standby = Standby::with_leadership(self.setup.clone(), random, Leadership::Leaderless);
+                let standby = Standby::new(self.setup.clone(), self.random.next_u64());
                 cx.restart(Box::new(standby));
             }
             GroupMessage::Committed { term, operations } if term == self.term => {
@@ -422,8 +387,6 @@ impl MasterHost {
 impl Host for MasterHost {
     type Message = Message;
 
-    fn start(&mut self, _now: Time, _me: &Pid, _cx: &mut Context<Message>) {}
-
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
         self.follow_teams(now, cx);
         let inputs = match message {
@@ -479,8 +442,4 @@ impl Host for MasterHost {
 
 fn random_request_interval(random: &mut Random) -> Duration {
     Duration::from_secs(5 + random.below(30))
-}
-
-pub(super) fn pick<T: Clone>(random: &mut Random, all: &[T]) -> Option<T> {
-    (!all.is_empty()).then(|| all[random.below(all.len() as u64) as usize].clone())
 }

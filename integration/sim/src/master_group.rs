@@ -138,7 +138,10 @@ impl MasterGroup {
                 reregister_timeout,
                 self.history.clone(),
             );
-            sim.add(&master, Box::new(move |incarnation| Box::new(Standby::new(setup.clone(), incarnation))));
+            sim.add(
+                &master,
+                Box::new(move |incarnation| Box::new(Standby::new(setup.clone(), incarnation.seed))),
+            );
         }
         let setup = OperatorSetup {
             servers: self.servers.clone(),

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use api::cluster::{ClusterChanges, ClusterQuery};
+use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::Pid;
 use libactor::detect::LeaderAnnouncement;
 use master::core::{OperatorRequest, Response};
-use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorCall, ExecutorEvent, SchedulerCall};
+use protocol::TaskStatus;
+use protocol::messages::{
+    AgentCall, AgentEvent, Event, ExecutorCall, ExecutorCallKind, ExecutorEvent, SchedulerCall,
+};
 use registry::replication::{self, Body, Leadership, MembersRequest, Parcel, ReplicaResponse};
 use registry::{Operation, State};
 
@@ -45,7 +48,7 @@ pub enum Message {
     /// A planning framework requests the changes of the cluster.
     ClusterQuery(ClusterQuery),
     /// Response to a [`Message::ClusterQuery`].
-    ClusterChanges { query: ClusterQuery, changes: Box<ClusterChanges> },
+    ClusterChanges { query: ClusterQuery, changes: Box<ClusterUpdate> },
     /// Sent by an agent to a master.
     Agent(AgentCall),
     /// Sent by a master to an agent.
@@ -148,7 +151,7 @@ impl fmt::Debug for Message {
             Message::StreamClosed(id) => write!(f, "stream {id} closed"),
             Message::ClusterQuery(_) => f.write_str("ClusterQuery"),
             Message::ClusterChanges { changes, .. } => {
-                write!(f, "ClusterChanges {:?}", changes.update.agents.keys())
+                write!(f, "ClusterChanges {:?}", changes.agents.keys())
             }
             Message::Agent(message) => message.fmt(f),
             Message::AgentEvent(message) => message.fmt(f),
@@ -196,4 +199,13 @@ fn fmt_parcel(parcel: &Parcel, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if message.reject { " no]" } else { "]" })?;
     }
     Ok(())
+}
+
+/// Returns the updates in a call of an executor.
+pub(crate) fn reported_statuses(call: &ExecutorCall) -> Vec<&TaskStatus> {
+    match &call.call {
+        ExecutorCallKind::Update(status) => vec![status],
+        ExecutorCallKind::Subscribe { updates, .. } => updates.iter().map(|update| &update.status).collect(),
+        ExecutorCallKind::Message(_) | ExecutorCallKind::Heartbeat => Vec::new(),
+    }
 }

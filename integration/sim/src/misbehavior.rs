@@ -36,7 +36,7 @@ impl FrameworkHost {
     /// Returns a recent offer, which may belong to another framework or be used already.
     fn steal_offer(&mut self) -> Option<Offer> {
         let seen: Vec<Offer> = self.setup.store.borrow().seen_offers.borrow().iter().cloned().collect();
-        self.pick(&seen)
+        self.random.pick(&seen)
     }
 
     pub(super) fn misbehave(&mut self, now: Time, cx: &mut Context<Message>) {
@@ -60,13 +60,13 @@ impl FrameworkHost {
                 }
             }
             3 => {
-                if let Some((task_id, agent_id)) = self.pick(&active_tasks) {
+                if let Some((task_id, agent_id)) = self.random.pick(&active_tasks) {
                     let uuid = Uuid::from_random(self.random.next_u128());
                     self.send_raw(own_id, Call::Acknowledge { agent_id, task_id, uuid }, cx);
                 }
             }
             4 => {
-                if let Some((task_id, _)) = self.pick(&active_tasks) {
+                if let Some((task_id, _)) = self.random.pick(&active_tasks) {
                     let agent_id = Some(AgentId::from("another-agent"));
                     self.call(now, Call::Kill { task_id, agent_id, kill_policy: None }, cx);
                 }

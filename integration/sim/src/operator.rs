@@ -4,10 +4,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::masters::NO_DISK;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Pid, Random, Time};
 use protocol::Uuid;
-use registry::replication::{MembersRequest, NO_DISK, Recovered, ReplicaResponse, RequestId};
+use registry::replication::{MembersRequest, Recovered, ReplicaResponse, RequestId};
 use registry::{DiskId, MemberId, State};
 
 use super::Message;
@@ -96,25 +97,19 @@ impl Operator {
         self.random.below(bound as u64) as usize
     }
 
-    fn pick(&mut self, from: &[MasterServer]) -> Option<MasterServer> {
-        (!from.is_empty()).then(|| from[self.below(from.len())].clone())
-    }
-
     /// Chooses a random change that is possible now.
     fn choose_change(&mut self, cx: &mut Context<Message>) -> Option<MembersRequest> {
         let registry = self.setup.registry_history.borrow().newest()?;
-        let is_member = |server: &&MasterServer| registry.masters.contains_key(&server.id);
-        let (members, spares): (Vec<&MasterServer>, Vec<&MasterServer>) =
-            self.setup.servers.iter().partition(is_member);
-        let members: Vec<MasterServer> = members.into_iter().cloned().collect();
-        let spares: Vec<MasterServer> = spares.into_iter().cloned().collect();
+        let is_member = |server: &MasterServer| registry.masters.contains_key(&server.id);
+        let (members, spares): (Vec<_>, Vec<_>) = self.setup.servers.iter().cloned().partition(is_member);
         match self.below(10) {
             0..4 => {
-                let to = self.pick(&members).map(|server| server.id).filter(|_| self.random.chance(800));
+                let to =
+                    self.random.pick(&members).map(|server| server.id).filter(|_| self.random.chance(800));
                 Some(MembersRequest::Transfer { to })
             }
             4..6 => {
-                let new = self.pick(&spares)?;
+                let new = self.random.pick(&spares)?;
                 self.replace_disk(&new, &registry, cx);
                 let id = new.id;
                 let address = new.pid.address().to_string();
@@ -127,13 +122,13 @@ impl Operator {
                 })
             }
             6..8 => {
-                let one = self.pick(&members).filter(|_| members.len() > 1)?;
+                let one = self.random.pick(&members).filter(|_| members.len() > 1)?;
                 Some(MembersRequest::Remove { id: one.id })
             }
             _ => {
-                let old = self.pick(&members).filter(|_| members.len() > 2)?;
+                let old = self.random.pick(&members).filter(|_| members.len() > 2)?;
                 let identified = registry.masters.get(&old.id).is_some_and(|member| member.disk.is_some());
-                let new = if self.random.chance(500) { old.clone() } else { self.pick(&spares)? };
+                let new = if self.random.chance(500) { old.clone() } else { self.random.pick(&spares)? };
                 let was_there = registry.former_masters.contains_key(&new.id);
                 if (new.id == old.id && !identified) || was_there {
                     return None;
@@ -185,10 +180,8 @@ impl Operator {
             }
             ReplicaResponse::Rejected(why) => {
                 cx.note(format!("rejected: {:?}: {why}", change.request));
-                if why.contains("there is nothing to replace") && self.was_replaced() {
-                    self.change = None;
-                    self.schedule_next_change(now);
-                } else if self.must_complete() || why.contains("another change is in progress") {
+                let is_done = why.contains("there is nothing to replace") && self.was_replaced();
+                if !is_done && (self.must_complete() || why.contains("another change is in progress")) {
                     self.next = now + RETRY_DELAY;
                 } else {
                     self.change = None;
@@ -232,8 +225,6 @@ impl Operator {
 impl Host for Operator {
     type Message = Message;
 
-    fn start(&mut self, _now: Time, _me: &Pid, _cx: &mut Context<Message>) {}
-
     fn message(&mut self, now: Time, _from: Pid, message: Message, cx: &mut Context<Message>) {
         match message {
             Message::MembershipResponse { id, response } if id.0 == self.last_request => {
@@ -246,8 +237,6 @@ impl Host for Operator {
             other => panic!("operators do not accept {other:?}"),
         }
     }
-
-    fn exited(&mut self, _now: Time, _pid: Pid, _cx: &mut Context<Message>) {}
 
     fn deadline(&self) -> Option<Time> {
         (self.change.is_some() || self.next < self.setup.until).then_some(self.next)

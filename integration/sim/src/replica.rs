@@ -142,12 +142,6 @@ impl ReplicaHost {
     }
 }
 
-impl std::fmt::Debug for ReplicaHost {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReplicaHost").field("applied", &self.applied).finish_non_exhaustive()
-    }
-}
-
 impl Host for ReplicaHost {
     type Message = Message;
 

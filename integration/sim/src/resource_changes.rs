@@ -8,7 +8,6 @@ use protocol::{Offer, Operation, Resource, ResourceChange, Resources, Role, Scal
 use registry::Quota;
 
 use super::framework::FrameworkHost;
-use super::master::pick;
 
 fn parse(text: &str) -> Resources {
     text.parse().expect("resources must be valid")
@@ -41,7 +40,7 @@ fn random_change(
 }
 
 fn random_volume(random: &mut Random, resources: &Resources) -> Option<Resource> {
-    pick(random, &resources.iter().filter(|one| one.volume().is_some()).cloned().collect::<Vec<_>>())
+    random.pick(&resources.iter().filter(|one| one.volume().is_some()).cloned().collect::<Vec<_>>())
 }
 
 /// Returns the sum of offers, with one copy of each shared volume.
@@ -52,7 +51,7 @@ pub(super) fn combine(offers: &[Offer]) -> Resources {
 
 /// Returns an operator's request to change a quota, or the resources of an agent.
 pub(super) fn random_request(random: &mut Random, master: &Master) -> Option<OperatorRequest> {
-    let role = Role::from(pick(random, &["a", "b", "c"])?);
+    let role = Role::from(random.pick(&["a", "b", "c"])?);
     if random.chance(500) {
         let cpus = |units| [("cpus".to_owned(), Scalar::from_units(units))].into();
         let guarantee = random.below(3);
@@ -68,7 +67,7 @@ pub(super) fn random_request(random: &mut Random, master: &Master) -> Option<Ope
     }
     let agents: Vec<_> =
         master.agents().iter().map(|(id, agent)| (id.clone(), Arc::clone(&agent.info))).collect();
-    let (agent_id, info) = pick(random, &agents)?;
+    let (agent_id, info) = random.pick(&agents)?;
     let (change, _) = random_change(random, &info.resources, &role)?;
     Some(OperatorRequest::ChangeResources { agent_id, change })
 }

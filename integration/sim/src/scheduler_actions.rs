@@ -107,7 +107,7 @@ impl FrameworkHost {
     }
 
     fn kill_one(&mut self, now: Time, active_tasks: &[(TaskId, AgentId)], cx: &mut Context<Message>) {
-        let Some((task_id, _)) = self.pick(active_tasks) else { return };
+        let Some((task_id, _)) = self.random.pick(active_tasks) else { return };
         let first = self.setup.store.borrow_mut().killed.insert(task_id.clone());
         if first || self.behavior() != Behavior::Trusting {
             self.call(now, Call::Kill { task_id, agent_id: None, kill_policy: None }, cx);
@@ -123,14 +123,14 @@ impl FrameworkHost {
                 self.timers.set(Timer::Act, now + ORDER_INTERVAL);
             }
             behavior => {
-                let again = now + self.random_delay(20_000);
+                let again = now + self.random.delay(20_000);
                 self.timers.set(Timer::Act, again);
                 if self.setup.phase.get() == RunPhase::Teardown {
                     self.kill_all(now, cx);
                 } else if !self.is_quiet() {
                     if behavior == Behavior::Hostile {
                         // More often than it acts as intended, to find offers that others have not used yet.
-                        let soon = now + self.random_delay(2_000);
+                        let soon = now + self.random.delay(2_000);
                         self.timers.set(Timer::Act, soon);
                         self.misbehave(now, cx);
                     }
@@ -151,12 +151,12 @@ impl FrameworkHost {
             55..65 => self.reconcile(now, cx),
             65..75 => {
                 self.call(now, Call::Suppress { roles: BTreeSet::new() }, cx);
-                let at = now + self.random_delay(30_000);
+                let at = now + self.random.delay(30_000);
                 self.timers.set(Timer::Revive, at);
             }
             75..85 => self.call(now, Call::Revive { roles: BTreeSet::new() }, cx),
             85..91 => {
-                if let Some((_, agent_id)) = self.pick(&active_tasks) {
+                if let Some((_, agent_id)) = self.random.pick(&active_tasks) {
                     let executor_id = format!("{}-x{}", self.setup.info.name, self.random.below(3)).into();
                     if self.random.chance(500) {
                         self.call(now, Call::Shutdown { executor_id, agent_id }, cx);
@@ -173,10 +173,6 @@ impl FrameworkHost {
             }
             _ => {}
         }
-    }
-
-    pub(super) fn pick<T: Clone>(&mut self, from: &[T]) -> Option<T> {
-        (!from.is_empty()).then(|| from[self.random.below(from.len() as u64) as usize].clone())
     }
 
     /// Reconciles all active tasks explicitly and then implicitly, as every framework should do periodically.

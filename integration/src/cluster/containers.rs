@@ -99,24 +99,19 @@ impl Containerizer for InProcessContainerizer {
         let containers = self.containers.clone();
         libactor::task::spawn_local(async move {
             let container_id = launch.spec.container_id.clone();
-            let started = launch.start().await;
-            let (result, running) = match started {
-                Ok(running) => (Ok(std::process::id()), Some(running)),
-                Err(error) => (Err(error.as_str().into()), None),
+            let launched = |result| ContainerEvent::Launched { container_id: container_id.clone(), result };
+            let running = match launch.start().await {
+                Ok(running) => running,
+                Err(error) => return report(&events, launched(Err(error.as_str().into()))).await,
             };
-            if let Some(running) = &running {
+            {
                 let mut containers = lock(&containers);
                 containers.running.insert(container_id.clone(), running.clone());
                 if containers.destroyed_early.remove(&container_id) {
-                    terminate(running);
+                    terminate(&running);
                 }
             }
-            let launched = ContainerEvent::Launched { container_id: container_id.clone(), result };
-            let Some(running) = running else {
-                report(&events, launched).await;
-                return;
-            };
-            report(&events, launched).await;
+            report(&events, launched(Ok(std::process::id()))).await;
             let status = match running {
                 RunningExecutor::Command(executor) => executor.ended().await,
                 RunningExecutor::Custom(driver) => driver.ended().await,

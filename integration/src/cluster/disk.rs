@@ -1,8 +1,9 @@
 //! In-memory disk of a master, which survives when the master is stopped and restarted in this process.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use libactor::Pid;
+use libactor::sync::lock;
 use registry::disk::{DiskEvent, Memory, Storage};
 use registry::replication::{Parcel, Persist, Recovered, Snapshot};
 use tokio::sync::mpsc;
@@ -22,13 +23,9 @@ impl MemoryDisk {
     /// Returns the content, and a storage for the next run of the master.
     pub(super) fn open(&self) -> (Recovered, MemoryStorage, mpsc::Receiver<DiskEvent>) {
         let (report, events) = mpsc::channel(MAX_EVENTS);
-        let recovered = self.lock().clone();
+        let recovered = lock(&self.0).clone();
         let memory = Memory::new(report).holding(recovered.snapshot.clone());
         (recovered, MemoryStorage { disk: self.clone(), memory }, events)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Recovered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -41,7 +38,7 @@ pub(super) struct MemoryStorage {
 impl Storage for MemoryStorage {
     fn persist(&mut self, persist: Persist) {
         {
-            let mut content = self.disk.lock();
+            let mut content = lock(&self.disk.0);
             if let Some(snapshot) = &persist.install {
                 content.snapshot = snapshot.clone();
                 content.entries.clear();
@@ -61,12 +58,12 @@ impl Storage for MemoryStorage {
     }
 
     fn save(&mut self, snapshot: Snapshot) {
-        self.disk.lock().snapshot = snapshot.clone();
+        lock(&self.disk.0).snapshot = snapshot.clone();
         self.memory.save(snapshot);
     }
 
     fn compact(&mut self, before: u64) {
-        self.disk.lock().entries.retain(|entry| entry.index >= before);
+        lock(&self.disk.0).entries.retain(|entry| entry.index >= before);
         self.memory.compact(before);
     }
 

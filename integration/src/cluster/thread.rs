@@ -179,21 +179,9 @@ impl ClusterThread {
                     drop(reply.send(stop(&mut self.agents, "agent", index).await))
                 }
                 ThreadRequest::StartMaster { index, reply } => {
-                    let checked = stopped(&self.masters, "master", index);
-                    let result = match checked {
-                        Ok(()) => self.start_master(index).await,
-                        rejected => rejected,
-                    };
-                    drop(reply.send(result));
+                    drop(reply.send(self.start_master(index).await))
                 }
-                ThreadRequest::StartAgent { index, reply } => {
-                    let checked = stopped(&self.agents, "agent", index);
-                    let result = match checked {
-                        Ok(()) => self.start_agent(index).await,
-                        rejected => rejected,
-                    };
-                    drop(reply.send(result));
-                }
+                ThreadRequest::StartAgent { index, reply } => drop(reply.send(self.start_agent(index).await)),
                 ThreadRequest::MasterMetrics { index, reply } => {
                     let member = self.masters.get(index).and_then(|member| member.node.as_ref());
                     let metrics = member.map(|node| node.metrics().snapshot());
@@ -260,6 +248,7 @@ impl ClusterThread {
     }
 
     async fn start_master(&mut self, index: usize) -> Result<(), ClusterError> {
+        stopped(&self.masters, "master", index)?;
         let node = self.bind(self.masters[index].address, master::NAME).await?;
         self.run_master(index, node)
     }
@@ -286,17 +275,11 @@ impl ClusterThread {
     }
 
     async fn start_agent(&mut self, index: usize) -> Result<(), ClusterError> {
+        stopped(&self.agents, "agent", index)?;
         let node = self.bind(self.agents[index].address, "slave(1)").await?;
         let work_dir = agent_dir(&self.work_dir, index);
         std::fs::create_dir_all(&work_dir).map_err(failed)?;
-        let info = AgentInfo {
-            domain: None,
-            hostname: "localhost".into(),
-            port: node.address().port(),
-            resources: self.config.resources.clone(),
-            attributes: Default::default(),
-            id: None,
-        };
+        let info = AgentInfo::new("localhost".into(), node.address().port(), self.config.resources.clone());
         let (containerizer, events) = InProcessContainerizer::new(
             work_dir.clone(),
             self.clock.clone(),
@@ -361,13 +344,9 @@ fn stopped(nodes: &[ClusterNode], kind: &'static str, index: usize) -> Result<()
 
 async fn stop(nodes: &mut [ClusterNode], kind: &'static str, index: usize) -> Result<(), ClusterError> {
     let member = nodes.get_mut(index).ok_or(ClusterError::NoSuch { kind, index })?;
-    match member.node.take() {
-        None => Err(ClusterError::Already { kind, index, state: "stopped" }),
-        Some(node) => {
-            node.shutdown().await;
-            Ok(())
-        }
-    }
+    let node = member.node.take().ok_or(ClusterError::Already { kind, index, state: "stopped" })?;
+    node.shutdown().await;
+    Ok(())
 }
 
 /// Returns the version for `/version`.

@@ -12,11 +12,14 @@
 //! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is
 //! launched, and its end before it is acknowledged.
 //!
-//! A part imports only the parts above it in this table, and no part knows [`Jobs`].
+//! A part imports only the parts earlier in the table, and no part knows [`Jobs`].
 //!
 //! | part | content |
 //! |---|---|
 //! | `store` | the records, their queries, and the pending write |
+//! | `answers` | the refusals and the reasons for a wait that all parts return |
+//! | `alarms` | the timers of all parts |
+//! | `focus` | the job on which the scheduler is working, in case of a panic |
 //! | `panics` | jobs that are frozen after a panic, or because of an unreadable record |
 //! | `events` | the log of events, and notifications |
 //! | `attempts` | status updates, the cause of each end, retries, and the quarantine of agents |

@@ -20,7 +20,6 @@ use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo, Request};
 use protocol::planning::{DirectOffer, LaunchConflict, RolePolicy};
 use protocol::store::StoreEntry;
-use protocol::task::StatusCause;
 use protocol::{
     AgentId, AgentInfo, CheckStatus, Command, FrameworkId, FrameworkInfo, Operation, Reason, Resources, Role,
     Source, TaskId, TaskInfo, TaskState, TaskStatus, Unavailability,
@@ -246,6 +245,7 @@ impl ModelCluster {
 
     pub(crate) fn list_agents(&mut self) {
         self.inputs.push_back(Input::Cluster(ClusterUpdate {
+            cursor: String::new(),
             is_complete: true,
             agents: self.agents.keys().map(|id| (id.clone(), Some(self.capacity(id)))).collect(),
             roles: Some(self.roles.clone()),
@@ -434,7 +434,7 @@ impl ModelCluster {
         for task in tasks() {
             let mut status = TaskStatus::new(task.task_id.clone(), TaskState::Dropped, Source::Master);
             status.agent_id = Some(task.agent_id.clone());
-            status.cause = Some(StatusCause::Conflict(LaunchConflict::Agent));
+            status.reason = Some(LaunchConflict::Agent.reason());
             self.notify(Callback::Update(status));
         }
     }

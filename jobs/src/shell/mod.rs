@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::{RequestSlots, SharedPolicy};
-use api::cluster::{ClusterChanges, ClusterQuery};
+use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::login::Token;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
@@ -230,7 +230,7 @@ impl JobsService {
     /// changes of the cluster, unless no master answers.
     pub async fn run(
         &self,
-        mut changes: impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
+        mut changes: impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
     ) -> Infallible {
         let mut supervisor = TermSupervisor::from_environment();
         let restarts = self.node.metrics().counter("jobs/restarts_after_panic");
@@ -287,7 +287,7 @@ impl JobsService {
 
     async fn term(
         &self,
-        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
+        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
         supervisor: &mut TermSupervisor,
     ) -> Result<Infallible, TermError> {
         let store = StateStore::on_node(&self.node, &self.config.masters)
@@ -298,7 +298,8 @@ impl JobsService {
         jobs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
         let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };
-        let ClusterChanges { cursor, update } = changes(query).await.ok_or(TermError::UnknownCluster)?;
+        let update = changes(query).await.ok_or(TermError::UnknownCluster)?;
+        let cursor = update.cursor.clone();
         let now = self.node.clock().now();
         let mut policies = self.config.policy.subscribe();
         let config = self.config.clone();
@@ -346,7 +347,7 @@ impl JobsService {
     /// Passes the changes of the cluster to the machine, as often as it needs them and whenever a request does.
     async fn follow_cluster(
         &self,
-        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterChanges>,
+        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
         mut cursor: String,
         mut interests: watch::Receiver<ClusterInterest>,
         shell: &ShellHandle<ServerInput>,
@@ -355,8 +356,8 @@ impl JobsService {
             let ClusterInterest { framework_id, interval } = interests.borrow_and_update().clone();
             let started_at = self.node.clock().now();
             if let Some(next) = changes(ClusterQuery { framework_id, after: Some(cursor.clone()) }).await {
-                cursor = next.cursor;
-                feed(shell, Input::Cluster(next.update)).await?;
+                cursor.clone_from(&next.cursor);
+                feed(shell, Input::Cluster(next)).await?;
             }
             self.agents_listed.send_replace(started_at);
             tokio::select! {

@@ -56,11 +56,8 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
     /// Runs code of the actor. Returns its panic as an error.
     fn catch<T>(&mut self, run: impl FnOnce(&mut A, &mut Context<A>, &Handlers<A>) -> T) -> Result<T, Panic> {
         let Self { actor, context, handlers, .. } = self;
-        catch_unwind(AssertUnwindSafe(|| run(actor, context, handlers))).map_err(|panic| {
-            let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-            let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-            Panic(text.unwrap_or_else(|| "panic without a message".into()))
-        })
+        catch_unwind(AssertUnwindSafe(|| run(actor, context, handlers)))
+            .map_err(|panic| Panic(crate::panics::message(&*panic)))
     }
 
     fn fail(&mut self, reason: String) {

@@ -41,6 +41,7 @@ mod certificate;
 mod certified;
 #[cfg(feature = "tls")]
 mod cluster;
+#[cfg(feature = "tls")]
 mod conventions;
 #[cfg(feature = "tls")]
 mod credentials;

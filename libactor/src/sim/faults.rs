@@ -126,9 +126,9 @@ fn draw(random: &mut Random, ingredients: &FaultProfile, at: Time, until: Time) 
         kind = kind.saturating_sub(*weight);
         hit
     });
-    let process = pick(random, &ingredients.processes);
-    let machine = pick(random, &ingredients.machines);
-    let other = pick(random, &ingredients.machines).filter(|other| Some(*other) != machine);
+    let process = random.pick(&ingredients.processes);
+    let machine = random.pick(&ingredients.machines);
+    let other = random.pick(&ingredients.machines).filter(|other| Some(*other) != machine);
     match (chosen, process, machine, other) {
         (Some(0), Some(process), _, _) => {
             vec![(at, Fault::Crash { process }), (until, Fault::Restart { process })]
@@ -150,10 +150,6 @@ fn draw(random: &mut Random, ingredients: &FaultProfile, at: Time, until: Time) 
         }
         _ => Vec::new(),
     }
-}
-
-fn pick<T: Copy>(random: &mut Random, from: &[T]) -> Option<T> {
-    (!from.is_empty()).then(|| from[random.below(from.len() as u64) as usize])
 }
 
 /// Returns an incarnation whose seed depends on the seed of the simulation, the host and the number of the

@@ -1,11 +1,10 @@
 //! Frameworks, clients and allocations of [`Hierarchical`].
 
-use protocol::{FrameworkId, Resources, Role};
+use protocol::{DEFAULT_WEIGHT, FrameworkId, Resources, Role};
 
 use super::FrameworkDemand;
 use super::bits::Bits;
 use super::hierarchical::{Framework, Hierarchical, RoleMember, RoleState};
-use super::share::UNIT_WEIGHT;
 use super::sorter::Sorter;
 use super::vector::Vector;
 
@@ -52,7 +51,7 @@ impl Hierarchical {
         });
         let Framework { id, clients, .. } = &mut self.frameworks[framework];
         let client = *clients.entry(role).or_insert_with(|| {
-            state.sorter.insert(id.clone(), UNIT_WEIGHT, RoleMember { framework, ..RoleMember::default() })
+            state.sorter.insert(id.clone(), DEFAULT_WEIGHT, RoleMember { framework, ..RoleMember::default() })
         });
         (role, client)
     }

@@ -206,12 +206,8 @@ mod tests {
 
     fn agent(attributes: &str) -> AgentInfo {
         AgentInfo {
-            domain: None,
-            hostname: "host-1".into(),
-            port: 5051,
-            resources: Default::default(),
             attributes: attributes.parse().unwrap(),
-            id: None,
+            ..AgentInfo::new("host-1".into(), 5051, Default::default())
         }
     }
 

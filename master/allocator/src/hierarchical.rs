@@ -136,6 +136,15 @@ impl Hierarchical {
             claimants: 0,
         }
     }
+
+    fn replace_total(&mut self, slot: u32, total: &Resources) {
+        let agent = &mut self.agents[slot];
+        let before = agent.total.clone();
+        let before_vector = *agent.total_vector;
+        agent.set_total(total.clone(), &self.names);
+        self.totals.replace(&before_vector, &agent.total_vector);
+        self.use_reservations(&before, total);
+    }
 }
 
 impl Allocator for Hierarchical {
@@ -202,12 +211,7 @@ impl Allocator for Hierarchical {
     fn update_agent(&mut self, agent_id: &AgentId, total: Resources) {
         let Some(&slot) = self.agent_slots.get(agent_id) else { return };
         self.names.register(&total);
-        let agent = &mut self.agents[slot];
-        let before = agent.total.clone();
-        let before_vector = *agent.total_vector;
-        agent.set_total(total.clone(), &self.names);
-        self.totals.replace(&before_vector, &agent.total_vector);
-        self.use_reservations(&before, &total);
+        self.replace_total(slot, &total);
         self.drop_agent_filters(slot);
         self.wake(slot);
     }
@@ -226,6 +230,7 @@ impl Allocator for Hierarchical {
         }
     }
 
+    /// Keeps the agent's filters, because nobody can have more than before.
     fn convert(
         &mut self,
         agent_id: &AgentId,
@@ -233,7 +238,19 @@ impl Allocator for Hierarchical {
         from: &Resources,
         to: &Resources,
     ) {
-        self.convert_resources(agent_id, owner, from, to);
+        let Some(&agent) = self.agent_slots.get(agent_id) else { return };
+        let converted = |resources: &Resources| resources.clone() - from.clone() + to.clone();
+        let held = owner.and_then(|(framework_id, role)| {
+            let framework = *self.framework_slots.get(framework_id)?;
+            let held = self.agents[agent].allocation(framework, self.tree.slot(role)?)?;
+            Some((framework, role, converted(held)))
+        });
+        self.names.register(to);
+        self.replace_total(agent, &converted(&self.agents[agent].total));
+        match held {
+            Some((framework, role, held)) => self.set_allocation(agent, framework, role, held),
+            None => self.wake(agent),
+        }
     }
 
     fn add_copies(
@@ -243,7 +260,13 @@ impl Allocator for Hierarchical {
         agent_id: &AgentId,
         volumes: &Resources,
     ) {
-        self.allocate_copies(framework_id, role, agent_id, volumes);
+        let Some(&agent) = self.agent_slots.get(agent_id) else { return };
+        let Some(&framework) = self.framework_slots.get(framework_id) else { return };
+        if let Some(held) =
+            self.tree.slot(role).and_then(|role| self.agents[agent].allocation(framework, role))
+        {
+            self.set_allocation(agent, framework, role, held.clone() + volumes.clone());
+        }
     }
 
     fn set_agent_active(&mut self, agent_id: &AgentId, active: bool) {
@@ -341,10 +364,6 @@ impl Allocator for Hierarchical {
         self.cycle(now)
     }
 
-    fn withheld(&self, now: Time, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> Withheld {
-        self.withheld_on(now, framework_id, role, &Resources::new(), &[agent_id]).remove(0)
-    }
-
     fn withheld_on(
         &self,
         now: Time,
@@ -371,11 +390,26 @@ impl Allocator for Hierarchical {
     }
 
     fn admits(&self, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> bool {
-        self.is_admitted(framework_id, role, agent_id)
+        let Some((role, client)) = self.client_slots(framework_id, role) else { return false };
+        let Some(agent) = self.agent_slots.get(agent_id).map(|slot| &self.agents[*slot]) else {
+            return false;
+        };
+        let needs_capability = self.config.filter_gpu_resources && agent.gpus;
+        agent.active
+            && (!needs_capability || self.roles[role].gpus.contains(client))
+            && !agent.exclusions.of(role).is_some_and(|clients| clients.contains(client))
     }
 
     fn denied_by_quotas(&self, role: &Role, more: &Resources, released: &Resources) -> Option<Withheld> {
-        self.quota_denial(role, more, released)
+        let quota = self.quotas.slot_of(role);
+        let more = self.names.unreserved(more);
+        let mut free = self.quotas.free();
+        free.add(&self.names.unreserved(released));
+        if let Some(limited) = self.quotas.exceeded_limit(quota, &more) {
+            return Some(Withheld::RoleLimit(limited));
+        }
+        let is_denied = self.quotas.any_needs() && !self.quotas.allowance(quota, free).contains(&more);
+        is_denied.then(|| Withheld::Guarantees(self.quotas.unmet_guarantees()))
     }
 
     fn is_contested(&self, grant: &Grant) -> bool {

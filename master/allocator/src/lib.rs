@@ -10,7 +10,6 @@ mod check;
 mod claims;
 mod config;
 mod constraints;
-mod convert;
 mod cycle;
 mod exclusions;
 mod filters;
@@ -187,9 +186,8 @@ pub trait Allocator: Send + std::fmt::Debug {
     fn last_run(&self) -> Duration {
         Duration::ZERO
     }
-    /// Explains why an agent's free resources are not offered to a framework in a role.
-    fn withheld(&self, now: Time, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> Withheld;
-    /// Works like [`Allocator::withheld`] for all these agents. An offer must contain the `needed` resources.
+    /// Explains for each agent why its free resources are not offered to a framework in a role. An offer must contain
+    /// the `needed` resources.
     fn withheld_on(
         &self,
         now: Time,

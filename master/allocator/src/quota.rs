@@ -163,14 +163,10 @@ impl Quotas {
 
     /// Returns how much of the `free` resources a role may have: what is guaranteed and the surplus, up to its limits.
     pub(super) fn allowance(&self, slot: Option<u32>, free: Vector) -> Vector {
-        self.allowance_with(slot, free, &self.guaranteed(slot))
-    }
-
-    fn allowance_with(&self, slot: Option<u32>, free: Vector, guaranteed: &Vector) -> Vector {
         let mut left = free;
         let mut slot = slot;
         left.subtract(&self.needs);
-        left.add(guaranteed);
+        left.add(&self.guaranteed(slot));
         while let Some(at) = slot {
             let entry = &self.entries[at as usize];
             left = left.combine(&entry.unused(), u64::min);

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use libactor::Random;
-use protocol::Role;
+use protocol::{DEFAULT_WEIGHT, Role};
 
 use super::config::SorterKind;
-use super::share::{Share, UNIT_WEIGHT};
+use super::share::Share;
 use super::slots::Slots;
 use super::sorter::Sorter;
 use super::vector::{Totals, Vector};
@@ -30,8 +30,6 @@ pub(super) struct RoleTree {
     priorities: BTreeMap<Role, i32>,
     kind: SorterKind,
     visit: u64,
-    /// Number of roles that have a branch.
-    branches: usize,
 }
 
 #[derive(Debug)]
@@ -61,15 +59,7 @@ impl RoleTree {
     pub(super) fn new(kind: SorterKind, priorities: BTreeMap<Role, i32>) -> Self {
         let mut nodes = Slots::default();
         nodes.insert(Node { branch: Some(Branch::new(kind)), ..Node::new(Role::from("")) });
-        Self {
-            nodes,
-            slots: HashedMap::default(),
-            weights: BTreeMap::new(),
-            priorities,
-            kind,
-            visit: 0,
-            branches: 0,
-        }
+        Self { nodes, slots: HashedMap::default(), weights: BTreeMap::new(), priorities, kind, visit: 0 }
     }
 
     /// Returns the slot of a role that has frameworks.
@@ -88,7 +78,7 @@ impl RoleTree {
         if !std::mem::replace(&mut node.has_frameworks, true)
             && let Some(branch) = &mut node.branch
         {
-            branch.own = Some(branch.children.insert(OWN.into(), UNIT_WEIGHT, slot));
+            branch.own = Some(branch.children.insert(OWN.into(), DEFAULT_WEIGHT, slot));
         }
         slot
     }
@@ -107,7 +97,6 @@ impl RoleTree {
         {
             let node = self.nodes.remove(slot);
             self.slots.swap_remove(&node.role);
-            self.branches -= usize::from(node.branch.is_some());
             self.nodes[parent].branch_mut().children.remove(position);
             slot = parent;
         }
@@ -118,7 +107,7 @@ impl RoleTree {
         self.weights = weights.clone();
         for (role, slot) in &self.slots {
             if let Some((parent, position)) = self.nodes[*slot].parent {
-                let weight = weights.get(role).copied().unwrap_or(UNIT_WEIGHT);
+                let weight = weights.get(role).copied().unwrap_or(DEFAULT_WEIGHT);
                 self.nodes[parent].branch_mut().children.set_weight(position, weight);
             }
         }
@@ -157,7 +146,7 @@ impl RoleTree {
         Share::new(
             &self.sum(node.parent),
             totals,
-            self.weights.get(&node.role).copied().unwrap_or(UNIT_WEIGHT),
+            self.weights.get(&node.role).copied().unwrap_or(DEFAULT_WEIGHT),
         )
     }
 
@@ -212,7 +201,6 @@ impl RoleTree {
 
     /// Panics if the sums or the order of any node are wrong.
     pub(super) fn check(&self, totals: &Totals) {
-        assert_eq!(self.nodes.iter().filter(|(_, node)| node.branch.is_some()).count(), self.branches + 1);
         for (slot, node) in self.nodes.iter() {
             node.branch.iter().for_each(|branch| branch.children.check(totals));
             let Some((parent, position)) = node.parent else { continue };
@@ -269,7 +257,7 @@ impl RoleTree {
         let branch = self.nodes[parent].branch_mut();
         let position = branch.children.insert(
             role.clone(),
-            self.weights.get(role).copied().unwrap_or(UNIT_WEIGHT),
+            self.weights.get(role).copied().unwrap_or(DEFAULT_WEIGHT),
             slot,
         );
         branch.children.set_priority(position, self.priorities.get(role).copied().unwrap_or(0));
@@ -282,12 +270,11 @@ impl RoleTree {
         let node = &self.nodes[slot];
         let mut branch = Branch::new(self.kind);
         if let (Some((parent, position)), true) = (node.parent, node.has_frameworks) {
-            let own = branch.children.insert(OWN.into(), UNIT_WEIGHT, slot);
+            let own = branch.children.insert(OWN.into(), DEFAULT_WEIGHT, slot);
             branch.children.copy_use(own, self.sorter(parent), position);
             branch.own = Some(own);
         }
         self.nodes[slot].branch = Some(branch);
-        self.branches += 1;
     }
 }
 

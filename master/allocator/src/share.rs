@@ -5,10 +5,9 @@
 
 use std::cmp::Ordering;
 
-use super::vector::{Totals, USUAL_WIDTH, Vector, WIDTH};
+use protocol::DEFAULT_WEIGHT;
 
-/// The weight 1, in thousandths.
-pub(super) const UNIT_WEIGHT: u64 = protocol::DEFAULT_WEIGHT;
+use super::vector::{Totals, USUAL_WIDTH, Vector, WIDTH};
 
 /// The largest fraction of any resource that a client has, divided by its weight.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +19,7 @@ pub(super) struct Share {
 
 impl Default for Share {
     fn default() -> Self {
-        Self::zero(UNIT_WEIGHT)
+        Self::zero(DEFAULT_WEIGHT)
     }
 }
 
@@ -56,7 +55,7 @@ impl Share {
 
     /// Returns the share in millionths, rounded down.
     pub(super) fn millionths(&self) -> u64 {
-        let scaled = u128::from(self.allocated) * u128::from(UNIT_WEIGHT) * 1_000_000;
+        let scaled = u128::from(self.allocated) * u128::from(DEFAULT_WEIGHT) * 1_000_000;
         u64::try_from(scaled / (u128::from(self.total) * u128::from(self.weight))).unwrap_or(u64::MAX)
     }
 
@@ -132,7 +131,7 @@ mod tests {
         let part = Vector([1, 50, 0, 9, 0, 0, 0, 0]);
         let mut totals = Totals::default();
         totals.replace(&Vector::default(), &Vector([10, 100, 5, 0, 0, 0, 0, 0]));
-        let dominant = Share::new(&part, &totals, UNIT_WEIGHT);
+        let dominant = Share::new(&part, &totals, DEFAULT_WEIGHT);
         assert_eq!((dominant.allocated, dominant.total), (50, 100));
     }
 }

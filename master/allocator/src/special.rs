@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use protocol::{AgentId, FrameworkId, Resources, Role};
+use protocol::{Resources, Role};
 
 use super::agent::Agent;
 use super::bits::Bits;
 use super::config::AllocatorConfig;
-use super::hierarchical::{Hierarchical, RoleState};
+use super::hierarchical::RoleState;
 use super::special_kinds::SpecialResources;
 
 /// The clients of a role, by the kinds that they accept.
@@ -75,31 +75,12 @@ impl RoleState {
     }
 }
 
-impl Hierarchical {
-    /// Adds copies of shared volumes to an allocation.
-    pub(super) fn allocate_copies(
-        &mut self,
-        framework_id: &FrameworkId,
-        role: &Role,
-        agent_id: &AgentId,
-        volumes: &Resources,
-    ) {
-        let Some(&agent) = self.agent_slots.get(agent_id) else { return };
-        let Some(&framework) = self.framework_slots.get(framework_id) else { return };
-        if let Some(held) =
-            self.tree.slot(role).and_then(|role| self.agents[agent].allocation(framework, role))
-        {
-            self.set_allocation(agent, framework, role, held.clone() + volumes.clone());
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use libactor::Time;
     use protocol::resources::Reservation;
 
-    use super::super::{Allocator, FrameworkDemand};
+    use super::super::{Allocator, FrameworkDemand, Hierarchical};
     use super::*;
     use protocol::Quota;
 

@@ -72,36 +72,6 @@ impl Hierarchical {
         limited.map_or_else(|| Withheld::Guarantees(check.unmet.to_vec()), Withheld::RoleLimit)
     }
 
-    /// Whether an agent is active, and a framework may use it in a role.
-    pub(super) fn is_admitted(&self, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> bool {
-        let Some((role, client)) = self.client_slots(framework_id, role) else { return false };
-        let Some(agent) = self.agent_slots.get(agent_id).map(|slot| &self.agents[*slot]) else {
-            return false;
-        };
-        let needs_capability = self.config.filter_gpu_resources && agent.gpus;
-        agent.active
-            && (!needs_capability || self.roles[role].gpus.contains(client))
-            && !agent.exclusions.of(role).is_some_and(|clients| clients.contains(client))
-    }
-
-    /// Returns the limit or the guarantees that deny a role `more` resources.
-    pub(super) fn quota_denial(
-        &self,
-        role: &Role,
-        more: &Resources,
-        released: &Resources,
-    ) -> Option<Withheld> {
-        let quota = self.quotas.slot_of(role);
-        let more = self.names.unreserved(more);
-        let mut free = self.quotas.free();
-        free.add(&self.names.unreserved(released));
-        if let Some(limited) = self.quotas.exceeded_limit(quota, &more) {
-            return Some(Withheld::RoleLimit(limited));
-        }
-        let is_denied = self.quotas.any_needs() && !self.quotas.allowance(quota, free).contains(&more);
-        is_denied.then(|| Withheld::Guarantees(self.quotas.unmet_guarantees()))
-    }
-
     /// Whether any other framework could use the resources of a grant. Quotas are not considered.
     pub(super) fn has_rival(&self, grant: &Grant) -> bool {
         let Some(agent) = self.agent_slots.get(&grant.agent_id).map(|slot| &self.agents[*slot]) else {

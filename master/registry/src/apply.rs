@@ -56,10 +56,23 @@ impl State {
             }
             Operation::RemoveAgent { agent_id } => return self.remove_agent(agent_id).into(),
             Operation::MarkAgentGone { agent_id, since } => return self.mark_gone(agent_id, *since),
-            Operation::DeactivateAgent { .. }
-            | Operation::ReactivateAgent { .. }
-            | Operation::DrainAgent { .. }
-            | Operation::MarkAgentDrained { .. } => return self.update_settings(operation).into(),
+            Operation::DeactivateAgent { agent_id } => {
+                return self.update_settings(agent_id, |settings| settings.deactivated = true);
+            }
+            Operation::ReactivateAgent { agent_id } => {
+                return self.update_settings(agent_id, |settings| *settings = OperatorSettings::default());
+            }
+            Operation::DrainAgent { agent_id, drain } => {
+                let draining = OperatorSettings { deactivated: true, drain: Some(drain.clone()) };
+                return self.update_settings(agent_id, |settings| *settings = draining);
+            }
+            Operation::MarkAgentDrained { agent_id } => {
+                return self.update_settings(agent_id, |settings| {
+                    if let Some(drain) = &mut settings.drain {
+                        drain.drained = true;
+                    }
+                });
+            }
             Operation::Prune { unreachable, gone } => {
                 for id in unreachable {
                     self.unreachable.remove(id);
@@ -148,37 +161,18 @@ impl State {
         }
     }
 
-    fn update_settings(&mut self, operation: &Operation) -> Previous {
+    fn update_settings(&mut self, agent_id: &AgentId, change: impl FnOnce(&mut OperatorSettings)) -> Outcome {
         let update = |settings: &mut OperatorSettings| {
             let previous = settings.clone();
-            match operation {
-                Operation::DeactivateAgent { .. } => settings.deactivated = true,
-                Operation::ReactivateAgent { .. } => *settings = OperatorSettings::default(),
-                Operation::DrainAgent { drain, .. } => {
-                    *settings = OperatorSettings { deactivated: true, drain: Some(drain.clone()) };
-                }
-                Operation::MarkAgentDrained { .. } => {
-                    if let Some(drain) = &mut settings.drain {
-                        drain.drained = true;
-                    }
-                }
-                _ => {}
-            }
+            change(settings);
             previous
         };
-        let (Operation::DeactivateAgent { agent_id }
-        | Operation::ReactivateAgent { agent_id }
-        | Operation::DrainAgent { agent_id, .. }
-        | Operation::MarkAgentDrained { agent_id }) = operation
-        else {
-            return Previous::Absent;
-        };
         if let Some(agent) = self.admitted.get_mut(agent_id) {
-            return Previous::Admitted(update(&mut agent.settings));
+            return Previous::Admitted(update(&mut agent.settings)).into();
         }
         match self.unreachable.get_mut(agent_id) {
-            Some(agent) => Previous::Unreachable(update(&mut agent.settings)),
-            None => Previous::Absent,
+            Some(agent) => Previous::Unreachable(update(&mut agent.settings)).into(),
+            None => Outcome::default(),
         }
     }
 

@@ -45,7 +45,7 @@ fn registry(state: &State) -> dump::Registry {
         gone: Some(GoneSlaves { slaves: gone.collect() }),
         machines: Some(Machines { machines: machines(state) }),
         schedules: schedule(&state.maintenance.windows).into_iter().collect(),
-        quota_configs: state.quotas.iter().map(quota).collect(),
+        quota_configs: state.quotas.iter().map(quota_config).collect(),
         weights: state.weights.iter().map(weight).collect(),
         minimum_capabilities: Vec::new(),
         meseta: Some(extension(state)),
@@ -124,7 +124,8 @@ pub fn schedule(windows: &[MaintenanceWindow]) -> Option<v1::maintenance::Schedu
         .then(|| v1::maintenance::Schedule { windows: windows.iter().map(to_wire).collect() })
 }
 
-fn quota((role, quota): (&Role, &Quota)) -> v1::quota::QuotaConfig {
+/// Converts the quota of a role to Mesos's message.
+pub fn quota_config((role, quota): (&Role, &Quota)) -> v1::quota::QuotaConfig {
     let amounts = |amounts: &Amounts| {
         let amount = |amount: &Scalar| v1::value::Scalar { value: amount.as_f64() };
         amounts.iter().map(|(name, value)| (name.clone(), amount(value))).collect()

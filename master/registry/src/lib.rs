@@ -44,8 +44,7 @@ use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Role, UnixTime};
 pub use access::{AccessChange, AccessRejection, MAX_REVOKED_NODES, MAX_TOKENS};
 pub use agent_node::AgentNode;
 pub use apply::{Outcome, Previous};
-pub use dump::json;
-pub use dump::{drain_info, machine_id, schedule};
+pub use dump::{drain_info, json, machine_id, quota_config, schedule};
 pub use hosts::{
     AgentHosts, AssignedAttributes, DescriptionRejection, HostChange, HostKey, MAX_ASSIGNED_ATTRIBUTES,
 };

@@ -113,13 +113,7 @@ impl Maintenance {
     /// # Errors
     /// A sentence for the operator if it may not.
     pub fn validate_start(&self, machines: &[MachineId]) -> Result<(), Invalid> {
-        self.validate_scheduled(machines, |machine| {
-            if self.down.contains(machine) {
-                Err("is not in DRAINING mode and cannot be brought down")
-            } else {
-                Ok(())
-            }
-        })
+        self.validate_scheduled(machines, false, "is not in DRAINING mode and cannot be brought down")
     }
 
     /// Checks whether maintenance of these machines may stop.
@@ -127,19 +121,14 @@ impl Maintenance {
     /// # Errors
     /// A sentence for the operator if it may not.
     pub fn validate_stop(&self, machines: &[MachineId]) -> Result<(), Invalid> {
-        self.validate_scheduled(machines, |machine| {
-            if self.down.contains(machine) {
-                Ok(())
-            } else {
-                Err("is not in DOWN mode and cannot be brought up")
-            }
-        })
+        self.validate_scheduled(machines, true, "is not in DOWN mode and cannot be brought up")
     }
 
     fn validate_scheduled(
         &self,
         machines: &[MachineId],
-        validate_mode: impl Fn(&MachineId) -> Result<(), &'static str>,
+        must_be_down: bool,
+        wrong_mode: &str,
     ) -> Result<(), Invalid> {
         if machines.is_empty() {
             return Err(Invalid("List of machines is empty".to_owned()));
@@ -147,12 +136,13 @@ impl Maintenance {
         validate_machines(machines, &mut BTreeSet::new())?;
         let scheduled: BTreeSet<_> = self.scheduled().collect();
         for machine in machines {
-            let validated = if scheduled.contains(machine) {
-                validate_mode(machine)
-            } else {
-                Err("is not part of a maintenance schedule")
-            };
-            validated.map_err(|reason| format!("Machine '{}' {reason}", machine_text(machine)))?;
+            let refuse = |reason| Err(Invalid(format!("Machine '{}' {reason}", machine_text(machine))));
+            if !scheduled.contains(machine) {
+                return refuse("is not part of a maintenance schedule");
+            }
+            if self.down.contains(machine) != must_be_down {
+                return refuse(wrong_mode);
+            }
         }
         Ok(())
     }

@@ -2,14 +2,7 @@ use super::*;
 use crate::limits::MAX_UNREACHABLE_AGENTS;
 
 fn agent(id: &str) -> Arc<AgentInfo> {
-    Arc::new(AgentInfo {
-        domain: None,
-        hostname: String::new(),
-        port: 1,
-        resources: Default::default(),
-        attributes: Default::default(),
-        id: Some(id.into()),
-    })
+    Arc::new(AgentInfo { id: Some(id.into()), ..AgentInfo::new(String::new(), 1, Default::default()) })
 }
 
 #[test]

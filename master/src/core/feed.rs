@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use access::Subject;
-use api::cluster::{AgentCapacity, ClusterChanges, ClusterQuery, ClusterUpdate};
+use api::cluster::{AgentCapacity, ClusterQuery, ClusterUpdate};
 use protocol::planning::RolePolicy;
 use protocol::resources::Value;
 use protocol::{AgentId, Amounts, Capability, FrameworkId, Quota, Resource, Resources, Role};
@@ -183,7 +183,7 @@ impl Master {
             });
         if is_allowed {
             let mut changes = self.cluster_changes(query);
-            changes.update.recovery.take_if(|_| !subject.is_admin());
+            changes.recovery.take_if(|_| !subject.is_admin());
             Response::Cluster(Box::new(changes))
         } else {
             let reason = "Only administrators and subscribed frameworks with the label meseta.planning=true can follow the cluster";
@@ -192,7 +192,7 @@ impl Master {
     }
 
     /// Returns the changes since a cursor, in a time that is proportional to their number.
-    pub fn cluster_changes(&mut self, query: &ClusterQuery) -> ClusterChanges {
+    pub fn cluster_changes(&mut self, query: &ClusterQuery) -> ClusterUpdate {
         let own = query.framework_id.as_ref();
         let framework = own.and_then(|id| self.frameworks.get(id));
         let is_region_aware = framework.is_some_and(|one| one.info.can(Capability::RegionAware));
@@ -211,7 +211,8 @@ impl Master {
             .since(position)
             .is_none_or(|mut entries| entries.any(|entry| matches!(entry, FeedEntry::Roles)));
         let recovery = self.comparison().recovery_update(own, agents.keys());
-        let update = ClusterUpdate {
+        ClusterUpdate {
+            cursor: format!("{view}{}", self.feed.end()),
             is_complete,
             recovery,
             agents,
@@ -224,16 +225,12 @@ impl Master {
             ),
             masters_protocol: Some(self.masters_protocol),
             has_rivals: self.frameworks().values().any(|other| other.pid.is_some() && Some(&other.id) != own),
-        };
-        ClusterChanges { cursor: format!("{view}{}", self.feed.end()), update }
+        }
     }
 
     fn capacity(&self, agent: &Agent, own: Option<&FrameworkId>, is_region_aware: bool) -> AgentCapacity {
-        let used = self
-            .agents
-            .used_on(&self.frameworks, &agent.id)
-            .into_iter()
-            .filter(|((owner, _), _)| Some(owner) != own);
+        let used = self.agents.used_on(&self.frameworks, &agent.id);
+        let used = used.into_iter().filter(|((owner, _), _)| Some(owner) != own);
         // The framework has been told that its orphans have ended.
         let orphans = agent.orphans.iter().filter(|((owner, _), _)| Some(owner) == own);
         let orphans = orphans.map(|(_, orphan)| orphan.resources.clone());

@@ -97,7 +97,6 @@ use feed::ClusterFeed;
 use frameworks::table::Frameworks;
 use gangs::Gangs;
 use offers::{InverseOffers, Offers, Pace};
-use operations::OperationIds;
 use permissions::Permissions;
 use recovery::RecoveryState;
 use requests::PendingRequests;
@@ -138,7 +137,8 @@ pub struct Master {
     counters: Counters,
     /// Host names whose agents are offered. Absent: all are.
     whitelist: Option<BTreeSet<String>>,
-    operation_ids: OperationIds,
+    /// The UUID of the last operation: a random upper half, and a counter.
+    last_operation: u128,
 }
 
 /// What is known of a peer whose link has ended.
@@ -220,7 +220,7 @@ impl Master {
             counters: Counters::default(),
             // No agent is offered before the file was read.
             whitelist: config.whitelist.is_some().then(BTreeSet::new),
-            operation_ids: OperationIds::new(random.next_u64()),
+            last_operation: u128::from(random.next_u64()) << 64,
             config,
         };
         master.pace.schedule_regular_allocation(&mut master.timers, now);

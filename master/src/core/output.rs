@@ -43,7 +43,7 @@ pub enum Response {
     /// The answer to a [`Question`](super::explain::Question).
     Explained(Vec<OfferExplanation>),
     /// The changes of the cluster.
-    Cluster(Box<api::cluster::ClusterChanges>),
+    Cluster(Box<api::cluster::ClusterUpdate>),
     /// The state of a recovery.
     Recovery(api::recovery::RecoveryReport),
     /// The status of the maintenance.

@@ -3,11 +3,10 @@
 
 use libactor::Time;
 use protocol::messages::MasterInfo;
-use protocol::{AgentId, FrameworkId, Resources, Role, Scalar, TaskState};
+use protocol::{Resources, Scalar, TaskState};
 
 use super::counters::Counters;
 use super::{Master, MasterConfig};
-use allocator::Withheld;
 use registry::Maintenance;
 
 impl Master {
@@ -29,11 +28,6 @@ impl Master {
 
     pub fn counters(&self) -> &Counters {
         &self.counters
-    }
-
-    /// Returns why a framework is not offered the free resources of an agent for a role.
-    pub fn withheld(&self, now: Time, id: &FrameworkId, role: &Role, agent_id: &AgentId) -> Withheld {
-        self.allocator.withheld(now, id, role, agent_id)
     }
 
     /// Returns the gauges, by Mesos's names without the `master/`. Iterates over all agents and frameworks.

@@ -126,7 +126,6 @@ impl Allocator for HostedAllocator {
 
     query_current! {
         supports_quota_of(resource: &str) -> bool;
-        withheld(now: Time, id: &FrameworkId, role: &Role, agent: &AgentId) -> Withheld;
         withheld_on(now: Time, id: &FrameworkId, role: &Role, needed: &Resources, agents: &[&AgentId]) -> Vec<Withheld>;
         admits(id: &FrameworkId, role: &Role, agent: &AgentId) -> bool;
         denied_by_quotas(role: &Role, more: &Resources, released: &Resources) -> Option<Withheld>;

@@ -3,31 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use protocol::UnixTime;
 use protocol::messages::MasterInfo;
 use protocol::wire::common::AGENT_CAPABILITIES;
 use protocol::wire::convert::{self, EventContext};
 use protocol::wire::v1;
 use protocol::wire::v1::master::response::{get_agents, get_executors, get_frameworks};
-use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Offer, OfferId, Resources, Role, Task};
-use protocol::{TaskState, TaskStatus, UnixTime};
+use protocol::{AgentId, AgentInfo, FrameworkId, Offer, OfferId, Resources, Role, Task};
 
 use super::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot};
 use super::usage::AgentUsage;
 use crate::core::Master;
 use crate::core::offers::OfferRecord;
 use registry::drain_info;
-
-pub(crate) fn framework_id(id: &FrameworkId) -> v1::FrameworkId {
-    id.into()
-}
-
-pub(crate) fn agent_id(id: &AgentId) -> v1::AgentId {
-    id.into()
-}
-
-pub(crate) fn framework_info(info: &FrameworkInfo) -> v1::FrameworkInfo {
-    convert::framework_info_to_wire(info)
-}
 
 pub(crate) fn agent_info(info: &AgentInfo) -> v1::AgentInfo {
     convert::agent_info_to_wire(info, true)
@@ -36,14 +24,6 @@ pub(crate) fn agent_info(info: &AgentInfo) -> v1::AgentInfo {
 /// Converts a task. Its resources contain the role to which they are allocated.
 pub(crate) fn task(task: &Task, role: &Role) -> v1::Task {
     convert::task_to_wire(task, Some(role), true)
-}
-
-pub(crate) fn task_status(status: &TaskStatus) -> v1::TaskStatus {
-    convert::task_status_to_wire(status)
-}
-
-pub(crate) fn task_state(state: TaskState) -> i32 {
-    i32::from(state.number())
 }
 
 /// Converts an agent with its usage.
@@ -88,7 +68,7 @@ pub(crate) fn framework(snapshot: &Snapshot, view: &FrameworkView) -> get_framew
 /// Converts a framework without its resources and offers.
 pub(crate) fn framework_alone(view: &FrameworkView) -> get_frameworks::Framework {
     get_frameworks::Framework {
-        framework_info: framework_info(&view.info),
+        framework_info: convert::framework_info_to_wire(&view.info),
         active: view.connected(),
         connected: view.connected(),
         recovered: view.recovered,
@@ -120,7 +100,7 @@ fn offer(snapshot: &Snapshot, id: &OfferId, record: &OfferRecord) -> v1::Offer {
 pub(crate) fn executor(view: &ExecutorView, on: &AgentId) -> get_executors::Executor {
     get_executors::Executor {
         executor_info: convert::executor_info_to_wire(&view.info, Some(&view.role), true),
-        agent_id: agent_id(on),
+        agent_id: on.into(),
     }
 }
 

@@ -168,21 +168,7 @@ pub(crate) struct Api {
 impl Api {
     /// Creates the state of a leading actor or of a standby.
     pub(crate) fn new(site: &MasterContext, leads: bool, max_subscribers: usize) -> Arc<Self> {
-        let MasterContext {
-            hosts: _,
-            masters_protocol: _,
-            scheduler_revision: _,
-            node,
-            process_info,
-            leader,
-            files,
-            web,
-            hooks,
-            policy,
-            replica,
-            secrets,
-            rate_limits,
-        } = site.clone();
+        let MasterContext { node, process_info, hooks, policy, secrets, .. } = site.clone();
         let feeder = Arc::new(Feeder::default());
         let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
         let open = node.metrics().gauge("master/event_queue_http_requests");
@@ -199,7 +185,7 @@ impl Api {
         }
         let hooks = Hooks::new(hooks, view.clone(), policy.clone(), secrets.external.clone());
         Arc::new(Self {
-            gate: LeaderGate::new(leader, leads),
+            gate: LeaderGate::new(site.leader.clone(), leads),
             pages: Arc::new(Pages::new(view.clone(), process_info.clone(), shared)),
             process_info,
             view,
@@ -207,12 +193,12 @@ impl Api {
             streams: scheduler::streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
-            rate_limits,
+            rate_limits: site.rate_limits.clone(),
             throttle: Mutex::default(),
-            web,
+            web: site.web.clone(),
             hooks,
-            files,
-            replica,
+            files: site.files.clone(),
+            replica: site.replica.clone(),
             policy,
             secrets,
             feeder,

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use access::Subject;
 use libactor::Counter;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode, WeakBody};
+use libactor::sync::lock;
 use protocol::wire::Format;
 
 use super::filter::Filter;
@@ -63,7 +64,7 @@ struct PageTicket {
 impl Drop for PageTicket {
     fn drop(&mut self) {
         self.over.store(true, Ordering::SeqCst);
-        let mut waiting = self.pages.waiting();
+        let mut waiting = lock(&self.pages.waiting);
         if waiting.get(&self.key).is_some_and(|one| Arc::ptr_eq(&one.is_over, &self.over)) {
             waiting.remove(&self.key);
         }
@@ -114,7 +115,7 @@ impl Pages {
     fn body(self: &Arc<Self>, page: Page, filter: Filter, rights: Option<ViewRights>) -> Option<SharedBody> {
         let key = (page, filter, rights.as_ref().map(|rights| rights.subject().clone()));
         {
-            let waiting = self.waiting();
+            let waiting = lock(&self.waiting);
             if let Some(body) = waiting.get(&key).and_then(|one| one.body.upgrade()) {
                 self.shared.increment();
                 return Some(body);
@@ -128,16 +129,12 @@ impl Pages {
         let over = Arc::new(AtomicBool::new(false));
         let ticket = PageTicket { pages: self.clone(), key: key.clone(), rights, over: over.clone() };
         let body = SharedBody::produce(move |out| Self::produce(ticket, out));
-        let mut waiting = self.waiting();
+        let mut waiting = lock(&self.waiting);
         if !over.load(Ordering::SeqCst) {
             waiting.insert(key, PendingPage { body: body.downgrade(), is_over: over });
         }
         drop(waiting);
         Some(body)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<Key, PendingPage>> {
-        libactor::sync::lock(&self.waiting)
     }
 
     fn produce(ticket: PageTicket, out: &mut dyn Write) -> io::Result<()> {
@@ -226,9 +223,9 @@ mod tests {
         let bodies: Vec<_> = (0..MAX_PENDING_PAGES).map(|offset| body(offset).unwrap()).collect();
         assert!(body(MAX_PENDING_PAGES).is_none());
         assert!(body(0).is_some());
-        assert_eq!(pages.waiting().len(), MAX_PENDING_PAGES);
+        assert_eq!(lock(&pages.waiting).len(), MAX_PENDING_PAGES);
         drop(bodies);
-        while !pages.waiting().is_empty() {
+        while !lock(&pages.waiting).is_empty() {
             tokio::task::yield_now().await;
         }
         assert!(body(MAX_PENDING_PAGES).is_some());

@@ -75,7 +75,7 @@ pub(crate) fn respond(answer: Response) -> HttpResponse {
         Response::Accepted => HttpResponse::empty(StatusCode::ACCEPTED),
         Response::Done => HttpResponse::empty(StatusCode::OK),
         Response::Explained(explanations) => HttpResponse::json(&OfferExplanations { explanations }),
-        Response::Cluster(changes) => HttpResponse::json(&api::cluster::ClusterPage::from(*changes)),
+        Response::Cluster(changes) => HttpResponse::json(&changes),
         Response::Recovery(report) => HttpResponse::json(&report),
         Response::Maintenance(status) => maintenance_status::status_json(&status),
         Response::Rejected(rejection, reason) => HttpResponse::text(status_of(rejection), reason),

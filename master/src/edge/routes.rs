@@ -157,41 +157,28 @@ where
             ServedBy::Leader,
             "/teardown",
             "removes a framework. Body: frameworkId",
-            |api, request| async move { changes::teardown(&api, request).await },
+            changes::teardown,
         );
-        self.serve(ServedBy::Leader, "/weights", "weights of roles: GET, PUT", |api, request| async move {
-            weights::respond(&api, request).await
-        });
+        self.serve(ServedBy::Leader, "/weights", "weights of roles: GET, PUT", weights::respond);
         for (path, kind, field) in ON_RESOURCES {
-            self.serve(
-                ServedBy::Leader,
-                path,
-                "changes the resources of an agent",
-                move |api, request| async move { changes::change_resources(&api, request, kind, field).await },
-            );
+            self.serve(ServedBy::Leader, path, "changes the resources of an agent", move |api, request| {
+                changes::change_resources(api, request, kind, field)
+            });
         }
-        self.serve(
-            ServedBy::Leader,
-            "/quota",
-            "quotas of roles: GET, POST, DELETE",
-            |api, request| async move { quotas::respond(&api, request).await },
-        );
+        self.serve(ServedBy::Leader, "/quota", "quotas of roles: GET, POST, DELETE", quotas::respond);
         for (path, down) in [("/machine/down", true), ("/machine/up", false)] {
-            self.serve(ServedBy::Leader, path, "maintenance of machines", move |api, request| async move {
-                maintenance::machine_page(&api, request, down).await
+            self.serve(ServedBy::Leader, path, "maintenance of machines", move |api, request| {
+                maintenance::machine_page(api, request, down)
             });
         }
         self.serve(
             ServedBy::Leader,
             "/maintenance/schedule",
             "maintenance schedule: GET, POST",
-            |api, request| async move { maintenance::schedule_page(&api, request).await },
+            maintenance::schedule_page,
         );
-        self.serve(
-            ServedBy::Leader,
-            "/maintenance/status",
-            "status of the maintenance",
-            |api, _| async move { maintenance::status_page(&api).await },
-        );
+        self.serve(ServedBy::Leader, "/maintenance/status", "status of the maintenance", |api, _| {
+            maintenance::status_page(api)
+        });
     }
 }

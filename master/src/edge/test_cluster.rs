@@ -151,12 +151,8 @@ impl TestCluster {
 
     pub(crate) fn add_agent(&mut self, resources: &str) {
         let info = AgentInfo {
-            domain: None,
-            hostname: format!("h{}", self.agents.len()),
-            port: 5051,
-            resources: resources.parse().expect("resources"),
             attributes: "rack:r1;zone:z1".parse::<Attributes>().expect("attributes"),
-            id: None,
+            ..AgentInfo::new(format!("h{}", self.agents.len()), 5051, resources.parse().expect("resources"))
         };
         let pid = self.peer("slave(1)");
         self.agents.push(FakeAgent { pid: pid.clone(), info: info.clone(), tasks: BTreeMap::new() });

@@ -45,12 +45,12 @@ impl AgentUsages {
                     add(&mut usage.used, &view.role, &view.task.resources);
                 }
                 usage.counts.add(view.task.state);
-                usage.add_framework(&framework.id);
+                usage.frameworks.insert(framework.id.clone());
             }
             for view in framework.unreachable_tasks.values().chain(framework.completed_tasks.values()) {
                 let usage = agents.entry(view.task.agent_id.clone()).or_default();
                 usage.counts.add(view.task.state);
-                usage.add_framework(&framework.id);
+                usage.frameworks.insert(framework.id.clone());
             }
             for (agent_id, executors) in framework.executors.iter() {
                 let usage = agents.entry(agent_id.clone()).or_default();
@@ -113,12 +113,6 @@ impl AgentUsage {
         let offered = without_roles(&self.offered, hidden);
         Self { used, offered, ..Self::default() }
     }
-
-    fn add_framework(&mut self, framework_id: &FrameworkId) {
-        if !self.frameworks.contains(framework_id) {
-            self.frameworks.insert(framework_id.clone());
-        }
-    }
 }
 
 fn without_roles(sums: &BTreeMap<Role, Resources>, hidden: &BTreeSet<Role>) -> BTreeMap<Role, Resources> {
@@ -127,10 +121,5 @@ fn without_roles(sums: &BTreeMap<Role, Resources>, hidden: &BTreeSet<Role>) -> B
 }
 
 fn add(sums: &mut BTreeMap<Role, Resources>, role: &Role, resources: &Resources) {
-    match sums.get_mut(role) {
-        Some(sum) => *sum += resources,
-        None => {
-            sums.insert(role.clone(), resources.clone());
-        }
-    }
+    *sums.entry(role.clone()).or_default() += resources;
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessPolicy, AccessState, SharedPolicy, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState, WatchAccess};
 use libactor::SpawnError;
 use libactor::publish::spawn_publisher;
 use tokio::sync::watch;
 
 use crate::edge::MasterContext;
 use crate::edge::store::Revisions;
-use registry::{AgentHosts, Secrets, State};
+use registry::{Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
 pub(super) struct AccessPublisher {
@@ -17,10 +17,7 @@ pub(super) struct AccessPublisher {
     agents: watch::Sender<Arc<AccessState>>,
     secrets: watch::Sender<Arc<Secrets>>,
     revisions: watch::Sender<Revisions>,
-    policy: SharedPolicy,
-    hosts: watch::Sender<Arc<AgentHosts>>,
-    masters_protocol: watch::Sender<u32>,
-    scheduler_revision: watch::Sender<u64>,
+    site: MasterContext,
 }
 
 impl AccessPublisher {
@@ -37,19 +34,7 @@ impl AccessPublisher {
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
         spawn_publisher::<WatchAccess, AccessState>(&site.node, ACCESS, sent)?;
-        Ok((
-            Self {
-                own,
-                agents,
-                secrets,
-                revisions,
-                policy: site.policy.clone(),
-                hosts: site.hosts.clone(),
-                masters_protocol: site.masters_protocol.clone(),
-                scheduler_revision: site.scheduler_revision.clone(),
-            },
-            published,
-        ))
+        Ok((Self { own, agents, secrets, revisions, site: site.clone() }, published))
     }
 
     /// Publishes what has changed since the last call.
@@ -57,13 +42,13 @@ impl AccessPublisher {
         if !Arc::ptr_eq(&state.secrets, &self.secrets.borrow()) {
             self.secrets.send_replace(state.secrets.clone());
         }
-        if !Arc::ptr_eq(&state.hosts, &self.hosts.borrow()) {
-            self.hosts.send_replace(state.hosts.clone());
+        if !Arc::ptr_eq(&state.hosts, &self.site.hosts.borrow()) {
+            self.site.hosts.send_replace(state.hosts.clone());
         }
         let common = state.common_protocol();
-        self.masters_protocol.send_if_modified(|known| std::mem::replace(known, common) != common);
+        self.site.masters_protocol.send_if_modified(|known| std::mem::replace(known, common) != common);
         let revision = state.scheduler_revision();
-        self.scheduler_revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
+        self.site.scheduler_revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
         // Owners are never removed, so the revisions alone show a change.
         let current = state.store.values().map(|keys| keys.revision);
         if !current.clone().eq(self.revisions.borrow().values().copied()) {
@@ -76,7 +61,8 @@ impl AccessPublisher {
         if Arc::ptr_eq(state, &self.own.borrow()) {
             return;
         }
-        self.policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..self.policy.current() });
+        let policy = &self.site.policy;
+        policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..policy.current() });
         let is_new = self.own.send_if_modified(|current| {
             let is_new = current != state;
             *current = state.clone();

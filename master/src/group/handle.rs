@@ -7,7 +7,7 @@ use std::time::Duration;
 use access::login::SealingKey;
 use access::master_keys::MasterKeys;
 use access::{AccessState, PolicyChange, SharedPolicy, Subject};
-use api::cluster::{ClusterChanges, ClusterQuery};
+use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::{Node, Pid};
 use tokio::sync::watch;
 
@@ -99,7 +99,7 @@ impl GroupHandle {
     }
 
     /// Returns the changes of the cluster since a cursor; `None` if this master does not lead, or is overloaded.
-    pub async fn cluster_changes(&self, query: ClusterQuery) -> Option<ClusterChanges> {
+    pub async fn cluster_changes(&self, query: ClusterQuery) -> Option<ClusterUpdate> {
         let leading = self.leading.borrow().clone()?;
         let input = |request_id| core::Input::ReadFeed { request_id, subject: Subject::ADMIN, query };
         let core::Response::Cluster(changes) = leading.request(input).await else { return None };

@@ -2,18 +2,16 @@
 
 use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use tokio::sync::Notify;
 
 /// Hands items from one machine to the other, in order and in batches. The sender never waits: the queue contains at
 /// most the pending operations of the leading machine, which are limited by `core::limits`. The receiver waits for room
 /// in the next mailbox. Clones refer to the same queue.
-#[derive(Debug)]
-pub(super) struct HandoffQueue<T>(Arc<Inner<T>>);
-
-#[derive(Debug)]
-struct Inner<T> {
-    state: Mutex<State<T>>,
-    filled: Notify,
+#[derive(Clone, Debug)]
+pub(super) struct HandoffQueue<T> {
+    state: Arc<Mutex<State<T>>>,
+    filled: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -25,24 +23,24 @@ struct State<T> {
 impl<T> HandoffQueue<T> {
     pub(super) fn new() -> Self {
         let state = Mutex::new(State { items: Vec::new(), closed: false });
-        Self(Arc::new(Inner { state, filled: Notify::new() }))
+        Self { state: Arc::new(state), filled: Arc::default() }
     }
 
     /// Appends items. A closed queue drops them.
     pub(super) fn put(&self, items: impl IntoIterator<Item = T>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if !state.closed {
             state.items.extend(items);
-            self.0.filled.notify_one();
+            self.filled.notify_one();
         }
     }
 
     /// Closes the queue and drops its items.
     pub(super) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.closed = true;
         state.items.clear();
-        self.0.filled.notify_one();
+        self.filled.notify_one();
     }
 
     /// Waits for items and returns all of them; `None` if the queue is closed. Supports a single receiver.
@@ -52,7 +50,7 @@ impl<T> HandoffQueue<T> {
     pub(super) async fn take(&self) -> Option<Vec<T>> {
         loop {
             {
-                let mut state = self.lock();
+                let mut state = lock(&self.state);
                 if state.closed {
                     return None;
                 }
@@ -60,27 +58,17 @@ impl<T> HandoffQueue<T> {
                     return Some(std::mem::take(&mut state.items));
                 }
             }
-            self.0.filled.notified().await;
+            self.filled.notified().await;
         }
     }
 
     /// Returns the number of waiting items.
     pub(super) fn len(&self) -> usize {
-        self.lock().items.len()
+        lock(&self.state).items.len()
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.lock().closed
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State<T>> {
-        libactor::sync::lock(&self.0.state)
-    }
-}
-
-impl<T> Clone for HandoffQueue<T> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
+        lock(&self.state).closed
     }
 }
 

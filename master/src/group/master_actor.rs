@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::handle::TerminationReason;
 use super::handoff::HandoffQueue;
 use super::metrics::RegistryMetrics;
-use super::replicated::{self, ReplicatedRegistry};
+use super::replicated;
 use super::standby;
 use crate::core::MasterConfig;
 use crate::edge::NAME;
@@ -86,13 +86,12 @@ impl MasterActor {
         let proposals = HandoffQueue::new();
         let committed = HandoffQueue::new();
         publish_queue(self.site.node.metrics(), committed.clone());
-        let registry = ReplicatedRegistry::new(proposals.clone(), self.store.clone(), clock.clone());
         let begin = MachineStart {
             site: &self.site,
             config: self.config.clone(),
             seed: self.seeds.next_u64(),
             state,
-            registry: Box::new(registry),
+            propose: replicated::proposer(proposals.clone(), self.store.clone(), clock.clone()),
             give_up: self.give_up(),
             metrics: self.metrics.clone(),
             max_event_subscribers: self.max_event_subscribers,

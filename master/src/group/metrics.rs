@@ -132,12 +132,12 @@ impl ReplicaMetrics {
         }
         self.shown_at = Some(now);
         let status = replica.status();
-        let (first, last) = status.log;
+        let api::masters::LogRange { first, last } = status.log;
         self.term.set(status.term as f64);
         self.commit.set(status.commit as f64);
         self.applied.set(status.applied as f64);
         self.log_entries.set((last + 1).saturating_sub(first) as f64);
-        let size = self.size_of(replica, status.snapshot.1, now);
+        let size = self.size_of(replica, status.snapshot.bytes, now);
         self.size.set(size as f64);
         self.ensemble.set(status.masters.len() as f64);
     }

@@ -6,36 +6,16 @@ use libactor::{Clock, ShellHandle};
 use super::handoff::HandoffQueue;
 use super::metrics::RegistryMetrics;
 use crate::core::{Input, Ticket};
-use crate::shell::Registry;
+use crate::shell::Propose;
 use registry::Operation;
 use registry::replication;
 
-/// Sends a term's operations to the replica.
-pub(super) struct ReplicatedRegistry {
-    /// Operations of the current turn.
-    turn: Vec<Operation>,
-    proposals: HandoffQueue<Operation>,
-    store: RegistryMetrics,
-    clock: Clock,
-}
-
-impl ReplicatedRegistry {
-    pub(super) fn new(proposals: HandoffQueue<Operation>, store: RegistryMetrics, clock: Clock) -> Self {
-        Self { turn: Vec::new(), proposals, store, clock }
-    }
-}
-
-impl Registry for ReplicatedRegistry {
-    fn apply(&mut self, operation: Operation) {
-        self.turn.push(operation);
-    }
-
-    fn flush(&mut self) {
-        if !self.turn.is_empty() {
-            self.store.proposed_operations(self.turn.len(), self.clock.now());
-            self.proposals.put(self.turn.drain(..));
-        }
-    }
+/// Returns the function that queues a term's operations for the replica.
+pub(super) fn proposer(proposals: HandoffQueue<Operation>, store: RegistryMetrics, clock: Clock) -> Propose {
+    Box::new(move |operations| {
+        store.proposed_operations(operations.len(), clock.now());
+        proposals.put(operations);
+    })
 }
 
 /// Forwards the proposals of a term to the replica, in batches.

@@ -1,10 +1,9 @@
 //! Commands of agents in golden scripts.
 
 use protocol::messages::{AgentCall, OperationOutcome, OperationResult};
-use protocol::task::StatusCause;
 use protocol::{
-    AgentInfo, Attributes, CommandInfo, ExecutorInfo, FrameworkInfo, Role, Source, StatusUpdate, Task,
-    TaskInfo, TaskStatus,
+    AgentInfo, CommandInfo, ExecutorInfo, FrameworkInfo, Role, Source, StatusUpdate, Task, TaskInfo,
+    TaskStatus,
 };
 
 use crate::commands::{self, braced, roles, uuid};
@@ -13,12 +12,8 @@ use crate::script::Script;
 impl Script {
     fn agent_info(&self, id: Option<&str>, host: &str, resources: &str) -> Result<AgentInfo, String> {
         Ok(AgentInfo {
-            domain: None,
-            hostname: host.to_owned(),
-            port: 5051,
-            resources: commands::resources(resources)?,
-            attributes: Attributes::default(),
             id: id.map(|id| self.full(id).into()),
+            ..AgentInfo::new(host.to_owned(), 5051, commands::resources(resources)?)
         })
     }
 
@@ -115,7 +110,7 @@ impl Script {
             match word.split_once('=') {
                 Some(("forge", "conflict")) => {
                     status.source = Source::Master;
-                    status.cause = Some(StatusCause::Conflict(protocol::planning::LaunchConflict::Agent));
+                    status.reason = Some(protocol::planning::LaunchConflict::Agent.reason());
                 }
                 Some(("latest", name)) => latest_state = commands::state(name)?,
                 Some(("agent", id)) => status.agent_id = Some(self.full(id).into()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use master::core::MasterConfig;
 use master::{GroupHandle, MasterStart, Start};
 use protocol::messages::{AgentCall, AgentEvent};
-use protocol::{AgentInfo, Attributes, Source, StatusUpdate, TaskState, TaskStatus, Uuid};
+use protocol::{AgentInfo, Source, StatusUpdate, TaskState, TaskStatus, Uuid};
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
@@ -98,14 +98,7 @@ impl Scheduler {
 
 /// Registers the agent and answers the first ping.
 pub(crate) async fn register(agent: &mut TestActor<AgentEvent>, master: &GroupHandle) {
-    let info = AgentInfo {
-        domain: None,
-        hostname: "h1".to_owned(),
-        port: 5051,
-        resources: "cpus:64;mem:65536".parse().expect("valid resources"),
-        attributes: Attributes::default(),
-        id: None,
-    };
+    let info = AgentInfo::new("h1".to_owned(), 5051, "cpus:64;mem:65536".parse().expect("valid resources"));
     let call = AgentCall::Register { agent: info, version: "1".into() };
     agent.me.tell(&master.pid(), call).expect("the call can be sent");
     assert!(matches!(agent.next().await, AgentEvent::Registered { .. }));

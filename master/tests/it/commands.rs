@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use master::core::OperatorRequest;
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
+use protocol::resources::{ClaimKind, VolumeTag};
 use protocol::task_files::TaskFiles;
 use protocol::{
     AgentId, Capability, CommandInfo, ExecutorInfo, FaultDomain, Filters, FrameworkInfo, Label,
@@ -409,12 +410,22 @@ fn change(word: &str) -> Result<(Option<&str>, ResourceChange), String> {
             ResourceChange::Shrink { volume: part(true)?, subtract: Resources::from(part(false)?).disk() }
         }
         "reserve" => ResourceChange::Reserve { resources },
+        "reserve_unlimited" => {
+            ResourceChange::Reserve { resources: resources.into_iter().map(unlimited).collect() }
+        }
         "unreserve" => ResourceChange::Unreserve { resources },
         "create" => ResourceChange::Create { volumes: resources },
         "destroy" => ResourceChange::Destroy { volumes: resources },
         _ => return Err(format!("unknown change {kind}")),
     };
     Ok((id, change))
+}
+
+/// Tags reserved space as that of a volume without a limit.
+fn unlimited(mut space: Resource) -> Resource {
+    let tag = VolumeTag { key: "k".into(), claim_id: "c".into(), kind: ClaimKind::Unlimited, adds_to: None };
+    space.reservations[0].volume = Some(Arc::new(tag));
+    space
 }
 
 /// Parses an executor, such as `e1{cpus:0.1}`.

@@ -1,6 +1,6 @@
 //! A reader of the cluster's changes, which follows every script.
 
-use api::cluster::{ClusterChanges, ClusterPage, ClusterQuery, ClusterUpdate};
+use api::cluster::{ClusterQuery, ClusterUpdate};
 use master::core::Master;
 
 /// The picture that the first framework has from incremental updates alone.
@@ -15,18 +15,16 @@ impl Follower {
     pub(crate) fn check(&mut self, master: &mut Master) {
         let framework_id = master.frameworks().keys().next().cloned();
         let query = ClusterQuery { framework_id, after: self.cursor.take() };
-        let json = serde_json::to_vec(&ClusterPage::from(master.cluster_changes(&query)))
-            .expect("a page must have a JSON form");
-        let page: ClusterPage = serde_json::from_slice(&json).expect("a page must be readable");
-        let ClusterChanges { cursor, update } = page.into();
-        self.cursor = Some(cursor);
+        let json = serde_json::to_vec(&master.cluster_changes(&query)).expect("a page must have a JSON form");
+        let update: ClusterUpdate = serde_json::from_slice(&json).expect("a page must be readable");
+        self.cursor = Some(update.cursor.clone());
         if update.is_complete {
             self.picture = ClusterUpdate::default();
         }
         self.picture.agents.extend(update.agents);
         self.picture.agents.retain(|_, agent| agent.is_some());
         self.picture.roles = update.roles.or(self.picture.roles.take());
-        let complete = master.cluster_changes(&ClusterQuery { after: None, ..query }).update;
+        let complete = master.cluster_changes(&ClusterQuery { after: None, ..query });
         assert_eq!(self.picture.agents, complete.agents, "the feed must report each change of an agent");
         assert_eq!(self.picture.roles, complete.roles, "the feed must report each change of a role");
     }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::masters::MemberRole;
 use libactor::Node;
 use master::core::MasterConfig;
 use master::group::{GroupHandle, MasterStart, Start};
 use protocol::Uuid;
 use protocol::messages::{AgentCall, AgentEvent};
 use registry::disk::Memory;
-use registry::replication::{
-    self, Leadership, MasterRole, MembersRequest, Recovered, ReplicaConfig, ReplicaResponse,
-};
+use registry::replication::{self, Leadership, MembersRequest, Recovered, ReplicaConfig, ReplicaResponse};
 use registry::{DiskId, MemberId};
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -210,7 +209,7 @@ fn registry_survives_a_leader_and_event_streams_end() {
             panic!("the response is a status")
         };
         assert_eq!(status.leader, Some(MemberId(third as u64 + 1)));
-        assert_eq!(status.masters.iter().filter(|master| master.role == MasterRole::Leader).count(), 1);
+        assert_eq!(status.masters.iter().filter(|master| master.role == MemberRole::Leader).count(), 1);
         let registry = get(group.address(first), "/registrar(1)/registry").await;
         assert_eq!(registry["slaves"]["slaves"][0]["info"]["id"]["value"], json!(agent_id), "{registry}");
     });

@@ -123,3 +123,17 @@ fn long_reason_is_not_copied_for_each_member_of_a_group() {
     let status = output.iter().find(|line| line.contains("TASK_ERROR short")).expect("a rejection");
     assert!(status.contains("xxx") && status.len() < 5_000, "{status:.200}");
 }
+
+#[test]
+fn only_a_planning_framework_reserves_a_volume_without_a_limit() {
+    for (label, expected) in [("", "without a limit needs"), (" meseta.planning=true", "a1 <- apply")] {
+        let mut script = Script::new();
+        for line in [&format!("s1 subscribe roles=r{label}"), "a1 register h1 cpus:4;mem:1024;disk:9", "+1s"]
+        {
+            script.feed(line).expect("a valid line");
+        }
+        let output = script.feed("s1 0000 accept O0 reserve_unlimited/id{disk(r,DYNAMIC):1}");
+        let output = output.expect("a valid line").join("\n");
+        assert!(output.contains(expected), "{output}");
+    }
+}

@@ -29,7 +29,7 @@ fn cluster_with(program: AgentProgram) -> Script {
 fn feed_reports_the_program_of_an_agent() {
     for program in PROGRAMS {
         let query = ClusterQuery { framework_id: None, after: None };
-        let update = cluster_with(program).master.cluster_changes(&query).update;
+        let update = cluster_with(program).master.cluster_changes(&query);
         let programs: Vec<_> = update.agents.values().flatten().map(|agent| agent.program).collect();
         assert_eq!(programs, [program]);
     }

@@ -378,7 +378,7 @@ impl Script {
                     lines.extend(explanations.iter().flat_map(explanation_lines));
                 }
                 Output::Respond { response: Response::Cluster(changes), .. } => {
-                    lines.extend(update_lines(&changes.update));
+                    lines.extend(update_lines(&changes));
                     self.cursor = Some(changes.cursor);
                 }
                 Output::Respond { request_id, response } => {

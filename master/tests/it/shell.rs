@@ -8,8 +8,8 @@ use master::core::MasterConfig;
 use master::{GroupHandle, Start};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::{
-    AgentInfo, Attributes, CommandInfo, Filters, FrameworkInfo, Operation, Source, StatusUpdate, TaskInfo,
-    TaskState, TaskStatus, Uuid,
+    AgentInfo, CommandInfo, Filters, FrameworkInfo, Operation, Source, StatusUpdate, TaskInfo, TaskState,
+    TaskStatus, Uuid,
 };
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
@@ -75,14 +75,7 @@ fn run(test: impl AsyncFnOnce(Node, Node, GroupHandle)) {
 }
 
 pub(crate) fn agent_info() -> AgentInfo {
-    AgentInfo {
-        domain: None,
-        hostname: "h1".to_owned(),
-        port: 5051,
-        resources: "cpus:4;mem:1024;ports:[1-9]".parse().expect("valid resources"),
-        attributes: Attributes::default(),
-        id: None,
-    }
+    AgentInfo::new("h1".to_owned(), 5051, "cpus:4;mem:1024;ports:[1-9]".parse().expect("valid resources"))
 }
 
 #[test]

@@ -171,6 +171,6 @@ impl DaemonDirectory for OwnMaster {
     }
 
     async fn agents(&self) -> Option<ClusterUpdate> {
-        Some(self.handle.cluster_changes(ClusterQuery { framework_id: None, after: None }).await?.update)
+        self.handle.cluster_changes(ClusterQuery { framework_id: None, after: None }).await
     }
 }

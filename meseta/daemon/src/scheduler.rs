@@ -10,7 +10,7 @@ use std::time::Duration;
 use access::messages::CLIENT;
 use access::{AccessPolicy, Acls, Requirement, SharedPolicy, Subject};
 use anyhow::Result;
-use api::cluster::{CHANGES, ClusterChanges, ClusterPage, ClusterQuery};
+use api::cluster::{CHANGES, ClusterQuery, ClusterUpdate};
 use api::job_file::Workplace;
 use api::jobs::JobDefaults;
 use backup::{BackupConfig, Backups};
@@ -274,9 +274,8 @@ fn config(
     })
 }
 
-async fn changes_over_http(client: Client, query: ClusterQuery) -> Result<ClusterChanges> {
-    let page = tokio::task::spawn_blocking(move || client.get_with::<ClusterPage>(CHANGES, &query)).await??;
-    Ok(page.into())
+async fn changes_over_http(client: Client, query: ClusterQuery) -> Result<ClusterUpdate> {
+    Ok(tokio::task::spawn_blocking(move || client.get_with(CHANGES, &query)).await??)
 }
 
 async fn policy_over_http(client: Client, local_acls: Arc<Acls>) -> Result<AccessPolicy> {

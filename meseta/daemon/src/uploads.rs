@@ -4,11 +4,12 @@ use std::path::Path;
 use std::pin::Pin;
 use std::time::Duration;
 
+use api::masters::MemberRole;
 use clap::Args;
 use jobs::uploads::{PeerList, UploadConfig, UploadLimits};
 use master::GroupHandle;
 use protocol::notation::ByteSize;
-use registry::replication::{MasterRole, MembersRequest, ReplicaResponse};
+use registry::replication::{MembersRequest, ReplicaResponse};
 
 use crate::flags::parsers::positive_duration;
 
@@ -61,7 +62,7 @@ impl PeerList for VotingPeers {
             let others = status
                 .masters
                 .iter()
-                .filter(|member| member.id != status.id && member.role != MasterRole::Learner);
+                .filter(|member| member.id != status.id && member.role != MemberRole::Learner);
             Some(others.map(|member| member.address.clone()).collect())
         })
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use accounting::{Accounting, AccountingConfig, PREFIX, RegistryView, ReplicatedStore};
 use anyhow::Result;
+use api::masters::MemberRole;
 use clap::Args;
 use libactor::Node;
 use master::GroupHandle;
 use protocol::notation::ByteSize;
 use protocol::store::{StoreError, Transaction};
-use registry::replication::{Leadership, MasterRole, MembersRequest, ReplicaResponse};
+use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, StoreWrite};
 
 use crate::flags::parsers::positive_duration;
@@ -77,7 +78,7 @@ impl ReplicatedStore for OwnRegistry {
         let others = status
             .masters
             .iter()
-            .filter(|member| member.id != status.id && member.role != MasterRole::Learner);
+            .filter(|member| member.id != status.id && member.role != MemberRole::Learner);
         Ok(RegistryView {
             revision,
             entries: all.entries,

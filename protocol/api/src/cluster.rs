@@ -10,7 +10,7 @@ use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role, Unavailability}
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// `GET` with a [`ClusterQuery`] returns a [`ClusterPage`].
+/// `GET` with a [`ClusterQuery`] returns a [`ClusterUpdate`].
 pub const CHANGES: &str = "/meseta/v1/cluster/changes";
 
 /// A request for the changes of the cluster.
@@ -26,39 +26,10 @@ pub struct ClusterQuery {
     pub after: Option<String>,
 }
 
-/// The changes of the cluster since a framework's last update.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ClusterUpdate {
-    /// Whether `agents` lists all registered agents, rather than the changed ones.
-    pub is_complete: bool,
-    /// The agents by ID. An agent that is no longer registered has no value.
-    pub agents: BTreeMap<AgentId, Option<AgentCapacity>>,
-    /// The settings of all roles; absent if they have not changed.
-    pub roles: Option<RolePolicy>,
-    /// The scalar resources that other frameworks use in each role that has a quota, with the roles below it.
-    pub used_by_others: BTreeMap<Role, Resources>,
-    /// Whether any other framework is connected.
-    pub has_rivals: bool,
-    /// The newest protocol version that all masters understand. Absent if the source of the update has no masters.
-    pub masters_protocol: Option<u32>,
-    /// For administrators: the tasks that the records of the built-in scheduler may lack.
-    pub recovery: Option<protocol::recovery::RecoveryUpdate>,
-}
-
-/// An update with its cursor. [`ClusterPage`] is its form in JSON.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ClusterChanges {
-    /// The value of [`ClusterQuery::after`] for the next request.
-    pub cursor: String,
-    /// The changes since the previous request.
-    pub update: ClusterUpdate,
-}
-
-impl Eq for ClusterChanges {}
-
 /// Changes to the cluster. Resource amounts and role weights are in thousandths, so 1.5 CPUs appears as 1500.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ClusterPage {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterPage)]
+pub struct ClusterUpdate {
     /// Pass this as `after` in the next request.
     pub cursor: String,
     /// Whether `agents` lists all registered agents, rather than the changed ones.
@@ -81,6 +52,8 @@ pub struct ClusterPage {
     #[schema(value_type = Option<Object>)]
     pub recovery: Option<protocol::recovery::RecoveryUpdate>,
 }
+
+impl Eq for ClusterUpdate {}
 
 /// An agent's capacity and status, for frameworks that plan task placement ahead of time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -138,48 +111,6 @@ impl AgentCapacity {
             deactivated: false,
             draining: false,
             unavailability: None,
-        }
-    }
-}
-
-impl From<ClusterChanges> for ClusterPage {
-    fn from(ClusterChanges { cursor, update }: ClusterChanges) -> Self {
-        let ClusterUpdate {
-            is_complete,
-            agents,
-            roles,
-            used_by_others,
-            has_rivals,
-            masters_protocol,
-            recovery,
-        } = update;
-        Self { cursor, is_complete, agents, roles, used_by_others, has_rivals, masters_protocol, recovery }
-    }
-}
-
-impl From<ClusterPage> for ClusterChanges {
-    fn from(page: ClusterPage) -> Self {
-        let ClusterPage {
-            cursor,
-            is_complete,
-            agents,
-            roles,
-            used_by_others,
-            has_rivals,
-            masters_protocol,
-            recovery,
-        } = page;
-        Self {
-            cursor,
-            update: ClusterUpdate {
-                is_complete,
-                agents,
-                roles,
-                used_by_others,
-                has_rivals,
-                masters_protocol,
-                recovery,
-            },
         }
     }
 }

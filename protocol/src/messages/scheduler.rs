@@ -147,6 +147,23 @@ pub enum Call {
     },
 }
 
+impl TaskStatus {
+    /// Returns the call that acknowledges this update, if it needs one.
+    pub fn acknowledgement(&self) -> Option<Call> {
+        let agent_id = self.agent_id.clone()?;
+        Some(Call::Acknowledge { agent_id, task_id: self.task_id.clone(), uuid: self.uuid? })
+    }
+}
+
+impl OperationStatus {
+    /// Returns the call that acknowledges this status, if it needs one.
+    pub fn acknowledgement(&self) -> Option<Call> {
+        let agent_id = self.agent_id.clone()?;
+        let uuid = self.uuid?;
+        Some(Call::AcknowledgeOperation { agent_id, operation_id: self.operation_id.clone(), uuid })
+    }
+}
+
 /// An operation whose state a scheduler requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReconcileOperation {

@@ -48,7 +48,8 @@ pub struct Reservation {
     /// Labels for other tools, sorted. Resources with different labels are different resources.
     #[serde(default)]
     pub labels: Vec<Label>,
-    /// Present if the built-in scheduler has reserved the space for a volume.
+    /// Present if the space is reserved for a volume of the built-in scheduler. Any framework can set it, but only a
+    /// planning one can reserve space for a volume without a limit.
     #[serde(default)]
     pub volume: Option<Arc<VolumeTag>>,
 }
@@ -83,9 +84,7 @@ impl Reservation {
         if ids.any(|id| id.contains('/'))
             || self.labels.iter().any(|one| VolumeTag::from_label(one).is_some())
         {
-            return Err(
-                "the label meseta.volume of a reservation is reserved for the built-in scheduler".into()
-            );
+            return Err("a reservation can have one label meseta.volume, whose IDs contain no slash".into());
         }
         Ok(())
     }

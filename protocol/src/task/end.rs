@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::planning::LaunchConflict;
 use crate::{Reason, Source, TaskStatus};
 
 /// The cause of an end for which no [`Reason`] is precise enough. Mesos's clients would reject further reasons.
@@ -10,8 +9,6 @@ use crate::{Reason, Source, TaskStatus};
 pub enum StatusCause {
     /// The download of an image or a file has failed, but may succeed later.
     TemporaryError,
-    /// The master has dropped the task of a direct launch.
-    Conflict(LaunchConflict),
 }
 
 /// The consumption of all containers of a task. Values that the agent did not measure are absent.
@@ -28,11 +25,6 @@ pub struct TaskUsage {
 }
 
 impl TaskStatus {
-    /// Reports whether a launch has failed because a registry or another server is in trouble.
-    pub fn is_temporary_failure(&self) -> bool {
-        self.reason == Some(Reason::ContainerLaunchFailed) && self.cause == Some(StatusCause::TemporaryError)
-    }
-
     /// Reports whether an agent has ended the task because of a failed GPU, or of its own restart.
     pub fn is_host_failure(&self) -> bool {
         if self.reason == Some(Reason::ContainerLimitation) {

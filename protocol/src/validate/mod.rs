@@ -25,8 +25,8 @@ use crate::resources::Resource;
 use crate::task::{ContainerNeeds, Execution};
 use crate::wire::{HasSecrets, convert, v1};
 use crate::{
-    AgentId, Capability, Carried, Command, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId,
-    FrameworkInfo, OfferId, Resources, Role, SecretText, TaskId, TaskInfo, Uri,
+    AgentId, Capability, Carried, Command, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo,
+    Resources, Role, SecretText, TaskId, TaskInfo, Uri,
 };
 use crate::{AgentInfo, Source, TaskState, TaskStatus};
 
@@ -95,22 +95,6 @@ pub fn agent_id(agent_id: &AgentId) -> Result<(), Invalid> {
     id("agent", agent_id.as_str())
 }
 
-/// Validates the ID of an offer. See [`id`].
-///
-/// # Errors
-/// If the ID is invalid.
-pub fn offer_id(offer_id: &OfferId) -> Result<(), Invalid> {
-    id("offer", offer_id.as_str())
-}
-
-/// Validates the ID of a container. See [`id`].
-///
-/// # Errors
-/// If the ID is invalid.
-pub fn container_id(container_id: &ContainerId) -> Result<(), Invalid> {
-    id("container", container_id.as_str())
-}
-
 /// Validates the name of a role: `*`, or components joined by `/`. A component must not be empty, `.`, `..` or `*`,
 /// and must not start with `-`.
 ///
@@ -155,14 +139,6 @@ pub fn role(role: &Role) -> Result<(), Invalid> {
         return invalid(format!("Role component '{}' is invalid because {reason}", excerpt(part)));
     }
     Ok(())
-}
-
-/// Validates the names of several roles. See [`role`].
-///
-/// # Errors
-/// If a name is invalid.
-pub fn roles<'a>(roles: impl IntoIterator<Item = &'a Role>) -> Result<(), Invalid> {
-    roles.into_iter().try_for_each(role)
 }
 
 /// Validates the resources of a task or an executor. GPUs must be a whole number, all values of a name must have the

@@ -20,8 +20,8 @@ fn ids_are_validated() {
     assert_rejected(executor_id(&".".into()), "The executor id can't be '.'");
     assert_rejected(agent_id(&"..".into()), "The agent id can't be '..'");
     assert_rejected(framework_id(&"a/b".into()), "The framework id 'a/b' must not contain '/'");
-    assert_rejected(offer_id(&"a\\b".into()), "must not contain '\\\\'");
-    assert_rejected(container_id(&"a\nb".into()), "The container id 'a\\nb' must not contain '\\n'");
+    assert_rejected(id("offer", "a\\b"), "must not contain '\\\\'");
+    assert_rejected(id("container", "a\nb"), "The container id 'a\\nb' must not contain '\\n'");
     assert_rejected(task_id(&"a\0".into()), "must not contain '\\0'");
     assert_rejected(task_id(&"\u{85}".into()), "must not contain");
     assert_rejected(task_id(&"x".repeat(MAX_ID_BYTES + 1).into()), "longer than 255 bytes");
@@ -49,7 +49,7 @@ fn roles_are_validated() {
     ] {
         assert_eq!(role(&invalid.into()).unwrap_err().to_string(), expected);
     }
-    assert_rejected(roles([&"a".into(), &"b/".into()]), "Role 'b/'");
+    assert_rejected(role(&"b/".into()), "Role 'b/'");
     assert_rejected(role(&"x".repeat(256).into()), "longer than 255 bytes");
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
 use serde_json::value::RawValue;
 
-use super::{WireMessage, convert, to_json, v1};
+use super::{WireMessage, convert, to_json, to_json_list, v1};
 
 use crate::attribute::AttributeValue;
 use crate::resources::Value;
@@ -251,9 +251,13 @@ impl<M: WireMessage> Serialize for V0Message<'_, M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut json = Vec::new();
         to_json(self.0, &mut json);
-        let json = String::from_utf8(json).map_err(S::Error::custom)?;
-        RawValue::from_string(json).map_err(S::Error::custom)?.serialize(serializer)
+        serialize_raw(json, serializer)
     }
+}
+
+fn serialize_raw<S: Serializer>(json: Vec<u8>, serializer: S) -> Result<S::Ok, S::Error> {
+    let json = String::from_utf8(json).map_err(S::Error::custom)?;
+    RawValue::from_string(json).map_err(S::Error::custom)?.serialize(serializer)
 }
 
 /// Serializes v1 messages as an array.
@@ -262,7 +266,9 @@ pub struct V0List<M>(pub Vec<M>);
 
 impl<M: WireMessage> Serialize for V0List<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(V0Message))
+        let mut json = Vec::new();
+        to_json_list(&self.0, &mut json);
+        serialize_raw(json, serializer)
     }
 }
 

@@ -6,7 +6,7 @@ use protocol::messages::{Call, Event, MasterInfo, SchedulerCall};
 use protocol::{Filters, FrameworkId};
 
 use super::queue::Admission;
-use super::{Callback, Output, Phase, RunningCallback, Session};
+use super::{Callback, Output, Phase, Session};
 use crate::limits::MAX_CALLBACKS_HARD;
 
 impl Session {
@@ -105,15 +105,11 @@ impl Session {
     }
 
     pub(super) fn callback_returned(&mut self, out: &mut Vec<Output>) {
-        match self.running.take() {
-            Some(RunningCallback::Update { agent_id: Some(agent_id), task_id, uuid }) => {
-                self.send(Call::Acknowledge { agent_id, task_id, uuid }, out);
-            }
-            Some(RunningCallback::Operation { agent_id, operation_id, uuid }) => {
-                self.send(Call::AcknowledgeOperation { agent_id, operation_id, uuid }, out);
-            }
-            Some(RunningCallback::Error) => self.terminate(Status::Aborted, out),
-            Some(RunningCallback::Update { agent_id: None, .. } | RunningCallback::Other) | None => {}
+        let Some(callback) = self.running.take() else { return };
+        if let Some(call) = callback.acknowledgement {
+            self.send(call, out);
+        } else if callback.is_error {
+            self.terminate(Status::Aborted, out);
         }
     }
 

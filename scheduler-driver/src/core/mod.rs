@@ -48,7 +48,8 @@ use std::collections::BTreeSet;
 use driver::{DriverEvent, Outcome, Status};
 use libactor::detect::Leader;
 use libactor::{Machine, Pid, Random, Time};
-use protocol::{AgentId, FrameworkInfo, OfferConstraints, OperationId, OperationStatus, Role, TaskId, Uuid};
+use protocol::messages::Call;
+use protocol::{FrameworkInfo, OfferConstraints, Role};
 
 pub use input::{Callback, Input, Output};
 
@@ -120,22 +121,11 @@ enum Phase {
 
 /// The callback that has not returned yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum RunningCallback {
-    /// An update to acknowledge when the callback returns.
-    Update {
-        agent_id: Option<AgentId>,
-        task_id: TaskId,
-        uuid: Uuid,
-    },
-    /// The status of an operation to acknowledge when the callback returns.
-    Operation {
-        agent_id: AgentId,
-        operation_id: OperationId,
-        uuid: Uuid,
-    },
-    /// The last callback.
-    Error,
-    Other,
+struct RunningCallback {
+    /// The call to send when the callback returns.
+    acknowledgement: Option<Call>,
+    /// Whether it reports an error, after which the driver ends.
+    is_error: bool,
 }
 
 impl Session {
@@ -198,27 +188,14 @@ impl Session {
             return;
         }
         let Some(callback) = self.callbacks.pop() else { return };
-        self.running = Some(match &callback {
-            Callback::Update(status) => match status.uuid {
-                Some(uuid) if self.implicit_acknowledgements => RunningCallback::Update {
-                    agent_id: status.agent_id.clone(),
-                    task_id: status.task_id.clone(),
-                    uuid,
-                },
-                _ => RunningCallback::Other,
-            },
-            Callback::OperationUpdate(OperationStatus {
-                agent_id: Some(agent_id),
-                uuid: Some(uuid),
-                operation_id,
-                ..
-            }) if self.implicit_acknowledgements => RunningCallback::Operation {
-                agent_id: agent_id.clone(),
-                operation_id: operation_id.clone(),
-                uuid: *uuid,
-            },
-            Callback::Error(_) => RunningCallback::Error,
-            _ => RunningCallback::Other,
+        let acknowledgement = match &callback {
+            Callback::Update(status) => status.acknowledgement(),
+            Callback::OperationUpdate(status) => status.acknowledgement(),
+            _ => None,
+        };
+        self.running = Some(RunningCallback {
+            acknowledgement: acknowledgement.filter(|_| self.implicit_acknowledgements),
+            is_error: matches!(callback, Callback::Error(_)),
         });
         out.push(Output::Callback(callback));
     }

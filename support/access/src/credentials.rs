@@ -25,7 +25,8 @@ pub struct Credential {
     pub principal: String,
     #[serde(default)]
     pub secret: String,
-    /// Rights of the login. Not in Mesos, and only in JSON.
+    /// Rights of the login. Absent: `framework`, and with the permissions of Mesos `operator`. Not in Mesos, and only
+    /// in JSON.
     pub role: Option<crate::Level>,
 }
 

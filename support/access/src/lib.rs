@@ -71,7 +71,6 @@ pub use directory::Directory;
 pub use endpoint::Requirement;
 pub use idle_limits::IdleLimits;
 pub use level::{Level, Subject};
-pub use parse::ParseAclsError;
 pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
 pub use provider_identity::{IssuedLogin, ProviderIdentity};

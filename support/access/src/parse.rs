@@ -18,19 +18,11 @@ use super::acls::{Acl, Acls, Entity};
 use super::action::{ActionKind, ENDPOINTS, ObjectType};
 use protocol::Role;
 
-/// The error for invalid ACLs.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{problem}")]
-pub struct ParseAclsError {
-    /// The problem, with its place.
-    pub problem: String,
-}
-
 impl FromStr for Acls {
-    type Err = ParseAclsError;
+    type Err = Invalid;
 
-    fn from_str(json: &str) -> Result<Self, ParseAclsError> {
-        parse(json).map_err(|problem| ParseAclsError { problem: problem.0 })
+    fn from_str(json: &str) -> Result<Self, Invalid> {
+        parse(json)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Callbacks: the methods of a user's scheduler or executor.
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{fmt, io, thread};
 
@@ -73,7 +72,7 @@ where
         handle.set_callback_thread(thread::current().id());
         while let Some(callback) = receiver.blocking_recv() {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| dispatch(&mut user, callback))) {
-                handle.report(DriverEvent::CallbackPanicked { message: panic_message(&*panic) });
+                handle.report(DriverEvent::CallbackPanicked { message: libactor::panics::message(&*panic) });
                 std::mem::forget(user);
                 return;
             }
@@ -81,11 +80,4 @@ where
         }
     })?;
     Ok(callbacks)
-}
-
-/// Returns the message of a panic, as far as it has a text.
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "panic without a message".to_owned())
 }

@@ -84,8 +84,8 @@ async fn browse(files: &Files, request: &HttpRequest) -> Result<HttpResponse, Fi
     let found = files.find(path(request)?)?;
     let hidden_name = files.shared.hidden_name;
     files
-        .run_blocking(move || {
-            let infos = list::visible(&found, hidden_name)?;
+        .access(found, move |found| {
+            let infos = list::visible(found, hidden_name)?;
             json(&infos.iter().map(InfoJson::new).collect::<Vec<_>>())
         })
         .await

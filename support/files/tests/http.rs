@@ -83,10 +83,13 @@ struct Served {
 }
 
 async fn served() -> Served {
+    serve(Files::new()).await
+}
+
+async fn serve(files: Files) -> Served {
     let browsers = BrowserAccess { jsonp: true, ..BrowserAccess::default() };
     let http = HttpLimits { browsers, ..HttpLimits::default() };
     let node = Node::bind(NodeConfig { http, ..NodeConfig::default() }).await.unwrap();
-    let files = Files::new();
     shell::spawn(&node, "slave(1)", Quiet, Quiet, |install| files::install(&files, install)).unwrap();
     node.set_delegate("slave(1)");
     let directory = tempfile::tempdir().unwrap();
@@ -439,6 +442,18 @@ async fn growing_log_can_be_followed() {
         }
         assert_eq!(seen, "one\ntwo \u{20ac}\nthree\n");
         served.node.shutdown().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn listing_follows_a_redirect() {
+    local(async {
+        let served = serve(Files::new().with_redirects(|_, rest| Ok(rest.replace("alias", "d")))).await;
+        fs::write(served.root().join("d/inner"), "").unwrap();
+        let answer = served.get("/files/browse?path=/r/alias").await;
+        assert_eq!(answer.status, 200);
+        assert!(answer.text().contains("/inner"), "{}", answer.text());
     })
     .await;
 }

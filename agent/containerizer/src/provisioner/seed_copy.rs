@@ -32,9 +32,14 @@ pub(super) struct SeedCopier<'a> {
     pub(super) source_uid: Option<u32>,
 }
 
+/// Reports whether a copy into a directory was interrupted, and must be repeated.
+pub(super) fn has_partial_copy(directory: &TaskDir) -> bool {
+    directory.status_of(PARTIAL).is_ok()
+}
+
 /// Completes or removes an interrupted copy. Returns whether the directory is empty then.
 pub(super) fn settle(directory: &TaskDir) -> io::Result<bool> {
-    if directory.status_of(PARTIAL).is_ok() {
+    if has_partial_copy(directory) {
         directory.remove_tree(PARTIAL)?;
     }
     if directory.status_of(COMPLETE).is_ok() {

@@ -13,7 +13,7 @@ use protocol::upload::ChunkHash;
 
 use super::admit::{Provision, host_user};
 use super::error::ProvisionError;
-use super::seed_copy::{SeedCopier, settle};
+use super::seed_copy::{SeedCopier, has_partial_copy, settle};
 use super::state::Provisioner;
 use crate::host::account::Account;
 use crate::host::context::During;
@@ -84,14 +84,15 @@ impl Provisioner {
             let is_guest = spec.is_guest_of(&volume.id);
             let owner = directory
                 .change_exclusively(|top| {
-                    // Nobody can claim a volume once a part of it open.
+                    // Nobody can claim a volume once a part of it exists.
                     if !is_guest || !below.as_os_str().is_empty() {
                         seeder.claim_volume(top)?;
                     }
                     // A guest owns only the directories that it creates for writing.
                     let open =
                         || below.iter().try_fold(top.try_clone()?, |parent, name| parent.directory(name));
-                    let is_foreign = is_guest && (volume.read_only || open().is_ok());
+                    let is_foreign =
+                        is_guest && (volume.read_only || open().is_ok_and(|part| !has_partial_copy(&part)));
                     let source = match &seed.source {
                         SeedSource::Image(_) if is_foreign => &SeedSource::Nothing,
                         source => source,

@@ -250,14 +250,11 @@ impl SimulatedCluster {
     pub fn add_agent(&mut self, resources: &str, random: &mut Random) {
         let number = self.agents.len() + 1;
         let pid: Pid = format!("slave(1)@10.0.1.{number}:5051").parse().expect("address must be valid");
-        let info = AgentInfo {
-            domain: None,
-            hostname: format!("agent{number}"),
-            port: pid.address().port(),
-            resources: resources.parse().expect("resources must be valid"),
-            attributes: Default::default(),
-            id: None,
-        };
+        let info = AgentInfo::new(
+            format!("agent{number}"),
+            pid.address().port(),
+            resources.parse().expect("resources must be valid"),
+        );
         let mut config = AgentConfig::new(pid.clone(), info, "simulated");
         config.network = Some(Default::default());
         config.recovery_timeout = Duration::from_secs(60);

@@ -105,10 +105,6 @@ impl AgentDrill {
         self.agents.values().filter(|agent| agent.connected).count()
     }
 
-    fn random_delay(&mut self, max_millis: u64) -> Duration {
-        Duration::from_millis(self.random.below(max_millis + 1))
-    }
-
     fn framework_id(&self) -> FrameworkId {
         self.framework.id.clone().expect("the framework must have an ID")
     }
@@ -175,14 +171,14 @@ impl AgentDrill {
         }
         if self.random.chance(950) {
             self.acknowledge.insert(uuid, (from, id.clone()));
-            let at = now + self.random_delay(500);
+            let at = now + self.random.delay(500);
             self.timers.set(Timer::Acknowledge(uuid), at);
         }
     }
 
     fn act(&mut self, now: Time, cx: &mut Context<Message>) {
         let again =
-            now + if now < self.quiet_at { self.random_delay(3_000) } else { Duration::from_secs(10) };
+            now + if now < self.quiet_at { self.random.delay(3_000) } else { Duration::from_secs(10) };
         self.timers.set(Timer::Act, again);
         let framework_id = self.framework_id();
         let active: Vec<(TaskId, Pid)> = self
@@ -243,18 +239,16 @@ impl AgentDrill {
 
     fn pick(&mut self) -> Option<(Pid, AgentId)> {
         let connected: Vec<_> = self.agents.iter().filter(|(_, agent)| agent.connected).collect();
-        let count = connected.len() as u64;
-        let (pid, agent) = *connected.get(if count == 0 { 0 } else { self.random.below(count) as usize })?;
+        let (pid, agent) = self.random.pick(&connected)?;
         Some((pid.clone(), agent.id.clone()))
     }
 
     fn launch(&mut self, cx: &mut Context<Message>) {
         let Some((pid, agent_id)) = self.pick() else { return };
         let framework = self.framework.clone();
-        let event = if self.random.chance(500) {
+        let task = if self.random.chance(500) {
             let task_id = self.new_task(&agent_id);
-            let task = TaskInfo::command(task_id, agent_id, some_resources(), CommandInfo::shell("true"));
-            AgentEvent::RunTask { framework, task: task.into(), launch_executor: true }
+            TaskInfo::command(task_id, agent_id, some_resources(), CommandInfo::shell("true")).into()
         } else {
             let executor_id = self.executor_id();
             let executor = ExecutorInfo {
@@ -269,16 +263,9 @@ impl AgentDrill {
                 let executor = executor.clone();
                 tasks.push(TaskInfo::with_executor(task_id, agent_id, some_resources(), executor));
             }
-            match tasks.pop_if(|_| count == 1) {
-                Some(task) => AgentEvent::RunTask { framework, task: task.into(), launch_executor: true },
-                None => AgentEvent::RunTask {
-                    framework,
-                    task: protocol::TaskSpec::group(tasks),
-                    launch_executor: true,
-                },
-            }
+            if count == 1 { tasks.remove(0).into() } else { protocol::TaskSpec::group(tasks) }
         };
-        cx.send(&pid, Message::AgentEvent(event));
+        cx.send(&pid, Message::AgentEvent(AgentEvent::RunTask { framework, task, launch_executor: true }));
     }
 
     fn new_task(&mut self, agent_id: &AgentId) -> TaskId {

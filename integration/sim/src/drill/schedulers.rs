@@ -203,14 +203,10 @@ impl SchedulerDrill {
                     pending: VecDeque::new(),
                 };
                 self.tasks.insert(task.task_id.clone(), simulated);
-                let at = now + self.random_delay(2_000);
+                let at = now + self.random.delay(2_000);
                 self.timers.set(Timer::Task(task.task_id), at);
             }
         }
-    }
-
-    fn random_delay(&mut self, max_millis: u64) -> Duration {
-        Duration::from_millis(self.random.below(max_millis + 1))
     }
 
     /// Moves a task to its next state.
@@ -223,7 +219,7 @@ impl SchedulerDrill {
             _ => return,
         };
         self.set_state(now, task_id, next, cx);
-        let at = now + self.random_delay(40_000);
+        let at = now + self.random.delay(40_000);
         self.timers.set(Timer::Task(task_id.clone()), at);
     }
 

@@ -14,7 +14,7 @@ const RECONNECT_TIME: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct FaultLog {
     /// Faults that are scheduled, in chronological order.
-    planned: BTreeMap<(Time, usize), Fault>,
+    planned: BTreeMap<Time, Vec<Fault>>,
     outages: BTreeMap<Place, Outages>,
     stopped: BTreeSet<SocketAddr>,
     suspended: BTreeSet<SocketAddr>,
@@ -58,15 +58,17 @@ impl FaultLog {
     /// Records faults that will be injected.
     pub fn plan(&mut self, faults: &[(Time, Fault)]) {
         for (at, fault) in faults {
-            self.planned.insert((*at, self.planned.len()), fault.clone());
+            self.planned.entry(*at).or_default().push(fault.clone());
         }
     }
 
     /// Applies the faults that are due.
     pub(super) fn advance(&mut self, now: Time) {
-        while let Some(entry) = self.planned.first_entry().filter(|entry| entry.key().0 <= now) {
-            let ((at, _), fault) = entry.remove_entry();
-            self.inject(at, &fault);
+        while let Some(entry) = self.planned.first_entry().filter(|entry| *entry.key() <= now) {
+            let (at, faults) = entry.remove_entry();
+            for fault in &faults {
+                self.inject(at, fault);
+            }
         }
     }
 
@@ -176,5 +178,22 @@ impl FaultLog {
             Place::Connection(a, b) => machines.contains(a) && machines.contains(b),
         });
         outages.any(|(_, outages)| outages.overlapping(since, now).next().is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fault_that_is_planned_later_replaces_no_other() {
+        let machine = |number: u8| IpAddr::from([10, 0, 0, number]);
+        let power_off = |at, number| (Time::from_nanos(at), Fault::PowerOff { machine: machine(number) });
+        let mut log = FaultLog::default();
+        log.plan(&[power_off(1, 1), power_off(2, 2)]);
+        log.advance(Time::from_nanos(1));
+        log.plan(&[power_off(2, 3)]);
+        log.advance(Time::from_nanos(2));
+        assert!((1..=3).all(|number| log.has_rebooted(machine(number), Time::default())));
     }
 }

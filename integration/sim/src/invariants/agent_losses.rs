@@ -23,7 +23,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(75);
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(3);
 
 /// Checks that every unreachable agent has a cause.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct AgentLosses {
     history: SharedHistory,
     /// Time in which a disconnected agent must return.
@@ -38,13 +38,7 @@ pub struct AgentLosses {
 
 impl AgentLosses {
     pub fn new(history: SharedHistory, reregister_timeout: Duration) -> Self {
-        Self {
-            history,
-            reregister_timeout,
-            agents: BTreeMap::new(),
-            identified: BTreeSet::new(),
-            dismissed: BTreeSet::new(),
-        }
+        Self { history, reregister_timeout, ..Self::default() }
     }
 
     fn unreachable(&self, now: Time, master: &Pid, id: &AgentId) {

@@ -20,7 +20,7 @@ use crate::message::GroupMessage;
 const SETTLING_TIME: Duration = Duration::from_secs(40);
 
 /// Checks that every change of the leader and every removed framework has a cause.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Failovers {
     history: SharedHistory,
     reregister_timeout: Duration,
@@ -34,15 +34,7 @@ pub struct Failovers {
 
 impl Failovers {
     pub fn new(history: SharedHistory, reregister_timeout: Duration) -> Self {
-        let (replicas, torn_down) = Default::default();
-        Self {
-            history,
-            reregister_timeout,
-            membership_request: Time::default(),
-            replicas,
-            has_led: false,
-            torn_down,
-        }
+        Self { history, reregister_timeout, ..Self::default() }
     }
 
     fn leader_elected(&mut self, now: Time, term: u64) {

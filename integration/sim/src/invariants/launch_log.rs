@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::messages::{Call, Event, ExecutorCallKind};
+use protocol::messages::{Call, Event};
 use protocol::{TaskId, TaskInfo, TaskState};
 
 use super::ensure;
 use crate::history::Excuse;
+use crate::message::reported_statuses;
 use crate::{Message, SimulatedCluster};
 
 /// The tasks that the scheduler has launched.
@@ -30,13 +31,7 @@ impl LaunchLog {
             self.gone.insert(status.task_id.clone());
         }
         if let Message::Executor(call) | Message::ExecutorHttpCall { call, .. } = message {
-            let updates = match &call.call {
-                ExecutorCallKind::Update(status) => vec![status],
-                ExecutorCallKind::Subscribe { updates, .. } => {
-                    updates.iter().map(|update| &update.status).collect()
-                }
-                _ => Vec::new(),
-            };
+            let updates = reported_statuses(call);
             let finished = updates.iter().filter(|status| status.state == TaskState::Finished);
             self.finished.extend(finished.map(|status| status.task_id.clone()));
         }

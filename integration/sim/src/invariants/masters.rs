@@ -1,6 +1,6 @@
 //! In a quiet cluster one master leads, and all members have its registry.
 
-use registry::replication::MasterRole;
+use api::masters::MemberRole;
 
 use super::{Invariant, ensure};
 use crate::SimulatedCluster;
@@ -24,10 +24,10 @@ impl Invariant for MasterAgreement {
             ensure!(replica.applied() == newest, "master {id} has applied {} of {newest}", replica.applied());
             ensure!(*replica.state() == registry, "master {id} has another registry");
             ensure!(
-                status.cluster == registry.cluster && status.cluster.is_some(),
+                status.cluster == registry.cluster.map(|cluster| cluster.0) && status.cluster.is_some(),
                 "master {id} belongs to another cluster"
             );
-            let votes = status.masters.iter().all(|master| master.role != MasterRole::Learner);
+            let votes = status.masters.iter().all(|master| master.role != MemberRole::Learner);
             ensure!(
                 votes && status.masters.len() == registry.masters.len(),
                 "not all masters vote: {:?}",

@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 
 use libactor::Time;
 use libactor::sim::SimEvent;
-use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorCall, ExecutorCallKind, ExecutorEvent};
+use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorEvent};
 use protocol::{FrameworkId, TaskId, TaskState, TaskStatus, Uuid};
 
 use super::Invariant;
 use crate::Message;
 use crate::framework::FollowedMasters;
+use crate::message::reported_statuses;
 
 /// Checks the terminal states that frameworks receive.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TaskOutcomes {
     followed_masters: FollowedMasters,
     /// Terminal updates that executors have reported.
@@ -27,22 +28,7 @@ pub struct TaskOutcomes {
 
 impl TaskOutcomes {
     pub fn new(followed_masters: FollowedMasters) -> Self {
-        Self {
-            followed_masters,
-            reported: BTreeMap::new(),
-            acknowledged: BTreeMap::new(),
-            checkpointing: BTreeSet::new(),
-        }
-    }
-
-    fn executor_called(&mut self, call: &ExecutorCall) {
-        match &call.call {
-            ExecutorCallKind::Update(status) => self.executor_reported(&call.framework_id, status),
-            ExecutorCallKind::Subscribe { updates, .. } => {
-                updates.iter().for_each(|update| self.executor_reported(&call.framework_id, &update.status));
-            }
-            ExecutorCallKind::Message(_) | ExecutorCallKind::Heartbeat => {}
-        }
+        Self { followed_masters, ..Self::default() }
     }
 
     fn executor_reported(&mut self, framework_id: &FrameworkId, status: &TaskStatus) {
@@ -68,7 +54,9 @@ impl Invariant for TaskOutcomes {
                 message: Message::Executor(call) | Message::ExecutorHttpCall { call, .. },
                 ..
             } => {
-                self.executor_called(call);
+                for status in reported_statuses(call) {
+                    self.executor_reported(&call.framework_id, status);
+                }
             }
             SimEvent::Sent { message: Message::AgentEvent(event), .. } => match event {
                 AgentEvent::RunTask { framework, .. } => {

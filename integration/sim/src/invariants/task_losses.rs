@@ -9,18 +9,18 @@ use std::net::SocketAddr;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use protocol::messages::{AgentCall, AgentEvent, Call, Event, ExecutorCall, ExecutorCallKind};
-use protocol::{AgentId, Source, TaskId, TaskInfo, TaskState, TaskStatus};
+use protocol::messages::{AgentCall, AgentEvent, Call, Event, ExecutorCall};
+use protocol::{AgentId, Source, TaskId, TaskState, TaskStatus};
 use registry::{Operation, State};
 
 use super::Invariant;
 use super::loss_causes::{LAUNCH_TIME, LaunchedTask, LossCauses, TaskPhase};
 use crate::Message;
 use crate::history::{Excuse, ExecutorKey, SharedHistory};
-use crate::message::GroupMessage;
+use crate::message::{GroupMessage, reported_statuses};
 
 /// Checks that every terminated task has a cause.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TaskLosses {
     history: SharedHistory,
     tasks: BTreeMap<TaskId, LaunchedTask>,
@@ -41,47 +41,18 @@ pub struct TaskLosses {
     unreachable_tasks: BTreeSet<TaskId>,
 }
 
-/// The tasks of a message to an agent.
-struct TaskLaunch<'a> {
-    tasks: &'a [TaskInfo],
-    launches_executor: bool,
-}
-
-impl<'a> TaskLaunch<'a> {
-    fn of(event: &'a AgentEvent) -> Option<Self> {
-        match event {
-            AgentEvent::RunTask { task, launch_executor, .. } => {
-                Some(Self { tasks: task.containers(), launches_executor: *launch_executor })
-            }
-            _ => None,
-        }
-    }
-}
-
 impl TaskLosses {
     pub fn new(history: SharedHistory) -> Self {
-        Self {
-            history,
-            tasks: BTreeMap::new(),
-            causes: LossCauses::default(),
-            groups: 0,
-            http_executors: BTreeMap::new(),
-            shutdown_calls: BTreeMap::new(),
-            followed: BTreeMap::new(),
-            unreachable: BTreeMap::new(),
-            drained: BTreeMap::new(),
-            unreachable_tasks: BTreeSet::new(),
-        }
+        Self { history, ..Self::default() }
     }
 
     fn launch_sent(&mut self, now: Time, master: &Pid, agent: &Pid, event: &AgentEvent) {
-        let Some(launch) = TaskLaunch::of(event) else { return };
-        let AgentEvent::RunTask { framework, task, .. } = event else { return };
+        let AgentEvent::RunTask { framework, task, launch_executor, .. } = event else { return };
         let framework_id = framework.id.as_ref().expect("a framework with tasks must have an ID");
         let is_group = task.is_group();
         self.groups += u64::from(is_group);
         let follows_unsent = self.history.borrow().last_unsent.get(agent) == Some(&now);
-        for task in launch.tasks {
+        for task in task.containers() {
             let executor_id = task.executor_id();
             let launched = LaunchedTask {
                 phase: TaskPhase::Sent,
@@ -93,7 +64,7 @@ impl TaskLosses {
                 launched: now,
                 received: None,
                 ignored: false,
-                lacks_executor: follows_unsent && !launch.launches_executor,
+                lacks_executor: follows_unsent && !*launch_executor,
                 group_killed: false,
                 requested_end: None,
                 ordered_to_end: None,
@@ -152,13 +123,13 @@ impl TaskLosses {
             }
             _ => {}
         }
-        let Some(launch) = TaskLaunch::of(event) else { return };
+        let AgentEvent::RunTask { task, launch_executor, .. } = event else { return };
         let ignored = self.followed.get(agent) != Some(master) || !self.history.borrow().leads(master);
-        for info in launch.tasks {
+        for info in task.containers() {
             let task = self.tasks.get_mut(&info.task_id).expect("a delivered task must have been sent");
             task.received = Some(now);
             task.ignored = ignored;
-            if launch.launches_executor {
+            if *launch_executor {
                 self.causes.executor_launches.insert(task.executor.clone(), now);
             }
         }
@@ -203,14 +174,8 @@ impl TaskLosses {
     }
 
     fn executor_called(&mut self, executor: &Pid, call: &ExecutorCall) {
-        match &call.call {
-            ExecutorCallKind::Update(status) => self.executor_reported(executor, status),
-            ExecutorCallKind::Subscribe { updates, .. } => {
-                for update in updates {
-                    self.executor_reported(executor, &update.status);
-                }
-            }
-            ExecutorCallKind::Message(_) | ExecutorCallKind::Heartbeat => {}
+        for status in reported_statuses(call) {
+            self.executor_reported(executor, status);
         }
     }
 

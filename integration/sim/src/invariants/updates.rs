@@ -14,7 +14,7 @@ use crate::history::{Excuse, SharedHistory};
 use crate::{GroupMessage, Message, SimulatedCluster};
 
 /// Tracks updates on their way from agents to frameworks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StatusUpdates {
     history: SharedHistory,
     followed_masters: FollowedMasters,
@@ -141,16 +141,7 @@ impl Invariant for StatusUpdates {
 
 impl StatusUpdates {
     pub fn new(history: SharedHistory, followed_masters: FollowedMasters) -> Self {
-        Self {
-            history,
-            followed_masters,
-            streams: BTreeMap::new(),
-            undelivered: Vec::new(),
-            inherited: 0,
-            revived: BTreeSet::new(),
-            acknowledged_by_master: BTreeSet::new(),
-            checkpointing: BTreeSet::new(),
-        }
+        Self { history, followed_masters, ..Self::default() }
     }
 
     /// A new leader does not know which tasks the previous one has reported as terminated: this is not in the registry.

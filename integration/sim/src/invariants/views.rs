@@ -77,8 +77,13 @@ fn tasks_on_agents(cluster: &SimulatedCluster) -> Result<TaskStatesById, String>
 
 fn tasks_at_master(master: &MasterHost) -> TaskStatesById {
     let live = |state: TaskState| !state.is_terminal() && state != TaskState::Unreachable;
-    let tasks = master.tasks().into_iter().filter(|task| live(task.state));
-    tasks.map(|task| ((task.framework_id, task.task_id), task.state)).collect()
+    let mut tasks = TaskStatesById::new();
+    for framework in master.machine().frameworks().values() {
+        for (task_id, record) in framework.tasks.iter().filter(|(_, record)| live(record.task.state)) {
+            tasks.insert((framework.id.clone(), task_id.clone()), record.task.state);
+        }
+    }
+    tasks
 }
 
 /// Returns the tasks that run in executors. Each executor must belong to an agent that knows it and its

@@ -22,8 +22,6 @@ use protocol::{AgentId, FrameworkId, Resource, TaskId};
 pub(super) use job_users::{HONEST_JOBS, WEB_HOST, WEB_PORT, use_jobs};
 pub(super) use scheduler::TeamScheduler;
 
-use super::master::pick;
-
 /// The variable with the person who has written a task.
 pub(super) const AUTHOR: &str = "AUTHOR";
 /// The people who run a framework, with the team for which they start it.
@@ -153,7 +151,7 @@ impl TeamsWorld {
         self.attacks += 1;
         match self.open_door {
             Some(OpenDoor::Unchecked(attack)) => Some(attack),
-            Some(OpenDoor::MesosModel) | None => pick(random, &Attack::ALL),
+            Some(OpenDoor::MesosModel) | None => random.pick(&Attack::ALL),
         }
     }
 
@@ -171,5 +169,5 @@ impl TeamsWorld {
 }
 
 fn one_of<T: Clone>(random: &mut Random, all: &[T]) -> T {
-    pick(random, all).expect("there must be a choice")
+    random.pick(all).expect("there must be a choice")
 }

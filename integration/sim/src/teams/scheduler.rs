@@ -18,7 +18,6 @@ use protocol::{
 use super::{AUTHOR, Attack, TeamsWorld, one_of};
 use crate::Message;
 use crate::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
-use crate::master::pick;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Time for which the rest of an offer is declined.
@@ -111,7 +110,7 @@ impl TeamScheduler {
                 info.labels = vec![label(TEAM_LABEL, one_of(random, &["lab", "ann", "default"]))];
             }
             Some(Attack::TakeOver) => {
-                if let Some((id, principal)) = pick(random, &self.world.borrow().targets.frameworks) {
+                if let Some((id, principal)) = random.pick(&self.world.borrow().targets.frameworks) {
                     info.id = Some(id);
                     info.principal = one_of(random, &[principal, info.principal.clone()]);
                     info.labels =
@@ -164,18 +163,18 @@ impl TeamScheduler {
         let targets = self.world.borrow().targets.clone();
         match attack {
             Attack::Kill => {
-                let (framework_id, task_id) = pick(&mut self.random, &targets.tasks)?;
+                let (framework_id, task_id) = self.random.pick(&targets.tasks)?;
                 let kill = Call::Kill { task_id: task_id.clone(), agent_id: None, kill_policy: None };
                 self.call(Some(framework_id.clone()), kill, cx);
                 Some(OperatorRequest::KillTask { framework_id, task_id, kill_policy: None })
             }
             Attack::Teardown => {
-                let (framework_id, _) = pick(&mut self.random, &targets.frameworks)?;
+                let (framework_id, _) = self.random.pick(&targets.frameworks)?;
                 self.call(Some(framework_id.clone()), Call::Teardown, cx);
                 Some(OperatorRequest::Teardown { framework_id })
             }
             Attack::ChangeResources => {
-                let (agent_id, resource) = pick(&mut self.random, &targets.reserved)?;
+                let (agent_id, resource) = self.random.pick(&targets.reserved)?;
                 Some(OperatorRequest::ChangeResources { agent_id, change: removal(resource) })
             }
             _ => None,
@@ -270,8 +269,6 @@ fn removal(resource: Resource) -> ResourceChange {
 
 impl Host for TeamScheduler {
     type Message = Message;
-
-    fn start(&mut self, _: Time, _: &Pid, _: &mut Context<Message>) {}
 
     fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
         if let Some(change) = self.finder.message(now, &from, &message, cx) {

@@ -34,14 +34,7 @@ fn set_up(seed: u64, message_faults: MessageFaults, keep: usize) -> AgentDrillRu
     let mut agents = Vec::new();
     for number in 1..=AGENTS {
         let pid: Pid = format!("slave(1)@10.0.1.{number}:5051").parse().unwrap();
-        let info = AgentInfo {
-            domain: None,
-            hostname: format!("agent{number}"),
-            port: 5051,
-            resources: "cpus:4;mem:4096".parse().unwrap(),
-            attributes: Default::default(),
-            id: None,
-        };
+        let info = AgentInfo::new(format!("agent{number}"), 5051, "cpus:4;mem:4096".parse().unwrap());
         let setup = AgentSetup {
             config: AgentConfig::new(pid.clone(), info, "test"),
             masters: MasterAddresses::Fixed(master.clone()),

@@ -39,7 +39,8 @@ fn upward_imports(sources: &[Source]) -> Vec<String> {
         };
         let is_top = matches!(file, ".rs" | "/mod.rs");
         let text = if is_top {
-            source.text.replace("use super::", "use crate::core::")
+            // In an inline module of tests, `super` is the part itself.
+            source.text.replace("    use super::*;", "").replace("use super::", "use crate::core::")
         } else {
             source.text.clone()
         };

@@ -91,7 +91,7 @@ impl Admission<'_> {
             let allowance = self.allowance(team, version.principal.as_deref());
             check_signal(spec, &allowance)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
-            if self.terms.grants_exception && spec.kind() != JobKind::Scheduled {
+            if self.grants_exception && spec.kind() != JobKind::Scheduled {
                 continue;
             }
             self.check_class(version, &allowance)?;
@@ -174,7 +174,7 @@ impl Admission<'_> {
         } else {
             return Ok(());
         };
-        if self.terms.serves_admin {
+        if self.serves_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(format!(

@@ -80,9 +80,7 @@ impl Admission<'_> {
         for mut version in self.next_versions(submissions)? {
             let is_retry = self.is_current(&version) && self.has_failed_inputs(&version.spec.name);
             if is_retry {
-                version.template = version.number;
-                version.configured_at = version.at;
-                "restarted".clone_into(&mut version.note);
+                version = version.with_new_tasks("restarted");
             }
             leaving.remove(&version.spec.name);
             let change = self.change_by(&version, is_retry);
@@ -92,7 +90,7 @@ impl Admission<'_> {
             changes.push(change);
         }
         changes.extend(leaving.iter().map(|name| self.removal_of(name, false)));
-        self.terms.leaving = leaving;
+        self.leaving = leaving;
         Ok(ApplicationUpdate { changes, versions: self.admit(differing)? })
     }
 

@@ -95,7 +95,7 @@ impl Admission<'_> {
             note: "adjusted".to_owned(),
             ..self.next_version(submission)
         };
-        self.terms.grants_exception = mandate == Mandate::Operator;
+        self.grants_exception = mandate == Mandate::Operator;
         self.admit(vec![version])
     }
 
@@ -133,13 +133,8 @@ impl Admission<'_> {
         if version.spec.kind() != JobKind::Service && self.tables.is_active(name) {
             return Err(Refusal::Conflict(format!("the job '{name}' has not ended; stop it first")));
         }
-        Ok(JobVersion {
-            template: version.number,
-            configured_at: version.at,
-            note: "restarted".to_owned(),
-            digests: version.digests.inherited_by(&version.spec),
-            ..version
-        })
+        let digests = version.digests.inherited_by(&version.spec);
+        Ok(JobVersion { digests, ..version }.with_new_tasks("restarted"))
     }
 
     pub(in crate::core) fn rolled_back(

@@ -8,7 +8,7 @@ use std::fmt;
 
 use access::{Action, ActionKind, decide};
 use api::job_file::{JobId, JobKind, JobSpec, canonical_host};
-use protocol::TeamName;
+use protocol::{Owner, TeamName};
 
 use super::Admission;
 use crate::core::answers::Refusal;
@@ -35,16 +35,10 @@ impl fmt::Display for TrafficClaim {
     }
 }
 
-/// Those who may share a claim: a team, or one principal in the team `default`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Claimant {
-    team: TeamName,
-    principal: Option<String>,
-}
-
 #[derive(Debug)]
 struct Holding {
-    claimant: Claimant,
+    /// Those who may share a claim: a team, or one principal in the team `default`.
+    claimant: Owner,
     /// In ascending order. A set would reserve space for eleven claims, and most jobs have one.
     claims: Box<[TrafficClaim]>,
 }
@@ -149,10 +143,10 @@ fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
 }
 
 impl Tables {
-    fn claimant(&self, version: &JobVersion) -> Claimant {
+    fn claimant(&self, version: &JobVersion) -> Owner {
         let team = version.spec.name.team();
         let creator = self.jobs.get(&version.spec.name).map_or(&version.principal, |job| &job.owner);
-        Claimant { principal: creator.clone().filter(|_| team.is_default()), team }
+        Owner { submitter: creator.clone().filter(|_| team.is_default()), team }
     }
 }
 
@@ -173,7 +167,7 @@ impl Admission<'_> {
     }
 
     fn check_claim_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
-        if self.terms.serves_admin || team.is_default() {
+        if self.serves_admin || team.is_default() {
             return Ok(());
         }
         let before = self.claims.counts.get(team).copied().unwrap_or(0);
@@ -202,7 +196,7 @@ impl Admission<'_> {
         let name = &version.spec.name;
         let decision =
             decide(self.policy, &version.subject(), &Action::on(kind, &object).in_team(&name.team()));
-        if decision.allowed || self.terms.serves_admin {
+        if decision.allowed || self.serves_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(decision.explained(format!("the job '{name}' cannot have {claim}"))))
@@ -210,14 +204,14 @@ impl Admission<'_> {
 
     fn check_holders(&self, version: &JobVersion, claim: &TrafficClaim) -> Result<(), Refusal> {
         // An administrator may choose to share a claim, but does not do so by restarting the job of somebody else.
-        let is_chosen_by_admin = self.terms.serves_admin && version.principal.is_none();
+        let is_chosen_by_admin = self.serves_admin && version.principal.is_none();
         if is_chosen_by_admin || self.claims.holds(&version.spec.name, claim) {
             return Ok(());
         }
         let own = self.tables.claimant(version);
         let mut claimants =
             self.claims.holders_of(claim.clone()).map(|name| &self.claims.holdings[name].claimant);
-        let Some(Claimant { team, .. }) = claimants.find(|other| **other != own) else { return Ok(()) };
+        let Some(Owner { team, .. }) = claimants.find(|other| **other != own) else { return Ok(()) };
         let holder =
             if team.is_default() { "another principal".to_owned() } else { format!("the team '{team}'") };
         Err(Refusal::Forbidden(format!("{claim} belongs to a service of {holder}; choose another one")))
@@ -237,7 +231,7 @@ impl Admission<'_> {
             other.len() == name.len()
                 && other.named_team() == name.named_team()
                 && job_label(other) == label
-                && !self.terms.leaving.contains(other)
+                && !self.leaving.contains(other)
                 && self.tables.is_active(other)
                 && is_grouped(self.tables.current(other))
         };
@@ -256,7 +250,7 @@ impl Admission<'_> {
             for port in task.ports.iter().filter_map(|port| port.service_port) {
                 let has_port = |other: &&JobId| {
                     versions.iter().all(|version| version.spec.name != **other)
-                        && !self.terms.leaving.contains(*other)
+                        && !self.leaving.contains(*other)
                         && self.tables.is_active(other)
                         && self.tables.current(other).service_ports.contains(&port)
                 };

@@ -234,13 +234,10 @@ impl Retention<'_> {
                 && self.tables.find_current(name).is_some_and(|version| version.lease.is_some())
         };
         let mut items = Vec::new();
+        let mut add = |key, at, bytes| items.push(HistoryItem { key, at, bytes });
         for key in tables.ended.keys_in(team) {
             if let Some(at) = tables.ended[key].ended_at().filter(|end| !is_unread(&key.job, *end)) {
-                items.push(HistoryItem {
-                    key: HistoryKey::Task(key.clone()),
-                    at,
-                    bytes: tables.ended.bytes_of(key),
-                });
+                add(HistoryKey::Task(key.clone()), at, tables.ended.bytes_of(key));
             }
         }
         for name in self.history_index.revised.of(team) {
@@ -248,8 +245,7 @@ impl Retention<'_> {
             for (key, version) in
                 tables.versions.of(name).filter(|(_, version)| !used.contains(&version.number))
             {
-                let bytes = tables.versions.bytes_of(key);
-                items.push(HistoryItem { key: HistoryKey::Version(key.clone()), at: version.at, bytes });
+                add(HistoryKey::Version(key.clone()), version.at, tables.versions.bytes_of(key));
             }
         }
         for name in self.history_index.ended.of(team).filter(|name| !self.is_needed(name)) {
@@ -258,16 +254,12 @@ impl Retention<'_> {
                     self.tables.used_versions(name).into_iter().map(|number| VersionKey::new(name, number));
                 let bytes =
                     tables.jobs.bytes_of(name) + keys.map(|key| tables.versions.bytes_of(&key)).sum::<u64>();
-                items.push(HistoryItem { key: HistoryKey::Job(name.clone()), at, bytes });
+                add(HistoryKey::Job(name.clone()), at, bytes);
             }
         }
         for (key, last_use) in self.tables.idle_environments(team) {
             let bytes = tables.environments.bytes_of(&key);
-            items.push(HistoryItem {
-                key: HistoryKey::Environment(key),
-                at: last_use.unwrap_or_default(),
-                bytes,
-            });
+            add(HistoryKey::Environment(key), last_use.unwrap_or_default(), bytes);
         }
         items
     }

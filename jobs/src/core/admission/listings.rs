@@ -42,7 +42,7 @@ impl Admission<'_> {
         let active = self
             .catalog
             .services_in(team, "")
-            .filter(|name| self.tables.is_active(name) && !self.terms.leaving.contains(*name));
+            .filter(|name| self.tables.is_active(name) && !self.leaving.contains(*name));
         let mut all: BTreeMap<&JobId, &JobSpec> =
             active.map(|name| (name, &self.tables.current(name).spec)).collect();
         all.retain(|_, spec| is_listed(spec));

@@ -73,25 +73,13 @@ pub struct Admission<'v> {
     pub(super) masters: &'v str,
     /// The newest protocol version that all masters understand.
     pub(super) masters_protocol: u32,
-    pub(super) terms: RequestTerms,
-    pub(super) now: Time,
-}
-
-/// The exemptions of one request.
-#[derive(Default)]
-pub(super) struct RequestTerms {
     /// Whether an administrator requests the change, so that no limit of a team applies to it.
-    serves_admin: bool,
+    pub(super) serves_admin: bool,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
-    grants_exception: bool,
+    pub(super) grants_exception: bool,
     /// The jobs that the request removes from their application. Its other jobs may take their ports and names.
-    leaving: BTreeSet<JobId>,
-}
-
-impl RequestTerms {
-    pub(super) fn new(serves_admin: bool) -> Self {
-        Self { serves_admin, ..Self::default() }
-    }
+    pub(super) leaving: BTreeSet<JobId>,
+    pub(super) now: Time,
 }
 
 /// New versions of one team's jobs that have passed all checks together.

@@ -141,7 +141,7 @@ impl Admission<'_> {
         let all = versions.iter().chain(others.map(|name| &**self.tables.current(name)));
         let routes = all.flat_map(|version| version.spec.task.balanced_ports()).map(|port| port.route);
         let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
-        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.terms.serves_admin {
+        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.serves_admin {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -158,9 +158,7 @@ impl Admission<'_> {
             let is_beside = |JobVersion { spec, .. }: &JobVersion| {
                 spec.name != **name && spec.name.named_team() == name.named_team()
             };
-            !self.terms.leaving.contains(*name)
-                && self.tables.is_active(name)
-                && versions.iter().all(is_beside)
+            !self.leaving.contains(*name) && self.tables.is_active(name) && versions.iter().all(is_beside)
         });
         names
     }

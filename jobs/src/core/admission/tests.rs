@@ -1,6 +1,6 @@
 //! Tests of single requests against the records of one job.
 
-use super::{Admission, RequestTerms, Retention, Submission};
+use super::{Admission, Retention, Submission};
 use crate::core::answers::Refusal;
 use crate::core::reconcile::tests::SampleState;
 use crate::core::recovery::{RecoveryMemory, RecoveryView};
@@ -30,7 +30,9 @@ fn submit(lines: &str, stored_bytes: u64, serves_admin: bool) -> Result<JobVersi
             ingress: ingress.view(tables, now, now),
             masters: "",
             masters_protocol: protocol::version::PROTOCOL,
-            terms: RequestTerms::new(serves_admin),
+            serves_admin,
+            grants_exception: false,
+            leaving: Default::default(),
             now,
         };
         Ok(admission.check_submissions(vec![Submission::from(&*JobVersion::sample(lines))])?.remove(0))

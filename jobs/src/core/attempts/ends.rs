@@ -6,6 +6,7 @@ use api::job_file::{JobKind, JobSpec, RestartCondition};
 use api::jobs::RowState;
 use api::usage::MeasuredUse;
 use libactor::Time;
+use protocol::task::StatusCause;
 use protocol::{Reason, TaskState, TaskStatus};
 
 use super::pods::DecidingEnd;
@@ -56,11 +57,13 @@ impl Attempt {
         if let Some(used) = MeasuredUse::of(status).filter(|used| used.cpu_ms >= report.used.cpu_ms) {
             report.used = used;
         }
-        if status.is_host_failure() {
-            report.fault = Some(ClusterFault::Host);
-        } else if status.is_temporary_failure() {
-            report.fault = Some(ClusterFault::Download);
-        }
+        let fault = match status.cause {
+            Some(StatusCause::TemporaryError) => {
+                (status.reason == Some(Reason::ContainerLaunchFailed)).then_some(ClusterFault::Download)
+            }
+            None => status.is_host_failure().then_some(ClusterFault::Host),
+        };
+        report.fault = fault.or(report.fault);
     }
 
     /// Records the end of the attempt, unless it has one, and returns that end.

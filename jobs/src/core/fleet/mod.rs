@@ -1,13 +1,23 @@
 //! The agents, with the resources that are booked on them. Indexes find agents without a scan of the cluster.
 //!
 //! [`Fleet`] gets the capacities that the master reports, and the bookings that the queue makes. It derives the free
-//! resources of each [`Host`]. A booking outlasts the absence of its agent. Nothing here is stored.
+//! resources of each [`Host`]: its total, minus its bookings and the use by other frameworks.
+//!
+//! # State
+//! `Fleet` has the registered agents, the bookings on absent agents, and the excluded agents. Its indexes order the agents
+//! by free resources, size, next end of a task, lowest tier, and each field that a constraint can name. Nothing is stored.
+//!
+//! # Invariants
+//! - The indexes contain exactly the *usable* agents, which are connected, and not deactivated, draining or excluded.
+//! - A booking outlasts the absence of its agent, and counts again when that agent returns.
+//! - The booked parts of a shared GPU add up to at most one device.
+//! - A search by resources returns agents with GPUs last, so that other tasks leave them free.
 //!
 //! | module | content |
 //! |---|---|
 //! | `bookings`, `standing` | the resources of a task, its latest end, and the jobs that may preempt it |
 //! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
-//! | `obstacles` | the reasons with which the higher parts reject an agent |
+//! | `obstacles` | the reasons with which other parts reject an agent |
 
 mod bookings;
 mod gpus;

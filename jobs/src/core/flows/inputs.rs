@@ -151,14 +151,7 @@ impl Jobs {
     fn update_for_inputs(&mut self, current: &JobVersion, cause: &str) {
         let name = &current.spec.name;
         let next = self.admission().next_version(Submission::from(current));
-        let digests = current.digests.clone();
-        let version = JobVersion {
-            template: next.number,
-            configured_at: next.at,
-            note: cause.to_owned(),
-            digests,
-            ..next
-        };
+        let version = JobVersion { digests: current.digests.clone(), ..next }.with_new_tasks(cause);
         let installed = if self.job(name).canaries().is_some() {
             self.admission().admit(vec![version]).map(|admitted| self.install(admitted))
         } else {

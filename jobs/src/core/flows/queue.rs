@@ -13,7 +13,7 @@ use crate::core::alarms::Alarm;
 use crate::core::fleet::Standing;
 use crate::core::focus::PanicSite;
 use crate::core::placement::Placement;
-use crate::core::queue::{BookingTerms, PassHost, PassRunner, QueueEditor, QueueView, ShareSettings};
+use crate::core::queue::{BookingTerms, PassHost, QueueEditor, QueueView, ShareSettings, run_pass};
 use crate::core::store::{JobVersion, TaskKey, VersionKey, Wanted};
 use crate::core::{Jobs, Output};
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
@@ -133,7 +133,7 @@ impl Jobs {
         }
         if !self.queue.postpone_pass(self.now) {
             self.queue.set_salt(self.random.next_u64());
-            PassRunner::new(self).run_pass();
+            run_pass(self);
             let request = self.queue_editor().publish_reservations();
             self.held.extend(request.map(Output::Call));
         }

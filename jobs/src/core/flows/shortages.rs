@@ -46,11 +46,7 @@ impl Jobs {
             shortage.since + if shortage.is_reported { SHORTAGE_REMINDER } else { SHORTAGE_PATIENCE };
         if due <= self.now || (is_failing && !shortage.is_reported) {
             self.tables.shortages.insert(name.clone(), Shortage { is_reported: true, ..new });
-            let mut cause = if is_failing {
-                self.explainer().cause_of_stall(name)
-            } else {
-                self.explainer().explain(name)
-            };
+            let mut cause = if is_failing { String::new() } else { self.explainer().explain(name) };
             if cause.is_empty() {
                 cause = self.explainer().cause_of_stall(name);
             }

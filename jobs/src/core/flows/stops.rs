@@ -44,16 +44,11 @@ impl Jobs {
         }
         // After this edit, a panic in a request marks the job, so that the repeated request succeeds.
         self.tables.jobs.persist(name);
-        let event = match result {
-            JobResult::Succeeded => "succeeded".to_owned(),
-            JobResult::Failed => format!("failed: {reason}"),
-            JobResult::Stopped if reason.is_empty() => "stopped".to_owned(),
-            JobResult::Stopped => format!("stopped: {reason}"),
-        };
-        let kind = match result {
-            JobResult::Succeeded => EventKind::Succeeded,
-            JobResult::Failed => EventKind::Failed,
-            JobResult::Stopped => EventKind::Stopped,
+        let (kind, event) = match result {
+            JobResult::Succeeded => (EventKind::Succeeded, "succeeded".to_owned()),
+            JobResult::Failed => (EventKind::Failed, format!("failed: {reason}")),
+            JobResult::Stopped if reason.is_empty() => (EventKind::Stopped, "stopped".to_owned()),
+            JobResult::Stopped => (EventKind::Stopped, format!("stopped: {reason}")),
         };
         self.work_on(name, |jobs| jobs.record_event_as(name, kind, &event));
         self.work_on(name, |jobs| jobs.end_open_elements(name, result, &reason));

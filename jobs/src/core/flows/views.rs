@@ -3,7 +3,7 @@
 use api::job_file::JobId;
 
 use crate::core::Jobs;
-use crate::core::admission::{Admission, JobCatalog, RequestTerms, Retention};
+use crate::core::admission::{Admission, JobCatalog, Retention};
 use crate::core::events::{EventConditions, EventWriter};
 use crate::core::inputs::{ScalingView, TemplateView};
 use crate::core::placement::Sites;
@@ -121,7 +121,9 @@ impl Jobs {
             ingress: self.ingress_view(),
             masters: &self.issuer.contact.masters,
             masters_protocol: self.masters_protocol,
-            terms: RequestTerms::new(self.serves_admin),
+            serves_admin: self.serves_admin,
+            grants_exception: false,
+            leaving: Default::default(),
             now: self.now,
         }
     }

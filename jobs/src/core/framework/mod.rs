@@ -6,6 +6,20 @@
 //!
 //! [`Subscription`] writes no record. It gets the roles that the other parts need, and returns the calls that the master
 //! lacks: a new description, requests for offers, and portions of tasks to reconcile.
+//!
+//! # State
+//! `Subscription` has the ID of the framework, the state of the connection, the roles, and the tasks that remain to be
+//! reconciled. A new leader starts with only the stored ID.
+//!
+//! # Invariants
+//! - The framework has no user and no principal, because each task names its own.
+//! - The chosen roles include the default role, and are limited by `MAX_ROLES` and `MAX_OWN_ROLES`. Roles that need offers
+//!   are chosen first, and the teams take turns.
+//! - A role requests offers only while it competes with other frameworks.
+//! - The description is sent again after a disconnection, because the master may have missed it.
+//! - Reconciliation repeats until each task is confirmed, with at most `TASKS_PER_TURN` tasks in a call.
+//!
+//! This file has the connection, the description and the reconciliation. `roles` chooses, revives and suppresses roles.
 
 mod roles;
 #[cfg(test)]

@@ -8,6 +8,17 @@
 //! | `autoscaler` | recent measurements of load | the number of instances |
 //! | `configuration` | the stamps of secrets, and the followers of addresses | files, and the present inputs |
 //! | `credentials` | the secret of this term | keys and tokens for launches |
+//!
+//! # State
+//! The state in the table exists only in memory. The record of a job stores its number of instances and the inputs that it
+//! has last seen. The record of an attempt stores the hash of its token.
+//!
+//! # Invariants
+//! - A review compares the stored inputs with the present ones, so a failover loses no change.
+//! - The number of instances belongs to no version, so submissions and rollbacks retain it.
+//! - A new leader measures for a whole `scale_down_after` before it removes an instance.
+//! - The index of secrets contains nothing that depends on their values.
+//! - Files may be sent twice, because an executor signals its command only if their content differs.
 
 mod autoscaler;
 mod configuration;

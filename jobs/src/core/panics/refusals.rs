@@ -1,7 +1,6 @@
 //! Versions that have caused a panic before they were stored. Clients repeat such submissions.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use libactor::Time;
 
@@ -10,16 +9,9 @@ use crate::core::answers::Refusal;
 use crate::core::store::{JobVersion, RecordChange, Tables};
 use crate::limits::{MAX_RECENT_PANICS, PANIC_MEMORY};
 
-#[derive(Clone, Debug)]
-struct RecentPanic {
-    version: Arc<JobVersion>,
-    message: String,
-    at: Time,
-}
-
 /// The unstored versions that have caused a panic, the oldest first. A new leader starts without them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecentPanics(VecDeque<RecentPanic>);
+pub(crate) struct RecentPanics(VecDeque<SchedulerPanic>);
 
 impl RecentPanics {
     /// Refuses the version of a panic, or marks its job in freshly loaded tables. Returns the records to store before
@@ -39,23 +31,20 @@ impl RecentPanics {
     }
 
     /// Adds a version. Returns whether an earlier panic has added it already.
-    fn refuse(&mut self, version: &Arc<JobVersion>, panic: &SchedulerPanic) -> bool {
+    fn refuse(&mut self, version: &JobVersion, panic: &SchedulerPanic) -> bool {
         if let Some(known) = self.find(version, panic.at) {
             return known.at != panic.at;
         }
         if self.0.len() >= MAX_RECENT_PANICS {
             self.0.pop_front();
         }
-        self.0.push_back(RecentPanic {
-            version: version.clone(),
-            message: panic.message.clone(),
-            at: panic.at,
-        });
+        self.0.push_back(panic.clone());
         false
     }
 
-    fn find(&self, version: &JobVersion, now: Time) -> Option<&RecentPanic> {
-        self.0.iter().find(|panic| now < panic.at + PANIC_MEMORY && panic.version.spec == version.spec)
+    fn find(&self, version: &JobVersion, now: Time) -> Option<&SchedulerPanic> {
+        let mut recent = self.0.iter().filter(|panic| now < panic.at + PANIC_MEMORY);
+        recent.find(|panic| panic.version.as_ref().is_some_and(|own| own.spec == version.spec))
     }
 
     /// Rejects the repetition of a submission that has caused a panic.

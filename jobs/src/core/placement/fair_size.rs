@@ -13,6 +13,7 @@ use super::Sites;
 use super::placer::Placer;
 use crate::core::fleet::{Host, Load};
 use crate::core::store::JobVersion;
+use crate::launch::sizes;
 
 /// The part of an agent that is divided, in percent. The rest lets a small service run beside a job with all GPUs.
 const DIVIDED_PERCENT: u128 = 90;
@@ -57,7 +58,7 @@ impl Sites<'_> {
     /// Returns the size for the tasks of a version, unless no agent could run them.
     fn fair_size(&self, version: &Arc<JobVersion>) -> Option<TaskSize> {
         let spec = &version.spec;
-        let need = Load::of(&spec.task.resources.resources());
+        let need = Load::of(&sizes(spec).iter().sum());
         let placer = Placer::new(self, version, []);
         let mut smallest: Option<Load> = None;
         for host in self.fleet.all() {
@@ -75,14 +76,17 @@ impl Sites<'_> {
         }
         let part = smallest?;
         let mut size = spec.task.resources.clone();
-        if size.cpus.is_default() && need.gpus > 0 {
-            size.cpus =
-                rounded(part.cpus, need.cpus, spec.task.limits.cpus.as_deref().copied()).parse().ok()?;
+        // The other containers of a pod retain their sizes, and the job's own container gets the rest.
+        let own = Load::of(&size.resources());
+        let limits = &spec.task.limits;
+        if size.cpus.is_default() && own.gpus > 0 {
+            let rest = part.cpus.saturating_add(own.cpus).saturating_sub(need.cpus);
+            size.cpus = rounded(rest, own.cpus, limits.cpus.as_deref().copied()).parse().ok()?;
         }
         if size.mem.is_default() {
-            size.mem = rounded(part.mem, need.mem, spec.task.limits.mem.as_ref().map(|limit| limit.amount()))
-                .parse()
-                .ok()?;
+            let rest = part.mem.saturating_add(own.mem).saturating_sub(need.mem);
+            size.mem =
+                rounded(rest, own.mem, limits.mem.as_ref().map(|limit| limit.amount())).parse().ok()?;
         }
         Some(size)
     }

@@ -3,6 +3,16 @@
 //! A [`Placer`] gets a version and the [`Sites`]. For each agent, it returns a [`Fit`] or the first obstacle. The queue
 //! chooses among the fitting agents, because that choice must respect its reservations.
 //!
+//! `Sites` borrows the records, agents, volumes and network from other parts. A `Placer` counts the tasks of its job, for
+//! constraints that depend on them. A `Fit` has the resources of each container, and the ports, volumes and GPUs.
+//!
+//! # Invariants
+//! - Starts, reservations, plans and explanations all use `Placer`, so they apply the same rules.
+//! - A `Fit` books nothing. The caller passes the free resources, and so can also test those of a later time.
+//! - The members of a gang get different agents.
+//! - An instance with a persistent volume fits only on the agent that has this volume.
+//! - An agent of an older release or of Apache Mesos gets no job with a field that it would ignore.
+//!
 //! | module | content |
 //! |---|---|
 //! | `placer` | constraints, volumes, ports, and the members of a gang |

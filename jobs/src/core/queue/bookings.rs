@@ -1,5 +1,6 @@
 //! Books the resources of tasks on their agents, and charges them to shares and limits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +15,6 @@ use crate::core::placement::Placer;
 use crate::core::store::{JobVersion, TaskKey};
 use crate::launch::{port_resources, sizes};
 use crate::limits::MAX_PREEMPTION_GRACE;
-
-/// An instance of a service that keeps its resources until it restarts.
-#[derive(Clone, Debug, PartialEq)]
-pub(in crate::core) struct KeptPlace {
-    pub(crate) position: u32,
-    pub(crate) agent_id: AgentId,
-}
 
 /// The facts about a task that its record lacks.
 #[derive(Clone, Copy)]
@@ -198,25 +192,23 @@ impl QueueEditor<'_> {
     }
 
     /// Books the places of the instances that wait for their restart, and frees those whose wait is over.
-    pub(crate) fn keep_places(&mut self, name: &JobId, mut wanted: Vec<KeptPlace>) {
+    pub(crate) fn keep_places(&mut self, name: &JobId, mut wanted: BTreeMap<u32, AgentId>) {
         let key_of = |position| BookingKey::Kept { job: name.clone(), position };
 
-        wanted.sort_by_key(|place| place.position);
         let booked = self.queue.bookings.range(key_of(0)..=key_of(u32::MAX)).map(|(key, _)| key);
-        let is_over =
-            |key: &&BookingKey| wanted.binary_search_by_key(*key, |place| key_of(place.position)).is_err();
+        let is_over = |key: &&BookingKey| matches!(key, BookingKey::Kept { position, .. } if !wanted.contains_key(position));
         for key in booked.filter(is_over).cloned().collect::<Vec<_>>() {
             self.unbook(&key);
             *self.queue.returning.entry(name.clone()).or_default() += 1;
         }
         self.queue.unkept.remove(name);
-        wanted.retain(|place| !self.queue.bookings.contains_key(&key_of(place.position)));
+        wanted.retain(|position, _| !self.queue.bookings.contains_key(&key_of(*position)));
         if wanted.is_empty() {
             return;
         }
         let version = self.tables.current(name).clone();
         let placer = Placer::new(&self.view().sites, &version, []);
-        for KeptPlace { position, agent_id } in wanted {
+        for (position, agent_id) in wanted {
             let Some(host) = self.fleet.get(&agent_id) else {
                 self.queue.unkept.insert(name.clone());
                 continue;

@@ -111,12 +111,9 @@ impl<'a> HostSearch<'a> {
 
     /// Explains why the task would not start even if all agents were idle.
     pub(super) fn explain_impossible(self) -> Option<Wait> {
-        let is_usable = |id: &_| self.fleet().get(id).is_some_and(|host| host.is_usable);
-        if let Some(message) = self.view.sites.volumes.explain_lender(&self.demand.version().spec, is_usable)
-        {
-            return Some(Wait::new(WaitReason::VolumeAgent, message));
-        }
-        if let Some(message) = self.view.sites.volumes.explain_named_volumes(&self.demand.version().spec) {
+        let volumes = &self.view.sites.volumes;
+        let spec = &self.demand.version().spec;
+        if let Some(message) = volumes.explain_lender(spec).or_else(|| volumes.explain_named_volumes(spec)) {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
         if let Some(host) = self.quarantined_host()
@@ -129,7 +126,7 @@ impl<'a> HostSearch<'a> {
             return Some(Wait::new(WaitReason::NoAgents, message));
         }
         if let Some(claim) = self.placer.claim(&self.view.sites, self.position)
-            && self.fleet().get(&claim.agent_id).is_none_or(|host| !host.is_usable)
+            && !self.fleet().accepts_tasks(&claim.agent_id)
         {
             let message = format!(
                 "waits for the agent {}, which has the volume of instance {} and is away or drained; if the data is \

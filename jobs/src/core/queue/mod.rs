@@ -1,5 +1,5 @@
 //! The queue of all teams: it decides when and where the tasks start that the reviews of jobs want.
-//! `docs/internals/queue.md` has the design, and a table of the modules.
+//! `docs/internals/queue.md` has the design.
 //!
 //! ```text
 //!   demand ──► group ──► its turn in a pass ──► fits, and delays no reservation ──► launch ──► booking
@@ -8,7 +8,30 @@
 //! ```
 //!
 //! [`JobQueue`] has the state. [`QueueView`] answers questions, and [`QueueEditor`] changes demands and bookings.
-//! A [`PassRunner`] decides about launches and preemptions, and a [`PassHost`] carries them out.
+//! [`run_pass`] decides about launches and preemptions, and a [`PassHost`] carries them out.
+//!
+//! # State
+//! `JobQueue` has the demands and their groups, the bookings, the use of each limit, the reservations of the last pass, and
+//! the pauses after conflicts. A new leader derives its queue from the records and the master's reports. The queue stores
+//! only past use, in the table `shares`, and the time of a firm reservation, in `JobRecord::reserved_since`.
+//!
+//! # Invariants
+//! - Each demand is in exactly one group.
+//! - Each active task has one booking, except possibly in a job that is marked after a panic.
+//! - An agent has at most one reservation. Each pass makes all reservations again, and backfill delays none of them.
+//! - A job preempts only tasks of a lower tier, so a victim cannot preempt that job in return.
+//! - No launch depends on a forecast.
+//!
+//! | module | content |
+//! |---|---|
+//! | `handles` | `QueueView` and `QueueEditor` |
+//! | `waiting`, `lineup`, `shares` | demands, their order, and fair share |
+//! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
+//! | `reservations`, `preemption` | agents and victims for jobs that must wait |
+//! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
+//! | `conflicts`, `rivals` | refused launches, and the turns of other frameworks |
+//! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
 
 mod agent_demand;
 mod bookings;
@@ -45,11 +68,11 @@ use libactor::Time;
 use protocol::planning::RolePolicy;
 use protocol::{AgentId, Owner, Resources, Role};
 
-pub(super) use bookings::{BookingTerms, KeptPlace};
+pub(super) use bookings::BookingTerms;
 pub use causes::UnfitAgent;
 pub use handles::QueueView;
 pub(super) use handles::{QueueEditor, QueueInputs};
-pub(super) use pass::{PassHost, PassRunner};
+pub(super) use pass::{PassHost, run_pass};
 pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
 

@@ -25,6 +25,7 @@ use crate::limits::{
 
 /// The state of one pass.
 struct QueuePass {
+    now: Time,
     previous: QueuePlan,
     /// The placers of the jobs that have started a task, which count these tasks.
     placers: BTreeMap<JobId, Placer>,
@@ -62,8 +63,8 @@ impl QueuePass {
         true
     }
 
-    fn repeat_at(&mut self, time: Time, now: Time) {
-        if time > now {
+    fn repeat_at(&mut self, time: Time) {
+        if time > self.now {
             self.due = self.due.min(time);
         }
     }
@@ -169,79 +170,62 @@ pub(in crate::core) trait PassHost {
 }
 
 /// Runs one pass.
-pub(in crate::core) struct PassRunner<'h, H> {
-    host: &'h mut H,
-    now: Time,
+pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
+    let now = host.view().now;
+    let mut pass = QueuePass {
+        now,
+        previous: std::mem::take(&mut host.editor().queue.plan),
+        placers: BTreeMap::new(),
+        first_step: host.view().fleet.steps(),
+        launched: 0,
+        bytes: 0,
+        skipped_tier: None,
+        attempts: BTreeMap::new(),
+        failed_reservations: 0,
+        due: host.editor().queue.end_of_next_pause(now).unwrap_or(NEVER),
+    };
+    pass.serve_returning(host);
+    pass.serve_lineup(host);
+    // An expensive pass delays the next one, so that no queue can occupy the thread.
+    let steps = (host.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
+    let mut pause = PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
+    if pass.is_full(host.view().fleet.steps()) {
+        if steps + FREE_STEPS <= MAX_PASS_STEPS {
+            pause = FULL_TURN_PAUSE;
+        }
+        pass.repeat_at(now + pause);
+    }
+
+    let queue = host.editor().queue;
+    queue.next_pass_at = now + pause;
+    queue.needs_pass = false;
+    queue.has_stale_forecast = true;
+    queue.pass_due = Some(pass.due).filter(|time| *time < UNKNOWN);
 }
 
-impl<'h, H: PassHost> PassRunner<'h, H> {
-    pub(crate) fn new(host: &'h mut H) -> Self {
-        Self { now: host.view().now, host }
-    }
-
-    fn view(&self) -> QueueView<'_> {
-        self.host.view()
-    }
-
-    fn editor(&mut self) -> QueueEditor<'_> {
-        self.host.editor()
-    }
-
-    pub(crate) fn run_pass(&mut self) {
-        let now = self.now;
-        let mut pass = QueuePass {
-            previous: std::mem::take(&mut self.editor().queue.plan),
-            placers: BTreeMap::new(),
-            first_step: self.view().fleet.steps(),
-            launched: 0,
-            bytes: 0,
-            skipped_tier: None,
-            attempts: BTreeMap::new(),
-            failed_reservations: 0,
-            due: self.editor().queue.end_of_next_pause(now).unwrap_or(NEVER),
-        };
-        self.serve_returning(&mut pass);
-        self.serve_lineup(&mut pass);
-        // An expensive pass delays the next one, so that no queue can occupy the thread.
-        let steps = (self.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
-        let mut pause =
-            PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
-        if pass.is_full(self.view().fleet.steps()) {
-            if steps + FREE_STEPS <= MAX_PASS_STEPS {
-                pause = FULL_TURN_PAUSE;
-            }
-            pass.repeat_at(self.now + pause, self.now);
-        }
-
-        let queue = self.editor().queue;
-        queue.next_pass_at = now + pause;
-        queue.needs_pass = false;
-        queue.has_stale_forecast = true;
-        queue.pass_due = Some(pass.due).filter(|time| *time < UNKNOWN);
-    }
-
+impl QueuePass {
     /// Lets services replace the instances that have just released resources, before any other job can take these.
     /// Services on every agent are next, because they cannot go elsewhere.
-    fn serve_returning(&mut self, pass: &mut QueuePass) {
-        let view = self.view();
+    fn serve_returning(&mut self, host: &mut impl PassHost) {
+        let view = host.view();
         let with_posts = view.sites.rosters.keys().filter_map(|name| view.queue.demands.get(name));
         let vacancies: BTreeMap<JobId, usize> = with_posts
             .filter(|demand| demand.standing().tier.class == protocol::JobClass::Service)
             .map(|demand| (demand.name().clone(), demand.wanted.count))
             .collect();
-        let returning = std::mem::take(&mut self.editor().queue.returning);
+        let returning = std::mem::take(&mut host.editor().queue.returning);
         for (name, count) in returning.into_iter().chain(vacancies) {
             for _ in 0..count {
-                let Some(demand) = self.view().queue.demands.get(&name).cloned() else { break };
-                let is_outranked = pass
+                let Some(demand) = host.view().queue.demands.get(&name).cloned() else { break };
+                let is_outranked = self
                     .previous
                     .reservations
                     .iter()
                     .any(|one| one.group.standing.preempts(demand.standing()));
                 if is_outranked
-                    || pass.is_full(pass.first_step)
-                    || !self.view().takes_turn(&demand)
-                    || !self.start(pass, &demand)
+                    || self.is_full(self.first_step)
+                    || !host.view().takes_turn(&demand)
+                    || !self.start(host, &demand)
                 {
                     break;
                 }
@@ -249,36 +233,36 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
         }
     }
 
-    fn serve_lineup(&mut self, pass: &mut QueuePass) {
-        let mut lineup = Lineup::new(&self.view(), None);
-        while !pass.is_full(self.view().fleet.steps())
-            && let Some(turn) = lineup.next_turn(&self.view())
+    fn serve_lineup(&mut self, host: &mut impl PassHost) {
+        let mut lineup = Lineup::new(&host.view(), None);
+        while !self.is_full(host.view().fleet.steps())
+            && let Some(turn) = lineup.next_turn(&host.view())
         {
-            let Some(demand) = self.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
-            let _focus = self.view().focus.on(demand.name());
-            if !self.view().takes_turn(&demand) {
+            let Some(demand) = host.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
+            let _focus = host.view().focus.on(demand.name());
+            if !host.view().takes_turn(&demand) {
                 continue;
             }
-            if self.start(pass, &demand) {
+            if self.start(host, &demand) {
                 if turn.is_promoted() {
-                    self.editor().start_promotion(&demand);
+                    host.editor().start_promotion(&demand);
                     lineup.use_promotion();
                 }
-                self.view().continue_after_start(&mut lineup, &turn, &demand);
+                host.view().continue_after_start(&mut lineup, &turn, &demand);
             } else if !turn.is_backfill {
-                let is_within_limits = self.plan_start(pass, &turn, &demand);
+                let is_within_limits = self.plan_start(host, &turn, &demand);
                 if turn.is_firm()
                     && is_within_limits
-                    && self.now < self.view().queue.recovers_until
-                    && self.view().queue.plan.of(demand.name()).is_none()
+                    && self.now < host.view().queue.recovers_until
+                    && host.view().queue.plan.of(demand.name()).is_none()
                 {
                     // Some reserved agents have not found the new leader yet. Later jobs would take the others.
-                    pass.repeat_at(self.view().queue.recovers_until, self.now);
+                    self.repeat_at(host.view().queue.recovers_until);
                     return;
                 }
-                let shortest = self.view().queue.groups[&demand.group].shortest();
+                let shortest = host.view().queue.groups[&demand.group].shortest();
                 if let Some(rank) =
-                    shortest.filter(|rank| self.view().queue.demands[&rank.job].tenure < demand.tenure)
+                    shortest.filter(|rank| host.view().queue.demands[&rank.job].tenure < demand.tenure)
                 {
                     lineup.follow_with(QueueTurn::of_rank(rank, true));
                 }
@@ -287,8 +271,8 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
     }
 
     /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
-    fn start(&mut self, pass: &mut QueuePass, demand: &Demand) -> bool {
-        let view = self.view();
+    fn start(&mut self, host: &mut impl PassHost, demand: &Demand) -> bool {
+        let view = host.view();
         let _focus = view.focus.on(demand.name());
         let name = demand.name();
         if view.known_outlook(demand) == Some(false) || view.pause_of(demand).is_some() {
@@ -300,7 +284,7 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
             return false;
         }
         let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
-        let placer = pass.placers.entry(name.clone()).or_insert_with(new_placer);
+        let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
         let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
         let Some(placements) = found else { return false };
         // Resources that are reserved for the job's role are no part of the headroom for guarantees.
@@ -316,26 +300,26 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
             rest.positions.subtract(&only(placement.position));
             rest.count -= 1;
         }
-        pass.launched += placements.len();
+        self.launched += placements.len();
 
-        pass.previous.forget(name);
-        pass.bytes += self.host.start_tasks(demand.version(), placements);
-        self.editor().end_firm_reservation(name);
-        self.editor().remove_demand(name);
+        self.previous.forget(name);
+        self.bytes += host.start_tasks(demand.version(), placements);
+        host.editor().end_firm_reservation(name);
+        host.editor().remove_demand(name);
         if rest.count > 0 && demand.group.starts_job {
-            let rest = self.view().new_demand(rest, &self.view().tables.current(name).spec);
-            self.editor().insert_demand(rest);
+            let rest = host.view().new_demand(rest, &host.view().tables.current(name).spec);
+            host.editor().insert_demand(rest);
         } else if rest.count > 0 {
             let rest = Demand { wanted: rest, since: self.now, ..demand.clone() };
-            self.editor().insert_demand(rest);
+            host.editor().insert_demand(rest);
         }
         true
     }
 
     /// Keeps agents and parts of limits for a job that cannot start, if it is one of the first such jobs, and preempts
     /// tasks for it. Returns whether the job's own limits would let it start now.
-    fn plan_start(&mut self, pass: &mut QueuePass, turn: &QueueTurn, demand: &Demand) -> bool {
-        let view = self.view();
+    fn plan_start(&mut self, host: &mut impl PassHost, turn: &QueueTurn, demand: &Demand) -> bool {
+        let view = host.view();
         let name = demand.name();
         let allowances = view.allowances(&demand.group);
         let reached: Vec<_> = allowances.iter().filter(|one| view.starts_within(demand, one) == 0).collect();
@@ -343,7 +327,7 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
         if view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
-        let placer = pass
+        let placer = self
             .placers
             .remove(name)
             .unwrap_or_else(|| Placer::new(&view.sites, demand.version(), view.tables.tasks(name)));
@@ -355,21 +339,21 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
             Waiter { demand, placer: &placer, allowances: &allowances, opening, is_firm: turn.is_firm() };
         // Agents do not idle for a job at its limit, unless backfill or possible victims have filled that limit.
         let is_ready = reached.is_empty() || opening.is_by_preemption;
-        let had_agents = turn.is_firm() || pass.previous.of(name).is_some();
+        let had_agents = turn.is_firm() || self.previous.of(name).is_some();
         if opening.at < UNKNOWN && (is_ready || had_agents) {
-            self.editor().queue.plan.hungry_roles.insert(demand.standing().role.clone());
-            if let Some(mut reservation) = self.view().find_reservation(pass, &waiter) {
+            host.editor().queue.plan.hungry_roles.insert(demand.standing().role.clone());
+            if let Some(mut reservation) = host.view().find_reservation(self, &waiter) {
                 reservation.yields_to_guarantees = reached.iter().any(|allowance| allowance.is_headroom());
-                self.make_reservation(pass, &waiter, reservation);
+                self.make_reservation(host, &waiter, reservation);
             } else if is_ready {
-                self.preempt_without_reservation(pass, &waiter);
+                self.preempt_without_reservation(host, &waiter);
             }
         }
         if opening.at < NEVER {
             // The limit with the narrowest scope suffices: a user at their own limit must not idle that of the team.
             let narrowest = reached.iter().map(|allowance| &allowance.key.scope).max();
             for allowance in reached.iter().filter(|allowance| Some(&allowance.key.scope) == narrowest) {
-                self.editor().pledge(demand, allowance, 1, opening.at);
+                host.editor().pledge(demand, allowance, 1, opening.at);
             }
         }
         is_within_limits
@@ -378,11 +362,11 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
     /// Adds a reservation to the plan, and preempts the tasks that are in its way.
     fn make_reservation(
         &mut self,
-        pass: &mut QueuePass,
+        host: &mut impl PassHost,
         waiter: &Waiter<'_>,
         mut reservation: AgentReservation,
     ) {
-        let view = self.view();
+        let view = host.view();
         let demand = waiter.demand;
         let start = reservation.start;
         let search = waiter.search(&view).at_position(reservation.position);
@@ -392,48 +376,48 @@ impl<'h, H: PassHost> PassRunner<'h, H> {
             let wanted = view.queue.groups[&demand.group].tasks as u64;
             let allowed =
                 waiter.allowances.iter().map(|allowance| view.starts_at(demand, allowance, wanted, start));
-            search.widen(&mut reservation, pass.previous.of(demand.name()), allowed.fold(wanted, u64::min))
+            search.widen(&mut reservation, self.previous.of(demand.name()), allowed.fold(wanted, u64::min))
         } else {
             search.victims(&reservation)
         };
-        self.preempt_when_due(pass, demand, victims);
+        self.preempt_when_due(host, demand, victims);
         if start < UNKNOWN {
             let starts = reservation.agents.values().sum::<u64>() / demand.shape().members as u64;
-            self.clear_limits(pass, waiter, starts, start);
+            self.clear_limits(host, waiter, starts, start);
             if reservation.has_idle_resources
                 && !waiter.is_firm
-                && pass.skipped_tier != Some(demand.standing().tier)
+                && self.skipped_tier != Some(demand.standing().tier)
             {
-                self.editor().make_firm(demand.name());
+                host.editor().make_firm(demand.name());
             }
         }
-        pass.repeat_at(start, self.now);
-        self.editor().queue.plan.add(demand, reservation);
+        self.repeat_at(start);
+        host.editor().queue.plan.add(demand, reservation);
     }
 
-    fn preempt_without_reservation(&mut self, pass: &mut QueuePass, waiter: &Waiter<'_>) {
-        let Some(borrowed) = waiter.search(&self.view()).borrow_agents() else { return };
+    fn preempt_without_reservation(&mut self, host: &mut impl PassHost, waiter: &Waiter<'_>) {
+        let Some(borrowed) = waiter.search(&host.view()).borrow_agents() else { return };
         for agent_id in borrowed.agents {
-            self.editor().queue.plan.borrowed.insert(agent_id, waiter.demand.group.clone());
+            host.editor().queue.plan.borrowed.insert(agent_id, waiter.demand.group.clone());
         }
-        self.preempt_when_due(pass, waiter.demand, borrowed.victims);
-        self.clear_limits(pass, waiter, 1, borrowed.start);
+        self.preempt_when_due(host, waiter.demand, borrowed.victims);
+        self.clear_limits(host, waiter, 1, borrowed.start);
     }
 
     /// Makes sure that the limits of a job have room for a number of starts at a time.
-    fn clear_limits(&mut self, pass: &mut QueuePass, waiter: &Waiter<'_>, starts: u64, start: Time) {
+    fn clear_limits(&mut self, host: &mut impl PassHost, waiter: &Waiter<'_>, starts: u64, start: Time) {
         for allowance in waiter.allowances {
-            let victims = self.view().limit_victims(waiter.demand, allowance, starts, start);
-            self.preempt_when_due(pass, waiter.demand, victims);
-            self.editor().pledge(waiter.demand, allowance, starts, start);
+            let victims = host.view().limit_victims(waiter.demand, allowance, starts, start);
+            self.preempt_when_due(host, waiter.demand, victims);
+            host.editor().pledge(waiter.demand, allowance, starts, start);
         }
     }
 
-    fn preempt_when_due(&mut self, pass: &mut QueuePass, demand: &Demand, victims: Vec<Victim>) {
+    fn preempt_when_due(&mut self, host: &mut impl PassHost, demand: &Demand, victims: Vec<Victim>) {
         for victim in victims {
-            pass.repeat_at(victim.due, self.now);
+            self.repeat_at(victim.due);
             if victim.due <= self.now {
-                self.host.preempt_task(&victim.task, demand.standing());
+                host.preempt_task(&victim.task, demand.standing());
             }
         }
     }

@@ -79,8 +79,7 @@ impl QueueView<'_> {
                 let Some(booking) = next.filter(|_| at < NEVER) else { break };
                 fleet.count_steps(1);
                 let at = booking.end_for(waiting, self.now);
-                let is_usable = || fleet.get(&booking.agent_id).is_some_and(|host| host.is_usable);
-                if at < NEVER && (!is_headroom || is_usable()) {
+                if at < NEVER && (!is_headroom || fleet.accepts_tasks(&booking.agent_id)) {
                     let amount = booking.size.scalar(name).millis();
                     missing = missing.saturating_sub(amount);
                     releases.push(LimitRelease { at, amount, booking });

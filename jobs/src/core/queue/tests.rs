@@ -3,7 +3,7 @@
 use access::{AccessPolicy, Acls};
 use libactor::Time;
 
-use super::{BookingTerms, JobQueue, PassHost, PassRunner, QueueEditor, QueueInputs, QueueView};
+use super::{BookingTerms, JobQueue, PassHost, QueueEditor, QueueInputs, QueueView, run_pass};
 use crate::core::fleet::{Fleet, Standing};
 use crate::core::framework::Subscription;
 use crate::core::placement::Placement;
@@ -56,7 +56,7 @@ fn pass_packs_tasks_and_reserves_an_agent_for_the_next_one() {
         name,
         Some(Wanted { version: version.clone(), positions: free_positions(4, []), count: 4 }),
     );
-    PassRunner::new(&mut editor).run_pass();
+    run_pass(&mut editor);
     editor.view().check_queue();
     assert_eq!(Vec::from_iter(tables.tasks(name).map(|task| task.agent_id.as_str())), ["a1", "a0", "a0"]);
     assert_eq!(

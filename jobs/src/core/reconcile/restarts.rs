@@ -9,7 +9,6 @@ use protocol::AgentId;
 use super::JobView;
 use crate::core::answers::Wait;
 use crate::core::attempts::instance_key;
-use crate::core::queue::KeptPlace;
 use crate::core::store::{
     Attempt, AttemptEnd, EndEffect, InstanceEnd, JobRecord, JobResult, Outcome, RestartCount, Retry,
 };
@@ -167,17 +166,13 @@ impl JobView<'_> {
         keys.filter(|key| retries.get(key).is_some_and(|retry| retry.is_failing)).collect()
     }
 
-    /// Returns the instances of a service that wait for the end of their backoff.
-    pub(in crate::core) fn kept_places(&self) -> Vec<KeptPlace> {
+    /// Returns the agents of a service's instances that wait for the end of their backoff, by position.
+    pub(in crate::core) fn kept_places(&self) -> BTreeMap<u32, AgentId> {
         if self.spec.kind() != JobKind::Service {
-            return Vec::new();
+            return BTreeMap::new();
         }
-        let place = |position| {
-            Some(KeptPlace {
-                position,
-                agent_id: self.tables.retry_of(self.name, position)?.agents.first()?.clone(),
-            })
-        };
+        let place =
+            |position| Some((position, self.tables.retry_of(self.name, position)?.agents.first()?.clone()));
         self.delayed_positions(self.version.template).into_iter().filter_map(place).collect()
     }
 

@@ -3,6 +3,20 @@
 //! [`ClusterNetwork`] gets the changed services and the agents, and returns the messages that bring the directory to each
 //! agent. [`IngressMemory`] gets the reports of the load balancers. From these, an [`IngressView`] derives whether an
 //! address works, and whether a stopping instance still has requests. `admission` checks new routes for conflicts.
+//!
+//! # State
+//! Only the subnets of agents and the virtual addresses of services are stored. A new leader builds the directory again,
+//! and the load balancers repeat their reports.
+//!
+//! # Invariants
+//! - No two agents have the same subnet. A released subnet stays unused for `SUBNET_REST`.
+//! - An absent agent retains its subnet while it has tasks, unless another agent has its address or its WireGuard key.
+//! - A cluster in which no job has used the network `cluster` stores and sends nothing for that network.
+//!
+//! | module | content |
+//! |---|---|
+//! | `network` | the address range, subnets, the names and addresses of services, and the delivery of the directory |
+//! | `ingress` | the reports of the load balancers, the states of certificates, and the instances that are draining |
 
 mod ingress;
 mod network;

@@ -1,6 +1,9 @@
 //! The causes for which attempts end. A new cause needs a variant, its row in `rule`, and the place that detects it:
 //! a call of `stop_task`, or `attempts/ends.rs`. Retries, results, events and views follow from the row. Three
 //! functions in `attempts` make exceptions for single causes: `uses_restart`, `is_failed_launch` and `plan_rerun`.
+//!
+//! The effect `Excused` needs one more step: `excuse` in `attempts/ends.rs` must name each such fault of a running task.
+//! Otherwise, the attempt ends as `UnexcusedFault`, which is a failure.
 
 use api::jobs::RowState;
 use libactor::Time;

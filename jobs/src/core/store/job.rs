@@ -101,6 +101,11 @@ impl JobVersion {
         let name = &self.spec.name;
         if self.origin == JobOrigin::Native { name.without_slashes() } else { name.with_underscores() }
     }
+
+    /// Makes this version replace all tasks, even if their description is the same.
+    pub(in crate::core) fn with_new_tasks(self, note: &str) -> Self {
+        Self { template: self.number, configured_at: self.at, note: note.to_owned(), ..self }
+    }
 }
 
 /// The state of a job.

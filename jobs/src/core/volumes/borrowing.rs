@@ -98,14 +98,10 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Explains why a job cannot get its borrowed volumes now.
-    pub(in crate::core) fn explain_lender(
-        &self,
-        spec: &JobSpec,
-        is_usable: impl Fn(&AgentId) -> bool,
-    ) -> Option<String> {
+    pub(in crate::core) fn explain_lender(&self, spec: &JobSpec) -> Option<String> {
         let lender = spec.lender()?;
         match self.lent_claim(spec) {
-            Some(claim) if !is_usable(&claim.agent_id) => Some(format!(
+            Some(claim) if !self.fleet.accepts_tasks(&claim.agent_id) => Some(format!(
                 "waits for the agent {}, which has the volume of '{lender}' and accepts no tasks",
                 claim.host
             )),

@@ -11,7 +11,7 @@ use super::disks::DISK_AGENT;
 use super::persistent::{claim_of, volume_id};
 use crate::core::store::{VolumeClaim, VolumeKey};
 
-fn address(agent_id: &AgentId, role: Role, volume_id: String) -> VolumeAddress {
+pub(super) fn address(agent_id: &AgentId, role: Role, volume_id: String) -> VolumeAddress {
     VolumeAddress { agent_id: agent_id.clone(), role, volume_id }
 }
 
@@ -150,7 +150,12 @@ impl VolumeView<'_> {
         }
     }
 
-    fn new_summary(&self, address: VolumeAddress, host: &str, state: VolumeState) -> VolumeSummary {
+    pub(super) fn new_summary(
+        &self,
+        address: VolumeAddress,
+        host: &str,
+        state: VolumeState,
+    ) -> VolumeSummary {
         VolumeSummary {
             team: self.policy.directory.team_of_role(&address.role),
             agent_address: self.fleet.agent(&address.agent_id).map(|agent| agent.address.clone()),

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobSpec};
-use protocol::resources::{ClaimKind, Disk, PersistentVolume, Reservation, ReservationKind, VolumeTag};
+use protocol::resources::{ClaimKind, Reservation, ReservationKind, VolumeTag};
 use protocol::volumes::BorrowedVolume;
 use protocol::{AgentId, AgentInfo, Operation, Resource, ResourceChange, Resources, Scalar, TeamName};
 
-use super::persistent::{claim_of, new_claim_id, operation, volume_id};
+use super::persistent::{claim_of, new_claim_id, operation, volume_id, volume_on};
 use super::{VolumeEditor, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
@@ -101,16 +101,9 @@ impl VolumeEditor<'_> {
                 steps.push(ResourceChange::Reserve { resources: space.clone().into() });
                 space
             });
-            let volume = PersistentVolume {
-                id: volume_id(&claim.id, 0),
-                shared: false,
-                extra_copies: 0,
-                principal: claim.reserver.principal.clone(),
-                container_path: name.with_underscores(),
-                read_only: false,
-            };
-            let disk = Some(Arc::new(Disk { source: None, volume: Some(volume) }));
-            steps.push(ResourceChange::Create { volumes: Resource { disk, ..space }.into() });
+            let principal = claim.reserver.principal.clone();
+            let volumes = volume_on(space, volume_id(&claim.id, 0), principal, name.with_underscores());
+            steps.push(ResourceChange::Create { volumes });
             self.tables.volumes.insert(VolumeKey::Named(name), claim);
         }
         steps.into_iter().map(operation).collect()

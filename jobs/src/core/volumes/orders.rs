@@ -185,16 +185,14 @@ impl VolumeView<'_> {
         volume: &VolumeSummary,
         action: &VolumeAction,
     ) -> Result<Vec<ResourceChange>, Refusal> {
+        let refuse = |problem: &str| Err(conflict(volume, problem));
         let address = &volume.address;
         let agent = self
             .fleet
             .agent(&address.agent_id)
             .filter(|agent| agent.connected && !agent.deactivated && !agent.draining);
         let Some((agent, free)) = agent.zip(self.fleet.free_on(&address.agent_id)) else {
-            return Err(conflict(
-                volume,
-                &format!("is on {}, which is away, drained or deactivated", volume.host),
-            ));
+            return refuse(&format!("is on {}, which is away, drained or deactivated", volume.host));
         };
         let parts = agent.info.resources.volume_parts(&address.role, &address.volume_id);
         let resource = parts
@@ -202,25 +200,19 @@ impl VolumeView<'_> {
             .filter(|_| volume.state != VolumeState::Removing);
         let resource = resource.ok_or_else(|| conflict(volume, "is missing, or is being removed"))?;
         if resource.is_shared() {
-            return Err(conflict(
-                volume,
-                "is shared, so only its framework or the operator API can change it",
-            ));
+            return refuse("is shared, so only its framework or the operator API can change it");
         }
         let grows_in_use = claim_of(resource).is_some() && matches!(action, VolumeAction::Grow { .. });
         if volume.state != VolumeState::Unclaimed && !grows_in_use {
-            return Err(conflict(volume, "is in use; stop its task first"));
+            return refuse("is in use; stop its task first");
         }
         let VolumeAction::Grow { size_bytes } = *action else { return Ok(removal(parts)) };
         if volume.unlimited {
-            return Err(conflict(volume, "has no size, so it can already use all free space of its agent"));
+            return refuse("has no size, so it can already use all free space of its agent");
         }
         let wanted = to_amount(size_bytes);
         if wanted < parts.disk() {
-            return Err(conflict(
-                volume,
-                &format!("has {} already, and cannot shrink", ByteSize(volume.size_bytes)),
-            ));
+            return refuse(&format!("has {} already, and cannot shrink", ByteSize(volume.size_bytes)));
         }
         let amount = wanted.saturating_sub(parts.disk());
         if amount == Scalar::ZERO {
@@ -236,7 +228,7 @@ impl VolumeView<'_> {
                 ByteSize(to_bytes(amount)),
                 volume.host
             );
-            return Err(conflict(volume, &problem));
+            return refuse(&problem);
         }
         Ok(steps)
     }

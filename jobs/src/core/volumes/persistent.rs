@@ -81,17 +81,10 @@ pub(in crate::core) fn plan_volumes(
     };
     let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
     for (number, (spec, size)) in version.spec.task.persistent_volumes().enumerate() {
-        let volume = PersistentVolume {
-            id: volume_id(&plan.claim_id, number),
-            shared: false,
-            extra_copies: 0,
-            principal: principal.clone(),
-            container_path: crate::launch::sandbox_path(spec, number),
-            read_only: false,
-        };
+        let id = volume_id(&plan.claim_id, number);
         // The principal does not count, because another member may have submitted this version.
         let existing = free.filtered(|resource| {
-            resource.volume().is_some_and(|other| other.id == volume.id)
+            resource.volume().is_some_and(|other| other.id == id)
                 && resource.reservations.last().is_some_and(|last| last.role == reservation.role)
         });
         if !existing.is_empty() {
@@ -112,14 +105,23 @@ pub(in crate::core) fn plan_volumes(
             return Err(Obstacle::Resource("disk".to_owned()));
         }
         *free -= &space;
-        let volumes = Resources::from(Resource {
-            disk: Some(Arc::new(Disk { source: None, volume: Some(volume) })),
-            ..reserved
-        });
+        let volumes = volume_on(reserved, id, principal.clone(), crate::launch::sandbox_path(spec, number));
         plan.volumes += &volumes;
         plan.operations.push(operation(ResourceChange::Create { volumes }));
     }
     Ok(plan)
+}
+
+/// Returns a volume on reserved space.
+pub(super) fn volume_on(
+    space: Resource,
+    id: String,
+    principal: Option<String>,
+    container_path: String,
+) -> Resources {
+    let volume =
+        PersistentVolume { id, shared: false, extra_copies: 0, principal, container_path, read_only: false };
+    Resource { disk: Some(Arc::new(Disk { source: None, volume: Some(volume) })), ..space }.into()
 }
 
 impl Tables {

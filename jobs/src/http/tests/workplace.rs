@@ -121,6 +121,7 @@ fn only_the_first_run_of_the_only_writer_empties_a_file() {
 fn job_gets_the_smallest_fair_part_of_the_agents_that_suit_it() {
     for (lines, expected) in [
         ("resources.gpus=1", "4 9000"),
+        ("resources.gpus=1;sidecars=[{name='s',command='y',resources={cpus=1,mem=968}}]", "3 8000"),
         ("resources.gpus=4", "36 36000"),
         ("resources.gpus=1;constraints=['hostname == a1']", "4 18000"),
         ("resources.gpus=1;limits.mem=500", "4 500"),
@@ -129,8 +130,8 @@ fn job_gets_the_smallest_fair_part_of_the_agents_that_suit_it() {
         ("resources.cpus=2", "2 128"),
     ] {
         let cluster = &mut ModelCluster::new(3);
-        cluster.equip("a0", "cpus:80;mem:80000;gpus:8");
-        cluster.equip("a1", "cpus:10;mem:40000;gpus:2");
+        cluster.equip("a0", "cpus:80;mem:80000;gpus:8;disk:10");
+        cluster.equip("a1", "cpus:10;mem:40000;gpus:2;disk:10");
         let request = job(&format!("type='batch';command='x';{lines}"));
         cluster.submit_and_run(&request, 2);
         assert_eq!(cluster.first_size(), expected, "{lines}");

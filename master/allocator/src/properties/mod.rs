@@ -391,7 +391,9 @@ impl Model {
             for framework in (0..FRAMEWORKS).map(framework_id) {
                 for role in ROLES.map(Role::from) {
                     let expected = self.withheld(&framework, &role, &agent);
-                    assert_eq!(real.withheld(self.now, &framework, &role, &agent), expected);
+                    let withheld =
+                        real.withheld_on(self.now, &framework, &role, &Resources::new(), &[&agent]);
+                    assert_eq!(withheld, [expected]);
                 }
             }
         }

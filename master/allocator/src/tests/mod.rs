@@ -79,7 +79,9 @@ impl Bench {
     }
 
     fn withheld(&self, now: u64, framework: &str, role: &str, agent: &str) -> Withheld {
-        self.0.withheld(at(now), &framework.into(), &role.into(), &agent.into())
+        self.0
+            .withheld_on(at(now), &framework.into(), &role.into(), &Resources::new(), &[&agent.into()])
+            .remove(0)
     }
 }
 
@@ -291,7 +293,7 @@ fn revive_and_agent_changes_remove_filters() {
         bench.0.check();
         let until = Withheld::Filtered { until: at(60) };
         let reason = if removed { Withheld::NotItsTurn } else { until };
-        assert_eq!(bench.0.withheld(at(1), &id("f"), &"r".into(), &agent()), reason, "{what}");
+        assert_eq!(bench.withheld(1, "f", "r", agent().as_str()), reason, "{what}");
         assert_eq!(bench.allocate(1).len(), usize::from(removed), "{what}");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use protocol::wire::convert::{framework_labels, read_framework_labels};
 use protocol::wire::registry as stored;
 use protocol::{Capability, FrameworkInfo, Label, Role};
 use stored::framework_info::Capability as Stored;
@@ -49,8 +48,9 @@ pub(super) fn framework_to_stored(framework: &FrameworkInfo) -> stored::Framewor
         principal: framework.principal.clone(),
         webui_url: framework.webui_url.clone(),
         capabilities: CAPABILITIES.iter().filter(has).map(|(_, stored)| (*stored).into()).collect(),
-        labels: framework_labels(framework).iter().map(label_to_stored).collect(),
+        labels: framework.labels.iter().map(label_to_stored).collect(),
         offer_filters: framework.offer_filters.iter().map(filter).collect(),
+        planning: framework.planning.then_some(true),
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) fn framework(stored: stored::FrameworkInfo) -> Decoded<Arc<FrameworkI
         let alternatives = filter.alternatives.into_iter().map(|one| amounts(one.amounts));
         Ok((filter.role.into(), alternatives.collect::<Decoded<_>>()?))
     };
-    Ok(Arc::new(read_framework_labels(FrameworkInfo {
+    Ok(Arc::new(FrameworkInfo {
         capabilities: stored.capabilities.iter().map(capability).collect::<Decoded<_>>()?,
         id: stored.id.map(Into::into),
         user: stored.user,
@@ -76,6 +76,6 @@ pub(super) fn framework(stored: stored::FrameworkInfo) -> Decoded<Arc<FrameworkI
         webui_url: stored.webui_url,
         labels: stored.labels.into_iter().map(label).collect(),
         offer_filters: stored.offer_filters.into_iter().map(filter).collect::<Decoded<_>>()?,
-        planning: false,
-    })))
+        planning: stored.planning.unwrap_or_default(),
+    }))
 }

@@ -93,11 +93,16 @@ impl SnapshotFile {
 
     /// Checks the file's checksum.
     pub(super) fn verify(&self) -> io::Result<()> {
-        let mut from = io::BufReader::with_capacity(1 << 20, At { file: &self.file, offset: 0 });
         let mut hasher = crc32fast::Hasher::new();
         let mut head = [0; CHECKSUM_END];
-        from.read_exact(&mut head)?;
-        io::copy(&mut from, &mut ChecksumWriter(&mut hasher))?;
+        self.file.read_exact_at(&mut head, 0)?;
+        let length = self.file.metadata()?.len();
+        let mut buffer = vec![0; 1 << 20];
+        for offset in (CHECKSUM_END as u64..length).step_by(buffer.len()) {
+            buffer.truncate(usize::try_from(length - offset).unwrap_or(usize::MAX));
+            self.file.read_exact_at(&mut buffer, offset)?;
+            hasher.update(&buffer);
+        }
         if head[12..] == hasher.finalize().to_le_bytes() {
             Ok(())
         } else {
@@ -214,31 +219,4 @@ fn write_durably(path: &Path, parts: &[&[u8]]) -> io::Result<File> {
     }
     file.sync_all()?;
     Ok(file)
-}
-
-/// Reads a file from an offset of its own, so that concurrent readers do not disturb each other.
-struct At<'a> {
-    file: &'a File,
-    offset: u64,
-}
-
-impl Read for At<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read_at(into, self.offset)?;
-        self.offset += count as u64;
-        Ok(count)
-    }
-}
-
-struct ChecksumWriter<'a>(&'a mut crc32fast::Hasher);
-
-impl Write for ChecksumWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.update(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::masters::MasterStatus;
 use libactor::Pid;
 pub use libactor::RequestId;
 use libactor::detect::LeaderAnnouncement;
@@ -138,9 +139,6 @@ pub enum Leadership {
     Leaderless,
 }
 
-/// Stands for the disk of a master that is removed or has not contacted a leader yet.
-pub const NO_DISK: &str = "none";
-
 /// Operator requests to the masters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembersRequest {
@@ -167,7 +165,8 @@ pub enum MembersRequest {
         new: MemberId,
         /// Address of the new master as `host:port`.
         address: String,
-        /// Disk that is replaced if both IDs are equal: [`DiskId::short`], or [`NO_DISK`]. If the master has another one, an
+        /// Disk that is replaced if both IDs are equal: [`DiskId::short`], or [`NO_DISK`](api::masters::NO_DISK).
+        /// If the master has another one, an
         /// earlier request has replaced it, and this one completes that change.
         disk: Option<String>,
     },
@@ -188,7 +187,7 @@ pub enum ReplicaResponse {
     /// The request was carried out.
     Done,
     /// Response to [`MembersRequest::Status`].
-    Status(Box<Status>),
+    Status(Box<MasterStatus>),
     /// Response to [`MembersRequest::Registry`].
     Registry(Arc<State>),
     /// Response to [`MembersRequest::WriteStore`]: the revision, or why nothing was changed.
@@ -210,54 +209,6 @@ impl ReplicaResponse {
             _ => "this master does not lead".to_owned(),
         })
     }
-}
-
-/// A member's view of the masters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
-    /// Id of the cluster, once it is known.
-    pub cluster: Option<ClusterId>,
-    /// The member that responds.
-    pub id: MemberId,
-    /// Current Raft term.
-    pub term: u64,
-    pub leader: Option<MemberId>,
-    /// Last index that is durable on a majority.
-    pub commit: u64,
-    /// Last index that this member has applied.
-    pub applied: u64,
-    /// First and last index of this member's log.
-    pub log: (u64, u64),
-    /// Index and size in bytes of this member's newest durable snapshot.
-    pub snapshot: (u64, u64),
-    pub masters: Vec<MasterStatus>,
-    /// Description of the membership change in progress.
-    pub change: Option<String>,
-}
-
-/// Status of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MasterStatus {
-    pub id: MemberId,
-    /// Address as `host:port`.
-    pub address: String,
-    /// [`DiskId::short`] of the registered disk.
-    pub disk: Option<String>,
-    pub role: MasterRole,
-    /// Last index that the member has; `None` unless the leader responds.
-    pub matched: Option<u64>,
-    /// Whether the member has sent a message recently; `None` unless the leader responds.
-    pub active: Option<bool>,
-}
-
-/// Role of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MasterRole {
-    Leader,
-    /// Votes, but does not lead.
-    Follower,
-    /// Receives the log, but does not vote yet.
-    Learner,
 }
 
 /// Identity of a replica, created once per work directory and stored in it.

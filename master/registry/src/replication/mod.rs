@@ -36,8 +36,8 @@ pub const NAME: &str = "masters";
 
 pub use config::ReplicaConfig;
 pub use input::{
-    HardState, Identity, Input, Leadership, MasterRole, MasterStatus, MembersRequest, NO_DISK, Output,
-    Persist, Recovered, ReplicaResponse, RequestId, Snapshot, Status,
+    HardState, Identity, Input, Leadership, MembersRequest, Output, Persist, Recovered, ReplicaResponse,
+    RequestId, Snapshot,
 };
 pub use log::{Entry, EntryKind, Membership, SnapshotPosition};
 pub use message::{Body, Parcel};

@@ -265,6 +265,11 @@ impl Agent {
         });
         before != self.executors.len() + self.orphans.len()
     }
+
+    /// Returns the drain that the agent is carrying out.
+    pub(super) fn draining(&self, registry: &registry::State) -> Option<Draining> {
+        Some(Draining { drain: registry.drain(&self.id)?.clone(), since: self.draining_since? })
+    }
 }
 
 /// Read access for the HTTP edge, tests and the simulator.
@@ -299,7 +304,7 @@ impl Master {
 
     /// Returns the drain of a registered agent.
     pub fn draining(&self, agent: &Agent) -> Option<Draining> {
-        Some(Draining { drain: self.registry.drain(&agent.id)?.clone(), since: agent.draining_since? })
+        agent.draining(&self.registry)
     }
 
     /// Returns the agents that the registry admits and that have not registered with this master yet.

@@ -27,12 +27,8 @@ fn master() -> Master {
 
 fn info(id: Option<&str>) -> AgentInfo {
     AgentInfo {
-        domain: None,
-        hostname: "host".to_owned(),
-        port: 5051,
-        resources: "cpus:4;mem:4096".parse().unwrap(),
-        attributes: Default::default(),
         id: id.map(AgentId::from),
+        ..AgentInfo::new("host".to_owned(), 5051, "cpus:4;mem:4096".parse().unwrap())
     }
 }
 

@@ -150,7 +150,7 @@ impl OfferExplainer<'_> {
     fn inactivity(&self, agent: &Agent) -> Obstacle {
         if !agent.connected || agent.leaving {
             Obstacle::AgentDisconnected
-        } else if agent.draining_since.is_some() && self.registry.drain(&agent.id).is_some() {
+        } else if agent.draining(self.registry).is_some() {
             Obstacle::AgentDraining
         } else if self.registry.is_deactivated(&agent.id) {
             Obstacle::AgentDeactivated

@@ -34,7 +34,7 @@ use super::turn::Turn;
 use allocator::{Allocator, Grant, Withheld};
 use holds::Holds;
 use plan::{GangPlan, Inventory, Reach};
-use preempt::PreemptionNotices;
+use preempt::PreemptionNotice;
 use ranking::{Ranking, Victims};
 
 /// The gangs that wait for resources, at most one of each framework, and the holds that compete with them.
@@ -45,7 +45,8 @@ pub(super) struct Gangs {
     queue: Vec<GangId>,
     /// Whether the next allocation plans all gangs again.
     needs_plan: bool,
-    notices: PreemptionNotices,
+    /// The notices whose tasks have not been killed yet.
+    notices: BTreeMap<OfferId, PreemptionNotice>,
     holds: Holds,
     /// The last number in the order in which gangs and holds have arrived.
     last_arrival: u64,
@@ -206,7 +207,7 @@ impl Master {
     /// Plans all gangs, and passes their claims to the allocator.
     fn plan_queue(&mut self, turn: &mut Turn<'_>, victims: &mut Victims) -> usize {
         let ranking = Ranking::new(&self.config, &self.frameworks, &self.registry);
-        self.gangs.rotate(&self.config, &ranking, turn.now);
+        self.gangs.rotate(&ranking, turn.now);
         let mut inventory = Inventory::of(self);
         for id in self.gangs.queue.clone() {
             let (claims, status) = match inventory.plan(self, turn.now, &id) {

@@ -287,16 +287,12 @@ impl Planner<'_> {
         let agent = &self.inventory.agents[at];
         let role = &self.id.role;
         let mut supply = self.supply(agent, reach);
-        if !self.master.gangs.holds.is_empty() {
-            supply -= &self.master.gangs.left_to_holds(
-                &self.master.ranking(),
-                self.id,
-                &self.master.agents()[&agent.id],
-            );
+        let master = self.master;
+        if !master.gangs.holds.is_empty() {
+            supply -= &master.gangs.left_to_holds(&master.ranking(), self.id, &master.agents()[&agent.id]);
         }
         if supply.iter().any(|one| one.reservations.len() > 1) {
-            let accepted =
-                SpecialResources::accepted_by(&self.master.frameworks()[&self.id.framework_id].info);
+            let accepted = SpecialResources::accepted_by(&master.frameworks()[&self.id.framework_id].info);
             supply = supply.filtered(|one| accepted.allow(one));
         }
         if let Some(own) = plan.claims.get(&at) {

@@ -1,15 +1,14 @@
 //! Preemption: an inverse offer with a deadline, then a kill. A task is spared as soon as no plan needs its resources.
 //! The tasks of planning frameworks are killed at once instead, and have the time of the notice to end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use libactor::Time;
 use protocol::messages::Event;
-use protocol::{
-    AgentId, FrameworkId, InverseOffer, KillPolicy, OfferId, Resources, TaskId, Unavailability, UnixTime,
-};
+use protocol::{AgentId, FrameworkId, InverseOffer, KillPolicy, Resources, TaskId, Unavailability, UnixTime};
 
+use super::Gangs;
 use super::ranking::Victims;
 use crate::core::Master;
 use crate::core::frameworks::table::Frameworks;
@@ -18,31 +17,23 @@ use crate::core::turn::Turn;
 
 /// An inverse offer for tasks of one framework on one agent.
 #[derive(Debug)]
-struct PreemptionNotice {
+pub(super) struct PreemptionNotice {
     owner: (AgentId, FrameworkId),
     tasks: BTreeSet<TaskId>,
     deadline: Time,
 }
 
-/// The notices whose tasks have not been killed yet.
-#[derive(Debug, Default)]
-pub(super) struct PreemptionNotices(BTreeMap<OfferId, PreemptionNotice>);
-
-impl PreemptionNotices {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn take_due(&mut self, now: Time) -> Vec<PreemptionNotice> {
+impl Gangs {
+    fn take_due_notices(&mut self, now: Time) -> Vec<PreemptionNotice> {
         let (due, later) =
-            std::mem::take(&mut self.0).into_iter().partition(|(_, notice)| notice.deadline <= now);
-        self.0 = later;
+            std::mem::take(&mut self.notices).into_iter().partition(|(_, notice)| notice.deadline <= now);
+        self.notices = later;
         due.into_values().collect()
     }
 
     /// Removes the tasks from their notices that are no victims any more, and leaves only new ones in `victims`.
     fn spare_tasks(&mut self, frameworks: &mut Frameworks, turn: &mut Turn<'_>, victims: &mut Victims) {
-        self.0.retain(|id, PreemptionNotice { owner, tasks, .. }| {
+        self.notices.retain(|id, PreemptionNotice { owner, tasks, .. }| {
             let Some(framework) = frameworks.get_mut(&owner.1) else { return false };
             let wanted = victims.0.entry(owner.clone()).or_default();
             tasks.retain(|task_id| {
@@ -68,9 +59,9 @@ impl Master {
     /// Notifies the frameworks of new victims, spares former ones, and kills those whose deadline has passed.
     pub(super) fn preempt(&mut self, turn: &mut Turn<'_>, mut victims: Victims) {
         let Some(period) = self.config.preemption_notice else { return };
-        self.gangs.notices.spare_tasks(&mut self.frameworks, turn, &mut victims);
+        self.gangs.spare_tasks(&mut self.frameworks, turn, &mut victims);
         self.notify_victims(turn, victims, period);
-        let due = self.gangs.notices.take_due(turn.now);
+        let due = self.gangs.take_due_notices(turn.now);
         for PreemptionNotice { owner: (agent_id, framework_id), tasks, .. } in due {
             tracing::info!(%framework_id, %agent_id, tasks = tasks.len(), "tasks preempted");
             self.counters.add("tasks_preempted", tasks.len() as u64);
@@ -100,10 +91,10 @@ impl Master {
                 }
             }
             if framework.info.planning {
-                self.gangs.notices.0.insert(id, PreemptionNotice { owner, tasks, deadline: turn.now });
+                self.gangs.notices.insert(id, PreemptionNotice { owner, tasks, deadline: turn.now });
                 continue;
             }
-            self.gangs.notices.0.insert(id.clone(), PreemptionNotice { owner, tasks, deadline });
+            self.gangs.notices.insert(id.clone(), PreemptionNotice { owner, tasks, deadline });
             offers.push(InverseOffer { id, framework_id, agent_id, unavailability, resources });
         }
         self.send_in_batches(turn, offers, |offer| &offer.framework_id, Event::InverseOffers);

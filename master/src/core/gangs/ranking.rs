@@ -36,7 +36,7 @@ fn owner(record: &TaskRecord) -> (AgentId, FrameworkId) {
 
 /// The facts that decide which framework yields to which.
 pub(in crate::core) struct Ranking<'a> {
-    config: &'a MasterConfig,
+    pub(super) config: &'a MasterConfig,
     frameworks: &'a BTreeMap<FrameworkId, Framework>,
     quotas: &'a BTreeMap<Role, Quota>,
 }

@@ -13,17 +13,17 @@ use super::{Gang, GangId, GangMembers, GangStatus, Gangs};
 use crate::core::frameworks::Framework;
 use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM};
 use crate::core::turn::Turn;
-use crate::core::{Master, MasterConfig, RejectionKind, Response};
+use crate::core::{Master, RejectionKind, Response};
 use allocator::PlacementPolicy;
 
 impl Gangs {
     /// Starts the next turn of a gang, behind all others of its priority.
-    fn enqueue(&mut self, config: &MasterConfig, ranking: &Ranking<'_>, id: &GangId) {
+    fn enqueue(&mut self, ranking: &Ranking<'_>, id: &GangId) {
         self.queue.retain(|other| other != id);
         let is_lower = |other: &GangId| ranking.gang_outranks(id, &other.framework_id, &other.role);
         let at = self.queue.iter().position(is_lower).unwrap_or(self.queue.len());
         self.queue.insert(at, id.clone());
-        let limit = config.hold_limit();
+        let limit = ranking.config.hold_limit();
         let arrival = self.next_arrival();
         if let Some(gang) = self.waiting.get_mut(id) {
             gang.hold_until = gang.yield_until + limit;
@@ -32,14 +32,15 @@ impl Gangs {
     }
 
     /// Ends the turns that have lasted too long. A gang that has claimed resources leaves them to others for the same time.
-    pub(super) fn rotate(&mut self, config: &MasterConfig, ranking: &Ranking<'_>, now: Time) {
+    pub(super) fn rotate(&mut self, ranking: &Ranking<'_>, now: Time) {
         for id in self.queue.clone() {
             let Some(gang) = self.waiting.get_mut(&id) else { continue };
             if gang.status == GangStatus::Queued {
-                gang.hold_until = now + config.hold_limit();
+                gang.hold_until = now + ranking.config.hold_limit();
             } else if gang.hold_until <= now {
-                gang.yield_until = if gang.claims.is_empty() { now } else { now + config.gang_hold_timeout };
-                self.enqueue(config, ranking, &id);
+                gang.yield_until =
+                    if gang.claims.is_empty() { now } else { now + ranking.config.gang_hold_timeout };
+                self.enqueue(ranking, &id);
             }
         }
     }
@@ -107,7 +108,7 @@ impl Master {
             status: GangStatus::Queued,
         };
         self.gangs.waiting.insert(id.clone(), gang);
-        self.gangs.enqueue(&self.config, &Ranking::new(&self.config, &self.frameworks, &self.registry), id);
+        self.gangs.enqueue(&Ranking::new(&self.config, &self.frameworks, &self.registry), id);
         self.gangs.plan_again();
         self.pace.allocate_on_demand(&mut self.timers, turn.now, &id.framework_id);
         Ok(())

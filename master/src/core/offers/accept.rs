@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use protocol::limits::{MAX_FRAMEWORK_BYTES, MAX_TASKS_IN_CALL};
 use protocol::messages::Event;
-use protocol::planning::{DirectOffer, LaunchConflict};
-use protocol::task::StatusCause;
+use protocol::planning::DirectOffer;
 use protocol::validate::{Invalid, framework_size};
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
@@ -285,38 +284,13 @@ impl Master {
         reason: Reason,
         message: &str,
     ) {
-        let status =
-            TaskStatus::new(task.task_id, state, Source::Master).because(reason, brief_reason(message));
-        self.send_rejection(turn, framework_id, task.agent_id, status);
-    }
-
-    /// Reports a valid task of a direct launch that cannot start now.
-    pub(super) fn report_conflict(
-        &mut self,
-        turn: &mut Turn<'_>,
-        framework_id: &FrameworkId,
-        task: TaskInfo,
-        conflict: LaunchConflict,
-        message: &str,
-    ) {
-        let mut status = TaskStatus::new(task.task_id, TaskState::Dropped, Source::Master)
-            .because(Reason::InvalidOffers, brief_reason(message));
-        status.cause = Some(StatusCause::Conflict(conflict));
-        self.send_rejection(turn, framework_id, task.agent_id, status);
-    }
-
-    fn send_rejection(
-        &mut self,
-        turn: &mut Turn<'_>,
-        framework_id: &FrameworkId,
-        agent_id: AgentId,
-        mut status: TaskStatus,
-    ) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        status.state = visible_state(&framework.info, status.state);
+        let state = visible_state(&framework.info, state);
+        let mut status =
+            TaskStatus::new(task.task_id, state, Source::Master).because(reason, brief_reason(message));
         self.counters.terminated(status.state, Source::Master, status.reason);
         framework.counters.terminated(status.state);
-        status.agent_id = Some(agent_id);
+        status.agent_id = Some(task.agent_id);
         status.timestamp = Some(turn.unix_time());
         framework.send_unfiltered(turn, Event::Update(status));
     }

@@ -176,9 +176,10 @@ impl Master {
                     let offered = Offered { framework_id, agent_id, role, resources: &run.available };
                     let (change, result) =
                         self.check_change(turn, &offered, change.clone(), allocated_to.as_ref())?;
+                    let subject = &turn.subject;
                     let added = self.permissions.added_reservations(
                         &self.frameworks,
-                        &turn.subject,
+                        subject,
                         &run.agent,
                         role,
                         &change,
@@ -288,9 +289,14 @@ impl Master {
                             Refusal::Invalid(reason, message) => {
                                 self.reject_task(turn, id, task, TaskState::Error, *reason, message)
                             }
-                            Refusal::Conflict(conflict, message) => {
-                                self.report_conflict(turn, id, task, *conflict, message)
-                            }
+                            Refusal::Conflict(conflict, message) => self.reject_task(
+                                turn,
+                                id,
+                                task,
+                                TaskState::Dropped,
+                                conflict.reason(),
+                                message,
+                            ),
                         }
                     }
                 }

@@ -49,23 +49,12 @@ impl Master {
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
         let framework = &context.framework.info;
-        tasks
-            .iter()
-            .try_for_each(|task| {
-                self.permissions.authorize_launch(
-                    self.quotas(),
-                    &turn.subject,
-                    framework,
-                    context.role,
-                    Some(executor),
-                    task,
-                )
-            })
-            .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
-            .and_then(|()| {
-                let valid = validate::group(context, executor, tasks);
-                valid.map_err(|invalid| (Reason::TaskGroupInvalid, invalid.0))
-            })
+        for task in tasks {
+            self.permissions
+                .authorize_launch(self.quotas(), &turn.subject, framework, context.role, Some(executor), task)
+                .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))?;
+        }
+        validate::group(context, executor, tasks).map_err(|invalid| (Reason::TaskGroupInvalid, invalid.0))
     }
 
     /// Launches tasks that are independent of each other.

@@ -110,25 +110,13 @@ impl Agent {
     }
 }
 
-/// Issues UUIDs for operations that no other master uses.
-#[derive(Debug)]
-pub(super) struct OperationIds {
-    random: u64,
-    issued: u64,
-}
-
-impl OperationIds {
-    pub(super) fn new(random: u64) -> Self {
-        Self { random, issued: 0 }
-    }
-
-    fn next_uuid(&mut self) -> Uuid {
-        self.issued += 1;
-        Uuid::from_random((u128::from(self.random) << 64) | u128::from(self.issued))
-    }
-}
-
 impl Master {
+    /// Returns a UUID for an operation that no other master uses.
+    fn next_uuid(&mut self) -> Uuid {
+        self.last_operation += 1;
+        Uuid::from_random(self.last_operation)
+    }
+
     /// Changes resources that were offered to a framework, and returns the result.
     ///
     /// # Errors
@@ -149,7 +137,7 @@ impl Master {
             self.permissions.charge_reservations(&self.agents, turn.now, role, added)?;
         }
         let operation = AgentOperation {
-            uuid: self.operation_ids.next_uuid(),
+            uuid: self.next_uuid(),
             framework_id: Some(framework_id.clone()),
             operation_id,
             change,
@@ -170,12 +158,18 @@ impl Master {
         allocated_to: Option<&Role>,
     ) -> Result<(ResourceChange, Resources), Invalid> {
         let Offered { framework_id, agent_id, role, resources } = *offered;
-        let principal =
-            self.frameworks.get(framework_id).and_then(|framework| framework.info.principal.clone());
+        let info = self.frameworks.get(framework_id).map(|framework| &framework.info);
+        let principal = info.and_then(|info| info.principal.clone());
         if let Some(other) = allocated_to.filter(|other| *other != role) {
             return Err(Invalid(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0));
         }
         change.validate(principal.as_deref(), Some(role))?;
+        if let ResourceChange::Reserve { resources } = &change
+            && resources.iter().any(Resource::is_unlimited_volume)
+            && !info.is_some_and(|info| info.planning)
+        {
+            return Err("A volume without a limit needs the label meseta.planning=true".into());
+        }
         let change = with_recorded_creators(change, resources);
         if let Some(denial) = prohibition(self.permissions.policy(), &turn.subject, &change) {
             let what = described(change.kind());

@@ -56,7 +56,7 @@ impl Master {
         for offer_id in self.offers_with(id, &(unused - agent.offered.clone()), &needed) {
             self.rescind(turn, &offer_id);
         }
-        let uuid = self.operation_ids.next_uuid();
+        let uuid = self.next_uuid();
         let operation = AgentOperation { uuid, framework_id: None, operation_id: None, change };
         match self.start_operation(turn, id, None, operation) {
             Ok(()) => {

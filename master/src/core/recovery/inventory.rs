@@ -1,13 +1,13 @@
 //! The tasks from before a recovery, which the built-in scheduler reads with the changes of the cluster.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::recovery::{DifferenceKind, RecoveryReport};
-use protocol::recovery::{AgentInventory, RecoveryUpdate, SurvivingTask, TaskOrigin};
+use protocol::recovery::{AgentInventory, Ledger, RecoveryUpdate, SurvivingTask, TaskOrigin};
 use protocol::{AgentId, FrameworkId, Resources, Task};
 use registry::State;
 
-use super::ledgers::Ledgers;
 use super::marker::HoldMarker;
 use crate::core::agents::Agent;
 use crate::core::agents::table::Agents;
@@ -16,7 +16,7 @@ use crate::core::frameworks::table::Frameworks;
 /// Compares a restored state with the reports of the agents.
 pub(in crate::core) struct Comparison<'a> {
     pub(super) marker: &'a HoldMarker,
-    pub(super) ledgers: &'a Ledgers,
+    pub(super) ledgers: &'a BTreeMap<AgentId, Arc<Ledger>>,
     pub(super) registry: &'a State,
     pub(super) agents: &'a Agents,
     pub(super) frameworks: &'a Frameworks,
@@ -25,7 +25,7 @@ pub(in crate::core) struct Comparison<'a> {
 impl Comparison<'_> {
     /// Reports whether an agent has told all that it can. An agent of Mesos has no ledger.
     fn has_reported(&self, agent: &Agent) -> bool {
-        agent.pid.is_libprocess() || self.ledgers.get(&agent.id).is_some()
+        agent.pid.is_libprocess() || self.ledgers.contains_key(&agent.id)
     }
 
     /// Returns the agents that a hold waits for.

@@ -15,7 +15,7 @@ pub(super) struct HoldMarker {
     /// A new hold applies before it is committed.
     hold: Option<RecoveryHold>,
     /// Whether the registry has yet to commit the hold.
-    is_marking: bool,
+    pub(super) is_marking: bool,
     record: Option<RecoveryRecord>,
 }
 
@@ -30,10 +30,6 @@ impl HoldMarker {
 
     pub(super) fn record(&self) -> Option<RecoveryRecord> {
         self.record
-    }
-
-    pub(super) fn is_marking(&self) -> bool {
-        self.is_marking
     }
 
     pub(super) fn last(&self) -> Option<RecoveryHold> {

@@ -7,11 +7,13 @@
 //! During the hold, no failover timeout expires, no agent drains, and no agent is shut down for maintenance.
 
 mod inventory;
-mod ledgers;
 mod marker;
 mod stamps;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::recovery::Confirmation;
 use libactor::{Pid, Time};
@@ -24,22 +26,25 @@ use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response, Timer};
 use inventory::Comparison;
-use ledgers::Ledgers;
 use marker::HoldMarker;
 use stamps::Stamper;
+
+/// Maximum number of pages of all ledgers together: about 500 MB if all are full.
+const MAX_PAGES: usize = 750_000;
 
 /// The master's state of recoveries.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryState {
     marker: HoldMarker,
     stamps: Stamper,
-    ledgers: Ledgers,
+    /// The reports of the agents, with the tasks that have ended since.
+    ledgers: BTreeMap<AgentId, Arc<Ledger>>,
 }
 
 impl RecoveryState {
     pub(super) fn load(&mut self, registry: &State) {
         self.marker = HoldMarker::load(registry);
-        self.stamps.start_term(registry.scheduler_revision());
+        self.stamps.first_revision = registry.scheduler_revision();
         if self.marker.hold().is_some() {
             tracing::warn!("cluster on hold: its state was restored; see 'meseta recovery status'");
         }
@@ -47,7 +52,7 @@ impl RecoveryState {
 
     /// Reports whether the registry has yet to commit a new hold.
     pub(super) fn is_marking(&self) -> bool {
-        self.marker.is_marking()
+        self.marker.is_marking
     }
 }
 
@@ -135,26 +140,32 @@ impl Master {
     pub(super) fn request_ledger(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
         if !self.recovery.marker.needs_ledgers(turn.now) {
             self.discard_ledger(id);
-        } else if self.recovery.ledgers.get(id).is_none() {
+        } else if !self.recovery.ledgers.contains_key(id) {
             self.send_to_agent(turn, id, AgentEvent::ReportLedger { epoch: self.recovery.marker.epoch() });
         }
     }
 
     pub(super) fn discard_ledger(&mut self, id: &AgentId) {
-        if self.recovery.ledgers.remove(id) {
+        if self.recovery.ledgers.remove(id).is_some() {
             self.feed.note_agent(id);
         }
     }
 
-    pub(super) fn ledger_reported(&mut self, turn: &Turn<'_>, id: &AgentId, ledger: Ledger) {
-        if !self.recovery.marker.needs_ledgers(turn.now) || self.recovery.ledgers.get(id).is_some() {
+    pub(super) fn ledger_reported(&mut self, turn: &Turn<'_>, id: &AgentId, mut ledger: Ledger) {
+        if !self.recovery.marker.needs_ledgers(turn.now) || self.recovery.ledgers.contains_key(id) {
             return;
         }
         if !ledger.is_valid() {
             tracing::warn!(agent_id = %id, "ignoring a ledger: it exceeds the limits");
             return self.counters.count("invalid_agent_calls");
         }
-        self.recovery.ledgers.insert(id, ledger, self.registry.admitted.len());
+        // Keep the newest pages, as many as each agent of the cluster can have.
+        while ledger.pages.len() > MAX_PAGES / self.registry.admitted.len().max(1)
+            && let Some((_, page)) = ledger.pages.pop_first()
+        {
+            ledger.dropped_until = ledger.dropped_until.max(page.entries.iter().map(|entry| entry.at).max());
+        }
+        self.recovery.ledgers.insert(id.clone(), Arc::new(ledger));
         self.feed.note_agent(id);
     }
 
@@ -164,18 +175,22 @@ impl Master {
             && self.frameworks.get(&task.framework_id).is_some_and(|framework| framework.info.is_built_in())
             && TaskOrigin::of(task).is_some_and(|origin| origin.work.epoch != self.recovery.marker.epoch());
         if is_older {
-            self.recovery.ledgers.record_end(task);
+            if task.state.is_terminal()
+                && let Some(ledger) = self.recovery.ledgers.get_mut(&task.agent_id)
+            {
+                Arc::make_mut(ledger).record(task);
+            }
             self.feed.note_agent(&task.agent_id);
         }
     }
 
     /// Provides secret random bits for the key of the stamps. Without them, a new cluster issues no stamps.
     pub fn propose_stamp_key(&mut self, random: u128) {
-        self.recovery.stamps.propose_key(random);
+        self.recovery.stamps.new_key = Some(random.to_le_bytes());
     }
 
     pub(super) fn scheduler_wrote(&mut self, now: Time, revision: u64) {
-        self.recovery.stamps.set_revision(revision);
+        self.recovery.stamps.revision = revision;
         self.recovery.stamps.schedule(&mut self.timers, now);
     }
 
@@ -208,7 +223,7 @@ impl Master {
         let hold = RecoveryHold { cause, restored_at: turn.unix_time(), state_at: None };
         turn.propose(Operation::set_recovery_hold(Some(&hold)));
         self.recovery.marker.start(hold);
-        self.recovery.ledgers = Ledgers::default();
+        self.recovery.ledgers.clear();
         self.feed.invalidate();
         for other in self.agents().keys().cloned().collect::<Vec<_>>() {
             self.request_ledger(turn, &other);

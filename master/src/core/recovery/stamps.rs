@@ -22,11 +22,11 @@ const INTERVAL_PER_AGENT: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub(super) struct Stamper {
     /// The key for a cluster that has none yet.
-    new_key: Option<[u8; 16]>,
+    pub(super) new_key: Option<[u8; 16]>,
     is_key_proposed: bool,
     /// The scheduler's revision at the start of this term.
-    first_revision: u64,
-    revision: u64,
+    pub(super) first_revision: u64,
+    pub(super) revision: u64,
     next_at: Time,
 }
 
@@ -42,18 +42,6 @@ fn stored_key(marker: &HoldMarker) -> Option<JwtKey> {
 }
 
 impl Stamper {
-    pub(super) fn start_term(&mut self, revision: u64) {
-        self.first_revision = revision;
-    }
-
-    pub(super) fn set_revision(&mut self, revision: u64) {
-        self.revision = revision;
-    }
-
-    pub(super) fn propose_key(&mut self, random: u128) {
-        self.new_key = Some(random.to_le_bytes());
-    }
-
     /// Returns the record that confirms the present hold.
     pub(super) fn confirming_record(&self, marker: &HoldMarker) -> RecoveryRecord {
         let stamp_key = marker.record().and_then(|record| record.stamp_key).or(self.new_key);

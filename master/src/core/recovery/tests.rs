@@ -23,14 +23,7 @@ struct LoneLeader {
 
 fn agent() -> AgentInfo {
     let resources = "cpus:4".parse().unwrap();
-    AgentInfo {
-        hostname: "host".into(),
-        port: 5051,
-        resources,
-        attributes: Default::default(),
-        domain: None,
-        id: Some("a".into()),
-    }
+    AgentInfo { id: Some("a".into()), ..AgentInfo::new("host".into(), 5051, resources) }
 }
 
 fn framework() -> FrameworkInfo {

@@ -1,6 +1,8 @@
 //! The older endpoints that change something. Requests for unsupported features are rejected as Mesos would
 //! reject them if they are invalid, otherwise with 501.
 
+use std::sync::Arc;
+
 use libactor::http::{HttpRequest, HttpResponse, Method};
 use protocol::FrameworkId;
 use protocol::wire;
@@ -14,7 +16,7 @@ use crate::edge::responses::bad_request;
 use crate::edge::subject::subject;
 
 /// Handles requests to `/teardown`.
-pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
+pub(crate) async fn teardown(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     if let Some(rejection) = only_post(&request) {
         return rejection;
     }
@@ -22,7 +24,8 @@ pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
     match form.get("frameworkId") {
         Some(id) => {
             let framework_id = FrameworkId::from(id.as_str());
-            operator::request_change(api, subject(&request), OperatorRequest::Teardown { framework_id }).await
+            operator::request_change(&api, subject(&request), OperatorRequest::Teardown { framework_id })
+                .await
         }
         None => missing_parameter("frameworkId"),
     }
@@ -31,7 +34,7 @@ pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
 /// Handles `/reserve`, `/unreserve`, `/create-volumes` and `/destroy-volumes`. `field` is the parameter
 /// besides the agent: a JSON list of resources.
 pub(crate) async fn change_resources(
-    api: &Api,
+    api: Arc<Api>,
     request: HttpRequest,
     kind: Type,
     field: &str,
@@ -49,7 +52,7 @@ pub(crate) async fn change_resources(
         _ => resources::request(id, resources::on_list(kind, list)),
     });
     match change {
-        Ok(change) => operator::request_change(api, subject(&request), change).await,
+        Ok(change) => operator::request_change(&api, subject(&request), change).await,
         Err(reason) => bad_request(reason),
     }
 }

@@ -2,6 +2,7 @@
 //! `/maintenance/status`, `/machine/down` and `/machine/up`.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use access::Subject;
 use libactor::http::{HttpRequest, HttpResponse, Method};
@@ -59,14 +60,14 @@ pub(crate) async fn get_status(api: &Api, format: Format) -> HttpResponse {
 }
 
 /// Handles requests to `/maintenance/schedule`.
-pub(crate) async fn schedule_page(api: &Api, request: HttpRequest) -> HttpResponse {
+pub(crate) async fn schedule_page(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     match request.method {
         Method::GET | Method::HEAD => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
             shown(&schedule(&snapshot.maintenance.windows).unwrap_or_default(), Format::Json)
         }
         Method::POST => match wire::decode_object::<Schedule>(&request.body) {
-            Ok(schedule) => update(api, subject(&request), schedule).await,
+            Ok(schedule) => update(&api, subject(&request), schedule).await,
             Err(error) => bad_request(error.reason()),
         },
         _ => HttpResponse::method_not_allowed(&[Method::GET, Method::POST], &request.method),
@@ -74,18 +75,18 @@ pub(crate) async fn schedule_page(api: &Api, request: HttpRequest) -> HttpRespon
 }
 
 /// Handles requests to `/maintenance/status`.
-pub(crate) async fn status_page(api: &Api) -> HttpResponse {
+pub(crate) async fn status_page(api: Arc<Api>) -> HttpResponse {
     respond(api.request(|request_id| Input::MaintenanceStatus { request_id }).await)
 }
 
 /// Handles `/machine/down` and `/machine/up`.
-pub(crate) async fn machine_page(api: &Api, request: HttpRequest, down: bool) -> HttpResponse {
+pub(crate) async fn machine_page(api: Arc<Api>, request: HttpRequest, down: bool) -> HttpResponse {
     if request.method != Method::POST {
         return HttpResponse::method_not_allowed(&[Method::POST], &request.method);
     }
     match wire::decode_list::<v1::MachineId>(&request.body) {
-        Ok(machines) if down => start(api, subject(&request), &machines).await,
-        Ok(machines) => stop(api, subject(&request), &machines).await,
+        Ok(machines) if down => start(&api, subject(&request), &machines).await,
+        Ok(machines) => stop(&api, subject(&request), &machines).await,
         Err(error) => bad_request(error.reason()),
     }
 }

@@ -13,11 +13,10 @@
 //! reason of a rejection, 503 without a leader. [`api::masters`] has the types, and the reason why these
 //! paths have no version.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use actix::Actor;
-use api::masters::{self as wire, AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
+use api::masters::{AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use libactor::{Context, Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError};
@@ -28,7 +27,7 @@ use crate::edge::limits::MAX_PENDING_REQUESTS;
 use crate::edge::responses::unavailable_reason;
 use crate::edge::responses::{InvalidCall, bad_request, only_get, only_post};
 use registry::MemberId;
-use registry::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
+use registry::replication::{Input, MembersRequest, ReplicaResponse};
 
 /// Name of the actor from which Mesos's tools request the registry.
 pub(crate) const REGISTRAR: &str = "registrar(1)";
@@ -54,19 +53,26 @@ where
     M: Machine<Input = Input> + 'static,
     E: Edge<M>,
 {
-    let requests = requests.clone();
-    let mut pages = Pages { install, requests };
-    pages.serve("/status", "members and their state, as JSON", status);
-    pages.serve(REGISTRY, "the current registry, as JSON", registry);
-    pages.change("/add", "adds a master. Body: id, address", |body| {
+    for (path, help, wanted) in [
+        ("/status", "members and their state, as JSON", MembersRequest::Status),
+        (REGISTRY, "the current registry, as JSON", MembersRequest::Registry),
+    ] {
+        let requests = requests.clone();
+        install.route(path, help, move |request| read(requests.clone(), request, wanted.clone()));
+    }
+    let mut post = |path: &str, help: &str, parse: fn(&[u8]) -> Result<MembersRequest, InvalidCall>| {
+        let requests = requests.clone();
+        install.route(path, help, move |request| change(requests.clone(), request, parse));
+    };
+    post("/add", "adds a master. Body: id, address", |body| {
         let AddMaster { id, address } = parse_body(body)?;
         Ok(MembersRequest::Add { id: member_id("id", id)?, address: valid_address(address)? })
     });
-    pages.change("/remove", "removes a master. Body: id", |body| {
+    post("/remove", "removes a master. Body: id", |body| {
         let RemoveMaster { id } = parse_body(body)?;
         Ok(MembersRequest::Remove { id: member_id("id", id)? })
     });
-    pages.change("/replace", "replaces a master. Body: old, new, address, disk (optional)", |body| {
+    post("/replace", "replaces a master. Body: old, new, address, disk (optional)", |body| {
         let ReplaceMaster { old, new, address, disk } = parse_body(body)?;
         let old = member_id("old", old)?;
         let new = member_id("new", new)?;
@@ -75,7 +81,7 @@ where
         }
         Ok(MembersRequest::Replace { old, new, address: valid_address(address)?, disk })
     });
-    pages.change("/transfer", "transfers leadership. Body: to, or empty", |body| {
+    post("/transfer", "transfers leadership. Body: to, or empty", |body| {
         let TransferLeadership { to } =
             if body.is_empty() { TransferLeadership::default() } else { parse_body(body)? };
         Ok(MembersRequest::Transfer { to: to.map(|to| member_id("to", to)).transpose()? })
@@ -90,7 +96,7 @@ pub(crate) fn serve_as_registrar(node: &Node, requests: &Arc<ReplicaRequests>) -
     let requests = requests.clone();
     let install = move |install: &mut Install<Registrar>| {
         install.route(REGISTRY, "the current registry, as JSON", move |request| {
-            registry(requests.clone(), request)
+            read(requests.clone(), request, MembersRequest::Registry)
         });
     };
     node.spawn_with(REGISTRAR, |_| Registrar, install)
@@ -103,54 +109,22 @@ impl Actor for Registrar {
     type Context = Context<Self>;
 }
 
-struct Pages<'r, 'i, M: Machine<Input = Input> + 'static, E: Edge<M>> {
-    install: &'r mut ShellInstall<'i, M, E>,
-    requests: Arc<ReplicaRequests>,
-}
-
-impl<M: Machine<Input = Input> + 'static, E: Edge<M>> Pages<'_, '_, M, E> {
-    fn serve<F, R>(&mut self, path: &str, help: &str, handler: F)
-    where
-        F: Fn(Arc<ReplicaRequests>, HttpRequest) -> R + Send + Sync + 'static,
-        R: Future<Output = HttpResponse> + Send + 'static,
-    {
-        let requests = self.requests.clone();
-        self.install.route(path, help, move |request| handler(requests.clone(), request));
-    }
-
-    fn change(
-        &mut self,
-        path: &'static str,
-        help: &str,
-        read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
-    ) {
-        self.serve(path, help, move |requests, request| change(requests, request, read));
-    }
-}
-
-async fn status(requests: Arc<ReplicaRequests>, request: HttpRequest) -> HttpResponse {
+async fn read(requests: Arc<ReplicaRequests>, request: HttpRequest, wanted: MembersRequest) -> HttpResponse {
     match only_get(&request) {
         Some(rejection) => rejection,
-        None => forward(&requests, &request, MembersRequest::Status).await,
-    }
-}
-
-async fn registry(requests: Arc<ReplicaRequests>, request: HttpRequest) -> HttpResponse {
-    match only_get(&request) {
-        Some(rejection) => rejection,
-        None => forward(&requests, &request, MembersRequest::Registry).await,
+        None => forward(&requests, &request, wanted).await,
     }
 }
 
 async fn change(
     requests: Arc<ReplicaRequests>,
     request: HttpRequest,
-    read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
+    parse: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
 ) -> HttpResponse {
     if let Some(rejection) = only_post(&request, MAX_BODY) {
         return rejection;
     }
-    match read(&request.body) {
+    match parse(&request.body) {
         Ok(wanted) => forward(&requests, &request, wanted).await,
         Err(reason) => bad_request(reason),
     }
@@ -158,7 +132,7 @@ async fn change(
 
 async fn forward(requests: &ReplicaRequests, request: &HttpRequest, wanted: MembersRequest) -> HttpResponse {
     match ask_replica(requests, request, wanted).await {
-        Ok(ReplicaResponse::Status(status)) => HttpResponse::json(&describe(*status)),
+        Ok(ReplicaResponse::Status(status)) => HttpResponse::json(&status),
         Ok(ReplicaResponse::Registry(state)) => {
             let body = SharedBody::produce(move |out| out.write_all(registry::json(&state).as_bytes()));
             HttpResponse::of(StatusCode::OK, "application/json", HttpBody::Shared(body))
@@ -186,37 +160,6 @@ pub(super) async fn ask_replica(
         Ok(response) => return Ok(response),
         Err(error) => HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, unavailable_reason(error)),
     })
-}
-
-/// Converts the status of the replica to the type that clients read.
-fn describe(status: Status) -> wire::MasterStatus {
-    let member = |master: MasterStatus| wire::Member {
-        id: master.id,
-        address: master.address,
-        disk: master.disk,
-        role: match master.role {
-            MasterRole::Leader => wire::MemberRole::Leader,
-            MasterRole::Follower => wire::MemberRole::Follower,
-            MasterRole::Learner => wire::MemberRole::Learner,
-        },
-        matched: master.matched,
-        active: master.active,
-    };
-    wire::MasterStatus {
-        answered_at: String::new(),
-        version: protocol::version::RELEASE.to_owned(),
-        protocol: protocol::version::PROTOCOL,
-        cluster: status.cluster.map(|cluster| cluster.0),
-        id: status.id,
-        leader: status.leader,
-        term: status.term,
-        commit: status.commit,
-        applied: status.applied,
-        log: wire::LogRange { first: status.log.0, last: status.log.1 },
-        snapshot: wire::SnapshotSize { index: status.snapshot.0, bytes: status.snapshot.1 },
-        change: status.change,
-        masters: status.masters.into_iter().map(member).collect(),
-    }
 }
 
 fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, InvalidCall> {

@@ -3,6 +3,7 @@
 //! SET_QUOTA and `/quota` set the guarantee and the limit to the same amounts, as in Mesos.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use access::{AccessPolicy, Action, ActionKind, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
@@ -20,10 +21,10 @@ use crate::edge::responses::InvalidCall;
 use crate::edge::responses::{bad_request, unavailable};
 use crate::edge::snapshot::Snapshot;
 use crate::edge::subject::subject;
-use registry::{Amounts, Quota};
+use registry::{Amounts, Quota, quota_config};
 
 /// Handles requests to `/quota`.
-pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
+pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     let change = match request.method {
         Method::GET | Method::HEAD => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
@@ -37,7 +38,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
                 if let Some(rejection) = forbid(&api.policy.current(), &subject(&request), action) {
                     return rejection;
                 }
-                set(api, quota).await
+                set(&api, quota).await
             }
             Err(error) => {
                 let body = String::from_utf8_lossy(&request.body);
@@ -54,7 +55,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
                 return rejection;
             }
             let path = format!("/{}{}", request.actor, request.path);
-            remove(api, &role).await.map_err(|reason| {
+            remove(&api, &role).await.map_err(|reason| {
                 InvalidCall::new(format!("Failed to remove quota for path '{path}': {reason}"))
             })
         }
@@ -64,7 +65,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
         }
     };
     match change {
-        Ok(change) => operator::request_change(api, subject(&request), change).await,
+        Ok(change) => operator::request_change(&api, subject(&request), change).await,
         Err(reason) => bad_request(reason),
     }
 }
@@ -74,23 +75,12 @@ pub(crate) fn status(snapshot: &Snapshot, policy: &AccessPolicy, subject: &Subje
     let may_see =
         |role: &Role| decide(policy, subject, &Action::on(ActionKind::GetQuota, role.as_str())).allowed;
     let visible = || snapshot.quotas.iter().filter(|(role, _)| may_see(role));
-    let amounts = |amounts: &Amounts| {
-        amounts
-            .iter()
-            .map(|(name, amount)| (name.clone(), value::Scalar { value: amount.as_f64() }))
-            .collect()
-    };
-    let config = |(role, quota): (&Role, &Quota)| QuotaConfig {
-        role: role.to_string(),
-        guarantees: amounts(&quota.guarantees),
-        limits: amounts(&quota.limits),
-    };
     let info = |(role, quota): (&Role, &Quota)| QuotaInfo {
         role: Some(role.to_string()),
         principal: None,
         guarantee: quota.guarantees.iter().map(|(name, amount)| scalar(name, *amount)).collect(),
     };
-    QuotaStatus { infos: visible().map(info).collect(), configs: visible().map(config).collect() }
+    QuotaStatus { infos: visible().map(info).collect(), configs: visible().map(quota_config).collect() }
 }
 
 fn scalar(name: &str, amount: Scalar) -> v1::Resource {

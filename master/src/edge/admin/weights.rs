@@ -1,6 +1,7 @@
 //! Weights of roles: `GET /weights`, `PUT /weights` and UPDATE_WEIGHTS.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use libactor::http::{HttpRequest, HttpResponse, Method};
 use protocol::wire::{self, v1};
@@ -23,7 +24,7 @@ struct WeightEntry<'a> {
 }
 
 /// Handles a request.
-pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
+pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     match request.method {
         Method::GET | Method::HEAD => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
@@ -46,7 +47,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
             match infos.and_then(parse) {
                 Ok(weights) => {
                     let request_change = operator::request_change;
-                    request_change(api, subject(&request), OperatorRequest::UpdateWeights { weights }).await
+                    request_change(&api, subject(&request), OperatorRequest::UpdateWeights { weights }).await
                 }
                 Err(reason) => bad_request(reason),
             }

@@ -12,11 +12,12 @@ mod records;
 mod subscriber;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use access::AccessPolicy;
 use access::shares::position_to_evict;
 use libactor::http::{self, HttpBody, StreamLimits};
+use libactor::sync::lock;
 use libactor::{Clock, Gauge, Node};
 use protocol::wire::Format;
 
@@ -71,7 +72,7 @@ impl EventHub {
 
     /// Ends all streams: the actor has stopped.
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.closed = true;
         let State { subscribers, joining, .. } = &mut *state;
         subscribers.drain(..).chain(joining.drain(..)).for_each(|subscriber| subscriber.finish());
@@ -82,7 +83,7 @@ impl EventHub {
     pub(crate) fn join(&self, format: Format, rights: Option<ViewRights>) -> Option<HttpBody> {
         let (sender, body) = http::stream(self.limits.clone());
         {
-            let mut state = self.lock();
+            let mut state = lock(&self.state);
             if state.closed || state.joining.len() >= self.max_subscribers {
                 return None;
             }
@@ -102,7 +103,7 @@ impl EventHub {
             }
             !is_outdated
         };
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.subscribers.retain(is_current);
         state.joining.retain(is_current);
         self.gauge.set(state.subscribers.len() as f64);
@@ -110,7 +111,7 @@ impl EventHub {
 
     /// Sends changes to the subscribers.
     pub(crate) fn publish(&self, master: &Master, changes: &[Change]) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let before = state.subscribers.len();
         state.subscribers.retain(|subscriber| !subscriber.is_disconnected());
         if state.subscribers.len() != before {
@@ -142,7 +143,7 @@ impl EventHub {
 
     /// Admits the waiting subscribers with a snapshot of the current state.
     pub(crate) fn admit(self: &Arc<Self>, snapshot: impl FnOnce() -> Snapshot) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if state.joining.is_empty() {
             return;
         }
@@ -158,10 +159,6 @@ impl EventHub {
             libactor::task::spawn(subscriber::serve(subscriber, snapshot.clone(), self.clock.clone()));
         }
         self.gauge.set(state.subscribers.len() as f64);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        libactor::sync::lock(&self.state)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use protocol::wire::v1::master::response::get_agents;
 use protocol::wire::v1::master::{Event, event};
-use protocol::wire::{self, Format, recordio};
+use protocol::wire::{self, Format, convert, recordio};
 use protocol::{AgentId, FrameworkId};
 
 use crate::core::{Change, Master};
@@ -108,9 +108,9 @@ fn event_of(master: &Master, change: &Change) -> Option<Event> {
         }
         Change::TaskUpdated { task, status } => {
             let updated = event::TaskUpdated {
-                framework_id: messages::framework_id(&task.framework_id),
-                status: messages::task_status(status),
-                state: messages::task_state(task.state),
+                framework_id: (&task.framework_id).into(),
+                status: convert::task_status_to_wire(status),
+                state: task.state.number().into(),
             };
             Event { task_updated: Some(updated), ..of(event::Type::TaskUpdated) }
         }
@@ -119,7 +119,7 @@ fn event_of(master: &Master, change: &Change) -> Option<Event> {
             agent_added(messages::agent(&mirror::agent_view(master, agent), &AgentUsage::of(master, agent)))
         }
         Change::AgentRemoved(id) => {
-            let removed = event::AgentRemoved { agent_id: messages::agent_id(id) };
+            let removed = event::AgentRemoved { agent_id: id.into() };
             Event { agent_removed: Some(removed), ..of(event::Type::AgentRemoved) }
         }
         Change::FrameworkAdded(id) => {
@@ -133,7 +133,7 @@ fn event_of(master: &Master, change: &Change) -> Option<Event> {
             Event { framework_updated: Some(updated), ..of(event::Type::FrameworkUpdated) }
         }
         Change::FrameworkRemoved(info) => {
-            let removed = event::FrameworkRemoved { framework_info: messages::framework_info(info) };
+            let removed = event::FrameworkRemoved { framework_info: convert::framework_info_to_wire(info) };
             Event { framework_removed: Some(removed), ..of(event::Type::FrameworkRemoved) }
         }
         Change::FrameworkState(_)

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use libactor::Clock;
 use libactor::http::StreamSender;
+use libactor::sync::lock;
 use protocol::wire::Format;
 use tokio::sync::Semaphore;
 
@@ -79,7 +80,7 @@ impl Subscriber {
 
     /// Sends an event, or queues it behind the first record.
     pub(super) fn send_or_queue(&self, record: Bytes) {
-        match &mut *self.lock() {
+        match &mut *lock(&self.phase) {
             Phase::CatchingUp { backlog, bytes } => {
                 *bytes += record.len();
                 backlog.push_back(record);
@@ -106,7 +107,7 @@ impl Subscriber {
     async fn catch_up(&self) {
         loop {
             self.sender.room().await;
-            let mut phase = self.lock();
+            let mut phase = lock(&self.phase);
             let Phase::CatchingUp { backlog, .. } = &mut *phase else { return };
             let Some(record) = backlog.pop_front() else {
                 *phase = Phase::Live;
@@ -117,10 +118,6 @@ impl Subscriber {
                 return;
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Phase> {
-        libactor::sync::lock(&self.phase)
     }
 }
 

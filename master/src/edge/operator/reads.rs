@@ -136,7 +136,7 @@ fn roles<F: Fields>(fields: &mut F, snapshot: &Snapshot) -> io::Result<()> {
     let message = |(role, view): (&protocol::Role, &v0::roles::RoleView)| v1::Role {
         name: role.to_string(),
         weight: v0::roles::weight(snapshot, role),
-        frameworks: view.frameworks.iter().map(messages::framework_id).collect(),
+        frameworks: view.frameworks.iter().map(Into::into).collect(),
         resources: messages::quantities(&view.resources()),
     };
     // Without roles the list is omitted, as in Mesos.

@@ -24,7 +24,6 @@ pub(super) async fn answer(
     call: &Call,
     format: Format,
 ) -> HttpResponse {
-    let of = |kind: response::Type| Response { r#type: Some(kind.into()), ..Response::default() };
     let response = match call.r#type() {
         Type::GetFlags => {
             let flags = common::flags(&api.process_info.flags);
@@ -57,7 +56,26 @@ pub(super) async fn answer(
             });
             Response { get_quota, ..of(response::Type::GetQuota) }
         }
-        Type::GetWeights | Type::GetMaster => return of_snapshot(api, rights, call, format).await,
+        Type::GetWeights => {
+            let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
+            let sees = |role| rights.is_none_or(|rights| rights.role(role));
+            let weights = snapshot.weights.iter().filter(|(role, _)| sees(role));
+            let infos: Vec<_> =
+                weights.map(|(role, weight)| convert::weight_to_wire(role, *weight)).collect();
+            // Without weights the list is omitted, as in Mesos.
+            let get_weights = (!infos.is_empty()).then_some(response::GetWeights { weight_infos: infos });
+            Response { get_weights, ..of(response::Type::GetWeights) }
+        }
+        Type::GetMaster => {
+            let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
+            let seconds = |time: Time| Some(UnixTime(time.as_nanos()).as_secs_f64());
+            let get_master = response::GetMaster {
+                master_info: Some(messages::master_info(&snapshot.info)),
+                start_time: seconds(api.process_info.started_at),
+                elected_time: seconds(snapshot.started_at),
+            };
+            Response { get_master: Some(get_master), ..of(response::Type::GetMaster) }
+        }
         _ => {
             let get_health = Some(response::GetHealth { healthy: true });
             Response { get_health, ..of(response::Type::GetHealth) }
@@ -66,26 +84,9 @@ pub(super) async fn answer(
     ok(&response, format)
 }
 
-/// Responds to GET_WEIGHTS and GET_MASTER.
-async fn of_snapshot(api: &Api, rights: Option<&ViewRights>, call: &Call, format: Format) -> HttpResponse {
-    let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
-    if call.r#type() == Type::GetWeights {
-        let sees = |role| rights.is_none_or(|rights| rights.role(role));
-        let weights = snapshot.weights.iter().filter(|(role, _)| sees(role));
-        let infos: Vec<_> = weights.map(|(role, weight)| convert::weight_to_wire(role, *weight)).collect();
-        // Without weights the list is omitted, as in Mesos.
-        let get_weights = (!infos.is_empty()).then_some(response::GetWeights { weight_infos: infos });
-        let r#type = Some(response::Type::GetWeights.into());
-        return ok(&Response { r#type, get_weights, ..Response::default() }, format);
-    }
-    let seconds = |time: Time| Some(UnixTime(time.as_nanos()).as_secs_f64());
-    let get_master = response::GetMaster {
-        master_info: Some(messages::master_info(&snapshot.info)),
-        start_time: seconds(api.process_info.started_at),
-        elected_time: seconds(snapshot.started_at),
-    };
-    let r#type = Some(response::Type::GetMaster.into());
-    ok(&Response { r#type, get_master: Some(get_master), ..Response::default() }, format)
+/// Returns an empty response of a kind.
+fn of(kind: response::Type) -> Response {
+    Response { r#type: Some(kind.into()), ..Response::default() }
 }
 
 /// Handles the call LIST_FILES.
@@ -95,8 +96,7 @@ pub(super) async fn list_files(api: &Api, call: &Call, format: Format) -> HttpRe
         Ok(files) => {
             let list_files =
                 response::ListFiles { file_infos: files.iter().map(v1::FileInfo::from).collect() };
-            let r#type = Some(response::Type::ListFiles.into());
-            ok(&Response { r#type, list_files: Some(list_files), ..Response::default() }, format)
+            ok(&Response { list_files: Some(list_files), ..of(response::Type::ListFiles) }, format)
         }
         Err(error) => error.response(),
     }
@@ -108,8 +108,7 @@ pub(super) async fn read_file(api: &Api, call: &Call, format: Format) -> HttpRes
     match api.files.read(&read.path, Some(read.offset), read.length).await {
         Ok(file) => {
             let read_file = response::ReadFile { size: file.size, data: file.data };
-            let r#type = Some(response::Type::ReadFile.into());
-            ok(&Response { r#type, read_file: Some(read_file), ..Response::default() }, format)
+            ok(&Response { read_file: Some(read_file), ..of(response::Type::ReadFile) }, format)
         }
         Err(error) => error.response(),
     }

@@ -1,4 +1,4 @@
-//! Arrays and objects that are created while they are written.
+//! Arrays that are created while they are written.
 
 use serde::ser::{Serialize, Serializer};
 
@@ -13,20 +13,5 @@ where
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq((self.0)())
-    }
-}
-
-/// An object of an iterator's names and values.
-pub(crate) struct Object<F>(pub(crate) F);
-
-impl<F, I, K, V> Serialize for Object<F>
-where
-    F: Fn() -> I,
-    I: Iterator<Item = (K, V)>,
-    K: Serialize,
-    V: Serialize,
-{
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map((self.0)())
     }
 }

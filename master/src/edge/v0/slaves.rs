@@ -1,13 +1,13 @@
 //! Agents. Mesos's older endpoints call them slaves.
 
-use protocol::Attribute;
-use protocol::attribute::AttributeValue;
 use protocol::wire::common::AGENT_CAPABILITIES;
 use protocol::wire::convert;
-use protocol::wire::v0::{V0Full, V0List, V0Message, V0Reserved, V0ReservedFull, V0Resources, unreserved};
+use protocol::wire::v0::{
+    V0Attributes, V0Full, V0List, V0Message, V0Reserved, V0ReservedFull, V0Resources, unreserved,
+};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-use super::list::{List, Object};
+use super::list::List;
 use super::seconds;
 use crate::edge::filter::Filter;
 use crate::edge::messages;
@@ -53,7 +53,7 @@ impl Slave<'_> {
         map.serialize_entry("id", &agent.id)?;
         map.serialize_entry("hostname", &info.hostname)?;
         map.serialize_entry("port", &info.port)?;
-        map.serialize_entry("attributes", &Object(|| info.attributes.0.iter().map(attribute)))?;
+        map.serialize_entry("attributes", &V0Attributes(&info.attributes))?;
         if let Some(domain) = &info.domain {
             map.serialize_entry("domain", &V0Message(&convert::fault_domain_to_wire(domain)))?;
         }
@@ -99,22 +99,5 @@ impl Serialize for AgentWithResources<'_> {
         map.serialize_entry("used_resources_full", &V0List(messages::by_role(&usage.used)))?;
         map.serialize_entry("offered_resources_full", &V0List(messages::by_role(&usage.offered)))?;
         map.end()
-    }
-}
-
-fn attribute(attribute: &Attribute) -> (&str, AttributeShown<'_>) {
-    (&attribute.name, AttributeShown(&attribute.value))
-}
-
-/// The value of an attribute.
-struct AttributeShown<'a>(&'a AttributeValue);
-
-impl Serialize for AttributeShown<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 {
-            AttributeValue::Scalar(amount) => serializer.serialize_f64(amount.as_f64()),
-            AttributeValue::Ranges(ranges) => serializer.collect_str(ranges),
-            AttributeValue::Text(text) => serializer.serialize_str(text),
-        }
     }
 }

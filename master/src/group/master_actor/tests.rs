@@ -6,9 +6,9 @@ use access::Subject;
 use actix::Actor;
 use libactor::shell::{self as machines, Edge};
 use libactor::{Context, Machine, Me, Node, NodeConfig, OnExited, Pid, Receive, Time};
+use protocol::AgentInfo;
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::wire::common::VersionInfo;
-use protocol::{AgentInfo, Attributes};
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
@@ -116,14 +116,7 @@ impl Harness {
     }
 
     fn register(&self) {
-        let agent = AgentInfo {
-            domain: None,
-            hostname: "h".to_owned(),
-            port: 5051,
-            resources: "cpus:1".parse().unwrap(),
-            attributes: Attributes::default(),
-            id: None,
-        };
+        let agent = AgentInfo::new("h".to_owned(), 5051, "cpus:1".parse().unwrap());
         let call = AgentCall::Register { agent, version: "1".into() };
         self.agent.tell(&self.node.pid(NAME), call).unwrap();
     }

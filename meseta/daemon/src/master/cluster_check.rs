@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use api::masters::MasterStatus;
 use libactor::Node;
 use master::group::{GroupHandle, member_id_at};
 use registry::MemberId;
-use registry::replication::{Leadership, MembersRequest, ReplicaResponse, Status};
+use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
 use tokio::time::timeout;
 
 use super::membership::{Bootstrap, Membership, format_members};
@@ -82,7 +83,7 @@ async fn check(
 
 /// Detects a work directory of another cluster: none of the other masters in `--peers` is a member of the
 /// directory's cluster.
-fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<()> {
+fn reject_foreign_cluster(membership: &Membership, status: &MasterStatus) -> Result<()> {
     let Bootstrap::NewCluster(peers) = &membership.bootstrap else { return Ok(()) };
     let mut others = peers.iter().filter(|(id, _)| **id != status.id).peekable();
     let is_member = |address: &String| status.masters.iter().any(|member| member.address == *address);
@@ -125,7 +126,7 @@ pub async fn resolve(address: &str) -> Option<SocketAddr> {
 fn warnings(
     quorum: Option<usize>,
     membership: &Membership,
-    status: &Status,
+    status: &MasterStatus,
     own: SocketAddr,
     registered: Option<SocketAddr>,
 ) -> Vec<String> {
@@ -190,7 +191,7 @@ fn quorum_warning(quorum: Option<usize>, masters: usize) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use registry::replication::{MasterRole, MasterStatus};
+    use api::masters::{LogRange, Member, MemberRole, SnapshotSize};
 
     use super::*;
     use crate::flags::from_arguments;
@@ -207,26 +208,29 @@ mod tests {
         assert_eq!(warning(4), "4 masters survive the loss of 1, as 3 would; use an odd number");
     }
 
-    fn master(arguments: &[&str], members: &[&str]) -> (ReplicationFlags, Membership, Status) {
+    fn master(arguments: &[&str], members: &[&str]) -> (ReplicationFlags, Membership, MasterStatus) {
         let flags = from_arguments::<MasterFlags>(arguments).unwrap().parse().unwrap();
         let membership = Membership::from_flags(&flags, 5050).unwrap();
-        let member = |(at, address): (usize, &&str)| MasterStatus {
+        let member = |(at, address): (usize, &&str)| Member {
             id: MemberId(at as u64 + 1),
             address: (*address).to_owned(),
             disk: None,
-            role: MasterRole::Follower,
+            role: MemberRole::Follower,
             matched: None,
             active: None,
         };
-        let status = Status {
+        let status = MasterStatus {
+            answered_at: String::new(),
+            version: protocol::version::RELEASE.to_owned(),
+            protocol: protocol::version::PROTOCOL,
             cluster: None,
             id: MemberId(1),
             term: 1,
             leader: None,
             commit: 1,
             applied: 1,
-            log: (1, 1),
-            snapshot: (0, 0),
+            log: LogRange { first: 1, last: 1 },
+            snapshot: SnapshotSize { index: 0, bytes: 0 },
             masters: members.iter().enumerate().map(member).collect(),
             change: None,
         };

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use access::Acls;
 use access::credentials::{Credential, read_credentials};
-use access::login::PasswordAccount;
 use clap::Args;
 use libactor::security::{HttpsCertificate, read_pem};
 
@@ -114,12 +113,9 @@ impl LoginFlags {
 ///
 /// # Errors
 /// The file is not valid.
-pub fn passwords(flag: &'static str, file: &Option<SecretFile>) -> Result<Vec<PasswordAccount>, InvalidFlag> {
+pub fn passwords(flag: &'static str, file: &Option<SecretFile>) -> Result<Vec<Credential>, InvalidFlag> {
     let Some(path) = SecretFile::path(file) else { return Ok(Vec::new()) };
-    let credentials = read_credentials(path).map_err(|error| invalid(flag, error))?;
-    let account =
-        |Credential { principal, secret, role }| PasswordAccount { principal, password: secret, role };
-    Ok(credentials.into_iter().map(account).collect())
+    read_credentials(path).map_err(|error| invalid(flag, error))
 }
 
 /// Flags for the permissions of clients.

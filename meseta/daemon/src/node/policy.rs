@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use access::Level;
 use access::audit::AuditLog;
-use access::login::{Accounts, JwtKey, PasswordAccount};
+use access::credentials::Credential;
+use access::login::{Accounts, JwtKey};
 use access::messages::{self, EXECUTOR, LOCAL_USER};
 use access::realm::Realm;
 use jobs::shell::{JobLoginError, JobLogins};
@@ -42,7 +43,7 @@ pub struct LoginRules {
     pub protected: ProtectedRealms,
     /// Whether HTTP clients of other users and hosts must use TLS.
     pub requires_https: bool,
-    pub passwords: Vec<PasswordAccount>,
+    pub passwords: Vec<Credential>,
     pub authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors. Only an agent has one.
     pub executor_key: Option<JwtKey>,
@@ -425,8 +426,7 @@ mod tests {
 
     #[test]
     fn password_is_the_login_of_a_framework_until_its_user_is_removed() {
-        let passwords =
-            vec![PasswordAccount { principal: "spark".into(), password: "secret".into(), role: None }];
+        let passwords = vec![Credential { principal: "spark".into(), secret: "secret".into(), role: None }];
         let policy = DaemonPolicy::new(LoginRules { passwords, ..LoginRules::new("master") });
         assert_eq!(role_from_other_host(&policy, PASSWORD, false).unwrap(), "framework");
         let mut stored = AccessPolicy::mesos(Acls::default());

@@ -239,11 +239,6 @@ impl TaskTemplate {
             "is 0, so a type or a memory size of GPUs has no effect: request a GPU, for example with --gpus=1",
         )?;
         require(
-            self.sidecars.iter().all(|sidecar| !sidecar.resources.has_gpu_details()),
-            "sidecars.resources",
-            "can only have a whole number of GPUs: set gpu_type and gpu_mem in the job's own resources",
-        )?;
-        require(
             !size.gpus.is_part() || !sidecars_have_gpus,
             "resources.gpus",
             "must be a whole number if a sidecar has GPUs too",

@@ -133,11 +133,6 @@ impl JobSpec {
             return Ok(());
         }
         require(
-            self.gang().is_none() && !self.is_on_every_agent(),
-            "volumes.name",
-            "is on one agent, so it excludes 'nodes' and 'every_agent': use 'host_path' or 'scratch'",
-        )?;
-        require(
             self.task.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",

@@ -42,11 +42,6 @@ impl JobSpec {
                 "cwd",
                 "must be a relative path inside the uploaded project",
             )?;
-            require(
-                self.task.docker.is_none() || self.task.command.is_some(),
-                "workplace",
-                "needs a command if the job has 'docker'",
-            )?;
         }
         let results = self.results();
         if results.is_empty() {

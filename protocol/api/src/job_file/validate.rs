@@ -243,23 +243,6 @@ impl JobSpec {
             &sidecar.resources,
         )?;
         self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
-        require(
-            sidecar.volumes.iter().all(|volume| !volume.is_per_instance()),
-            "sidecars.volumes.size",
-            "is only for the job's own volumes",
-        )?;
-        require(
-            sidecar.volumes.iter().all(|volume| volume.from.is_none()),
-            "sidecars.volumes.from",
-            "is only for the job's own volumes",
-        )?;
-        // A service replaces an instance as soon as its own container has ended, while the sidecars still run.
-        let writes = sidecar.volumes.iter().any(|volume| volume.name.is_some() && !volume.read_only);
-        require(
-            !writes || sidecar.init || self.kind() != JobKind::Service,
-            "sidecars.volumes.name",
-            "needs read_only = true: in a service, only the job's own container and init containers can write to a named volume",
-        )?;
         self.task.validate_check("sidecars.health", sidecar.health.as_deref(), CheckEffect::Health)?;
         self.task.validate_check("sidecars.ready", sidecar.ready.as_deref(), CheckEffect::Start)
     }
@@ -339,7 +322,7 @@ impl JobSpec {
         self.validate_lifecycle()?;
         self.validate_queue_options()?;
         self.validate_containers()?;
-        self.validate_docker()?;
+        self.validate_restrictions()?;
         self.validate_mounts()?;
         self.task.validate_runtime()?;
         self.validate_workplace()?;
@@ -378,7 +361,7 @@ impl JobSpec {
     fn validate_policies(&self) -> Validity {
         match &self.workload {
             Workload::Service(service) => self.validate_service(service)?,
-            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => self.validate_batch(batch)?,
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => Self::validate_batch(batch)?,
         }
         require(
             *self.lifecycle.restart.factor >= Scalar::from_units(1),
@@ -417,14 +400,9 @@ impl JobSpec {
         require(!retains_all || !self.is_exclusive(), "update.min_healthy", NEEDS_SECOND_COPY)
     }
 
-    fn validate_batch(&self, batch: &BatchSpec) -> Validity {
+    fn validate_batch(batch: &BatchSpec) -> Validity {
         if let Some(gang) = &batch.gang {
             require((1..=MAX_NODES).contains(&gang.nodes), "nodes", &format!("must be 1 to {MAX_NODES}"))?;
-            require(
-                self.task.network.is_none(),
-                "network",
-                "cannot be set for a gang, whose tasks use the addresses of their hosts",
-            )?;
         }
         let retry = &batch.retry;
         require(retry.retry_on.is_empty() || retry.retries > 0, "retry_on", "has no effect without retries")
@@ -436,11 +414,6 @@ impl JobSpec {
             self.task.args.is_empty() || self.task.command.is_none(),
             "args",
             "is for the entrypoint of an image: add the arguments to the command",
-        )?;
-        require(
-            self.task.cwd.is_none() || self.task.command.is_some() || self.task.docker.is_none(),
-            "cwd",
-            "needs a command",
         )?;
         require(
             self.task.scripts.is_empty() || self.task.command.is_some(),
@@ -505,20 +478,9 @@ impl JobSpec {
                 "volumes.profile",
                 "must be the job's only volume with 'size' or 'from'",
             )?;
-            require(
-                self.array().is_none() && self.gang().is_none(),
-                "volumes.profile",
-                "does not work with 'array' or 'nodes'",
-            )?;
         }
-        require(
-            !self.task.has_data() || (self.array().is_none() && self.gang().is_none()),
-            "volumes.size",
-            "is not for arrays and gangs: let another job own the volume, and mount it with 'from'",
-        )?;
         let mut lenders = self.task.volumes.iter().filter_map(|volume| volume.from.as_ref());
         let Some(first) = lenders.next() else { return Ok(()) };
-        require(self.gang().is_none(), "volumes.from", "does not work with 'nodes'")?;
         require(
             !first.job.is_empty() && !first.job.contains(['@', ':']) && first.job != self.name.base(),
             "volumes.from.job",

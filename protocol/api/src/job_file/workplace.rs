@@ -67,9 +67,7 @@ impl JobFile {
     pub fn takes_fair_size(&self) -> bool {
         let is_batch = matches!(self.kind, Some(JobKind::Batch | JobKind::Scheduled));
         let has_workplace = matches!(self.workplace, Some(Workplace::Shared | Workplace::Upload));
-        is_batch
-            && self.sidecars.is_empty()
-            && (has_workplace || self.steps.is_some() || !self.resources.gpus.is_zero())
+        is_batch && (has_workplace || self.steps.is_some() || !self.resources.gpus.is_zero())
     }
 
     /// Adds the written CPUs and memory to a job's brief JSON, if leaving them out would mean a part of an agent.

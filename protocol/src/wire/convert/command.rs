@@ -41,18 +41,15 @@ pub fn command(info: v1::CommandInfo) -> Result<CommandInfo, Invalid> {
 
 fn variable(variable: v1::environment::Variable) -> Result<(String, String), Invalid> {
     let excerpt = excerpt(&variable.name);
+    let must = |rule| Invalid(format!("Environment variable '{excerpt}' of type 'VALUE' must {rule}"));
     match variable.r#type() {
         Type::Unknown | Type::Secret => {
             Err(Invalid("Environment variable of type 'UNKNOWN' is not allowed".to_owned()))
         }
-        Type::Value if variable.secret.is_some() => Err(Invalid(format!(
-            "Environment variable '{excerpt}' of type 'VALUE' must not have a secret set"
-        ))),
+        Type::Value if variable.secret.is_some() => Err(must("not have a secret set")),
         Type::Value => match variable.value {
             Some(value) => Ok((variable.name, value)),
-            None => Err(Invalid(format!(
-                "Environment variable '{excerpt}' of type 'VALUE' must have a value set"
-            ))),
+            None => Err(must("have a value set")),
         },
     }
 }
@@ -60,15 +57,10 @@ fn variable(variable: v1::environment::Variable) -> Result<(String, String), Inv
 /// Converts a variable of type SECRET. Source of the sentences: Mesos.
 fn secret_variable(variable: v1::environment::Variable) -> Result<SecretVariable, Invalid> {
     let excerpt = excerpt(&variable.name);
-    let Some(wire) = variable.secret else {
-        return Err(Invalid(format!(
-            "Environment variable '{excerpt}' of type 'SECRET' must have a secret set"
-        )));
-    };
+    let must = |rule| Invalid(format!("Environment variable '{excerpt}' of type 'SECRET' must {rule}"));
+    let wire = variable.secret.ok_or_else(|| must("have a secret set"))?;
     if variable.value.is_some() {
-        return Err(Invalid(format!(
-            "Environment variable '{excerpt}' of type 'SECRET' must not have a value set"
-        )));
+        return Err(must("not have a value set"));
     }
     let invalid = |why: &str| format!("Environment variable '{excerpt}' specifies an invalid secret: {why}");
     let (reference, value) = match secret(&wire).map_err(invalid)? {

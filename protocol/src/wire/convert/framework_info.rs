@@ -112,35 +112,20 @@ fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<
 fn failover_timeout(seconds: f64) -> Result<Duration, Invalid> {
     let most = Duration::from_nanos(MAX_DURATION_NANOS);
     if seconds.is_nan() || seconds.abs() > most.as_secs_f64() {
-        return Err(Invalid(format!("The framework failover_timeout ({}) is invalid", general(seconds))));
+        return Err(Invalid(format!("The framework failover_timeout ({}) is invalid", scientific(seconds))));
     }
     Ok(Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(most).min(most))
 }
 
-/// Formats a number as C++ streams do: with six digits, and an exponent if they are not enough.
-fn general(number: f64) -> String {
+/// Formats a number of at least a million as C++ streams do: with six digits and an exponent.
+fn scientific(number: f64) -> String {
     if number.is_nan() {
         return "nan".to_owned();
     }
-    if number.is_infinite() || number == 0.0 {
-        return number.to_string();
-    }
-    let scientific = format!("{number:.5e}");
-    let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    let trimmed = |digits: &str| {
-        if digits.contains('.') {
-            digits.trim_end_matches('0').trim_end_matches('.').to_owned()
-        } else {
-            digits.to_owned()
-        }
-    };
-    if (-4..6).contains(&exponent) {
-        let decimals = usize::try_from(5 - exponent).unwrap_or_default();
-        return trimmed(&format!("{number:.decimals$}"));
-    }
-    let sign = if exponent < 0 { '-' } else { '+' };
-    format!("{}e{sign}{:02}", trimmed(digits), exponent.abs())
+    let text = format!("{number:.5e}");
+    // An infinite number has no exponent.
+    let Some((digits, exponent)) = text.split_once('e') else { return text };
+    format!("{}e+{exponent:0>2}", digits.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Converts a framework to Mesos's message. The roles are in `roles` if it has MULTI_ROLE, and otherwise in
@@ -183,17 +168,12 @@ mod tests {
             (1e30, "1e+30"),
             (-1.5e300, "-1.5e+300"),
             (9_223_372_037.0, "9.22337e+09"),
-            (123_456.0, "123456"),
             (999_999.9, "1e+06"),
-            (0.5, "0.5"),
-            (0.0001, "0.0001"),
-            (0.000_012_5, "1.25e-05"),
-            (0.0, "0"),
             (f64::INFINITY, "inf"),
             (f64::NEG_INFINITY, "-inf"),
             (f64::NAN, "nan"),
         ] {
-            assert_eq!(general(number), text);
+            assert_eq!(scientific(number), text);
         }
     }
 }

@@ -13,34 +13,14 @@ use v1::offer::operation::{LaunchGroup, Type};
 
 /// Converts an operation. Returns `None` for unknown types, which Mesos ignores too.
 pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
-    let kind = wire.r#type();
-    let operation_id = wire.id.clone().map(OperationId::from);
-    let change = match kind {
+    let kind = match wire.r#type() {
         Type::Unknown => return None,
         Type::Launch => {
             let tasks = wire.launch.unwrap_or_default().task_infos;
             return Some(Operation::Launch { tasks: tasks.into_iter().map(task_info).collect() });
         }
         Type::LaunchGroup => return wire.launch_group.map(group),
-        Type::CreateDisk | Type::DestroyDisk => Err(Invalid(format!(
-            "{} needs a resource provider, which is not supported yet",
-            kind.as_str_name()
-        ))),
-        Type::Reserve
-        | Type::Unreserve
-        | Type::Create
-        | Type::Destroy
-        | Type::GrowVolume
-        | Type::ShrinkVolume => resource_change(wire),
-    };
-    Some(match change {
-        Ok((change, allocated_to)) => Operation::Change { change, allocated_to, operation_id },
-        Err(Invalid(reason)) => Operation::Rejected { kind: operation_kind(kind), operation_id, reason },
-    })
-}
-
-fn operation_kind(kind: Type) -> OperationKind {
-    match kind {
+        Type::Reserve => OperationKind::Reserve,
         Type::Unreserve => OperationKind::Unreserve,
         Type::Create => OperationKind::Create,
         Type::Destroy => OperationKind::Destroy,
@@ -48,8 +28,18 @@ fn operation_kind(kind: Type) -> OperationKind {
         Type::ShrinkVolume => OperationKind::ShrinkVolume,
         Type::CreateDisk => OperationKind::CreateDisk,
         Type::DestroyDisk => OperationKind::DestroyDisk,
-        Type::Reserve | Type::Launch | Type::LaunchGroup | Type::Unknown => OperationKind::Reserve,
-    }
+    };
+    let operation_id = wire.id.clone().map(OperationId::from);
+    let change = if matches!(kind, OperationKind::CreateDisk | OperationKind::DestroyDisk) {
+        let name = wire.r#type().as_str_name();
+        Err(Invalid(format!("{name} needs a resource provider, which is not supported yet")))
+    } else {
+        resource_change(wire)
+    };
+    Some(match change {
+        Ok((change, allocated_to)) => Operation::Change { change, allocated_to, operation_id },
+        Err(Invalid(reason)) => Operation::Rejected { kind, operation_id, reason },
+    })
 }
 
 /// Converts an operation that changes resources. Also returns the role to which these are allocated, if they name one.

@@ -1,7 +1,6 @@
 //! Conversion of task statuses.
 
 use super::{ids, labels, labels_to_wire, seconds, status_labels, time, time_to_wire};
-use crate::planning::LaunchConflict;
 use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Carried, Reason, Source, TaskState, TaskStatus};
@@ -46,13 +45,12 @@ pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
 /// exit status, so it is only in the text.
 pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
     let details = status.details.as_ref().map(Carried::read).unwrap_or_default();
-    let reason = LaunchConflict::of(status).map(LaunchConflict::reason).or(status.reason);
     v1::TaskStatus {
         task_id: (&status.task_id).into(),
         state: status.state.number().into(),
         message: status.message.clone(),
         source: Some(status.source.number().into()),
-        reason: reason.map(|reason| reason.number().into()),
+        reason: status.reason.map(|reason| reason.number().into()),
         data: (!status.data.is_empty()).then(|| status.data.clone()),
         agent_id: status.agent_id.as_ref().map(Into::into),
         executor_id: status.executor_id.as_ref().map(Into::into),

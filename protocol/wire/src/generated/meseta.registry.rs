@@ -613,6 +613,8 @@ pub struct FrameworkInfo {
     pub labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(message, repeated, tag = "12")]
     pub offer_filters: ::prost::alloc::vec::Vec<OfferFilter>,
+    #[prost(bool, optional, tag = "13")]
+    pub planning: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `FrameworkInfo`.
 pub mod framework_info {

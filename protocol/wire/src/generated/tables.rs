@@ -625,7 +625,7 @@ static MESETA__REGISTRY__FOUNDCLUSTER: Message = Message { name: "FoundCluster",
     field!("cluster", 1, Required, Kind::Bytes, None, false),
 ] };
 impl WireMessage for super::registry::FoundCluster { const NAME: &'static str = "meseta.registry.FoundCluster"; const TABLE: &'static Message = &MESETA__REGISTRY__FOUNDCLUSTER; }
-static MESETA__REGISTRY__FRAMEWORKINFO: Message = Message { name: "FrameworkInfo", size: size_of::<super::registry::FrameworkInfo>(), has_maps: false, required: 30, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11], fields: &[
+static MESETA__REGISTRY__FRAMEWORKINFO: Message = Message { name: "FrameworkInfo", size: size_of::<super::registry::FrameworkInfo>(), has_maps: false, required: 30, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], fields: &[
     field!("id", 1, Optional, Kind::String, None, false),
     field!("user", 2, Required, Kind::String, None, false),
     field!("name", 3, Required, Kind::String, None, false),
@@ -638,6 +638,7 @@ static MESETA__REGISTRY__FRAMEWORKINFO: Message = Message { name: "FrameworkInfo
     field!("capabilities", 10, Repeated, Kind::Enum(&MESETA__REGISTRY__FRAMEWORKINFO__CAPABILITY), None, false),
     field!("labels", 11, Repeated, Kind::Message(&MESETA__REGISTRY__LABEL), None, false),
     field!("offer_filters", 12, Repeated, Kind::Message(&MESETA__REGISTRY__OFFERFILTER), None, false),
+    field!("planning", 13, Optional, Kind::Bool, None, false),
 ] };
 impl WireMessage for super::registry::FrameworkInfo { const NAME: &'static str = "meseta.registry.FrameworkInfo"; const TABLE: &'static Message = &MESETA__REGISTRY__FRAMEWORKINFO; }
 static MESETA__REGISTRY__HOST: Message = Message { name: "Host", size: size_of::<super::registry::Host>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[

@@ -12,21 +12,11 @@ use libactor::login::{LoginError, SecretHash, Token};
 use super::cram::CramKey;
 use super::failures::{Attempt, Failures};
 use super::password::{PasswordHash, PasswordHasher};
+use crate::credentials::Credential;
 use crate::{AccessPolicy, Level, Rules};
 use libactor::Time;
 use libactor::sync::lock;
 use libactor::{Identity, VerifiedIdentity};
-
-/// Login of a principal with a password, in clear.
-#[derive(Clone, PartialEq, Eq)]
-pub struct PasswordAccount {
-    /// Name of the person or program.
-    pub principal: String,
-    /// The password, in clear.
-    pub password: String,
-    /// Role of the resulting identity. Absent: `framework`, and with the permissions of Mesos `operator`.
-    pub role: Option<Level>,
-}
 
 /// Login with a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,10 +71,10 @@ impl Default for Accounts {
 
 impl Accounts {
     /// Replaces all passwords. The last password of a principal counts.
-    pub fn set_passwords(&self, accounts: impl IntoIterator<Item = PasswordAccount>) {
-        let stored = |account: PasswordAccount| {
-            let hash = self.hasher.hash(&account.principal, &account.password);
-            let cram = CramKey::new(&account.principal, &account.password);
+    pub fn set_passwords(&self, accounts: impl IntoIterator<Item = Credential>) {
+        let stored = |account: Credential| {
+            let hash = self.hasher.hash(&account.principal, &account.secret);
+            let cram = CramKey::new(&account.principal, &account.secret);
             (account.principal, StoredPassword { hash, cram, role: account.role })
         };
         let passwords = accounts.into_iter().map(stored).collect();
@@ -287,18 +277,6 @@ impl Login {
             Err(_) => (principal.clone(), password.clone()),
         };
         Ok(Self { password: Some((principal, password)), token })
-    }
-}
-
-impl fmt::Debug for PasswordAccount {
-    /// Hides the password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let principal = &self.principal;
-        let role = &self.role;
-        f.debug_struct("PasswordAccount")
-            .field("principal", principal)
-            .field("role", role)
-            .finish_non_exhaustive()
     }
 }
 

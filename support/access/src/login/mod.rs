@@ -28,7 +28,7 @@ mod sealing;
 mod tests;
 pub mod ticket;
 
-pub use accounts::{Accounts, PasswordAccount, TokenAccount};
+pub use accounts::{Accounts, TokenAccount};
 pub use cram::CramKey;
 pub(crate) use failures::network;
 pub use jwt::{JwtKey, RetiredSecret};

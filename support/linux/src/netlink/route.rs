@@ -16,7 +16,7 @@ use netlink_packet_route::link::{
     LinkInfo, LinkMessage,
 };
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rustix::io::Errno;
@@ -105,26 +105,25 @@ pub struct InterfacePair<'a> {
 
 /// Returns the IPv4 addresses of all interfaces.
 pub fn addresses() -> io::Result<Vec<InterfaceAddress>> {
-    let mut selector = AddressMessage::default();
-    selector.header.family = AddressFamily::Inet;
-    let mut all = Vec::new();
-    super::query(Family::Route, &encode(&RouteNetlinkMessage::GetAddress(selector), DUMP), |body| {
-        all.extend(parse_address(body));
-        Ok(())
-    })?;
-    Ok(all)
+    dump_addresses(AddressFamily::Inet, parse_address)
 }
 
 /// Returns the IPv6 addresses of all interfaces.
 pub fn ipv6_addresses() -> io::Result<Vec<Ipv6Addr>> {
     const HEADER_BYTES: usize = 8;
     const IFA_ADDRESS: u16 = 1;
+    dump_addresses(AddressFamily::Inet6, |body| {
+        let address = super::find(body.get(HEADER_BYTES..)?, IFA_ADDRESS)?;
+        super::field::<16>(address, 0).map(Ipv6Addr::from)
+    })
+}
+
+fn dump_addresses<T>(family: AddressFamily, parse: fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
     let mut selector = AddressMessage::default();
-    selector.header.family = AddressFamily::Inet6;
+    selector.header.family = family;
     let mut all = Vec::new();
     super::query(Family::Route, &encode(&RouteNetlinkMessage::GetAddress(selector), DUMP), |body| {
-        let address = super::find(body.get(HEADER_BYTES..).unwrap_or_default(), IFA_ADDRESS);
-        all.extend(address.and_then(|bytes| super::field::<16>(bytes, 0)).map(Ipv6Addr::from));
+        all.extend(parse(body));
         Ok(())
     })?;
     Ok(all)
@@ -232,7 +231,7 @@ pub fn add_address(name: &str, address: impl Into<IpAddr>, prefix: u8) -> io::Re
 pub fn add_default_route(gateway: impl Into<IpAddr>) -> io::Result<()> {
     let gateway = gateway.into();
     let mut route = unicast_route(family(gateway), RouteScope::Universe);
-    route.attributes.push(RouteAttribute::Gateway(route_address(gateway)));
+    route.attributes.push(RouteAttribute::Gateway(gateway.into()));
     match request(&RouteNetlinkMessage::NewRoute(route), CREATE | NLM_F_EXCL) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         added => added,
@@ -244,20 +243,13 @@ pub fn set_host_route(name: &str, address: impl Into<IpAddr>) -> io::Result<()> 
     let address = address.into();
     let mut route = unicast_route(family(address), RouteScope::Link);
     route.header.destination_prefix_length = if address.is_ipv4() { 32 } else { 128 };
-    route.attributes.push(RouteAttribute::Destination(route_address(address)));
+    route.attributes.push(RouteAttribute::Destination(address.into()));
     route.attributes.push(RouteAttribute::Oif(index(name)?));
     request(&RouteNetlinkMessage::NewRoute(route), CREATE | NLM_F_REPLACE)
 }
 
 fn family(address: IpAddr) -> AddressFamily {
     if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 }
-}
-
-fn route_address(address: IpAddr) -> RouteAddress {
-    match address {
-        IpAddr::V4(address) => RouteAddress::Inet(address),
-        IpAddr::V6(address) => RouteAddress::Inet6(address),
-    }
 }
 
 pub(super) fn unicast_route(family: AddressFamily, scope: RouteScope) -> RouteMessage {

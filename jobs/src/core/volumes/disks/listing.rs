@@ -1,8 +1,9 @@
 //! Network disks in the list of volumes, and their removal.
 
-use api::volumes::{VolumeAddress, VolumeState, VolumeSummary};
+use api::volumes::{VolumeState, VolumeSummary};
 
 use crate::core::store::{DiskClaim, Tables, VolumeKey};
+use crate::core::volumes::inventory::address;
 use crate::core::volumes::{VolumeEditor, VolumeEffect, VolumeView};
 
 /// Replaces the agent in the address of a disk, which must not change when the disk moves.
@@ -47,25 +48,16 @@ impl VolumeView<'_> {
 
     fn describe_disk(&self, key: &VolumeKey, disk: &DiskClaim) -> VolumeSummary {
         let holder = self.holder_of(disk);
+        let address = address(&DISK_AGENT.into(), disk.reserver.role.clone(), disk.id.clone());
+        let host = disk.node.as_ref().map_or("-", |node| &node.host);
         let mut summary = VolumeSummary {
-            address: VolumeAddress {
-                agent_id: DISK_AGENT.into(),
-                role: disk.reserver.role.clone(),
-                volume_id: disk.id.clone(),
-            },
             team: disk.team.clone(),
-            host: disk.node.as_ref().map_or("-", |node| &node.host).to_owned(),
             agent_address: None,
-            state: VolumeState::Removing,
             size_bytes: disk.size_bytes,
-            job: None,
-            instance: None,
-            path: String::new(),
             creator: disk.reserver.principal.clone(),
             used_by: Vec::from_iter(holder.map(|task| task.job.clone())),
             profile: Some(disk.profile.clone()),
-            name: None,
-            unlimited: false,
+            ..self.new_summary(address, host, VolumeState::Removing)
         };
         if let VolumeKey::Instance { job, position } = key {
             let spec = self.tables.find_current(job).and_then(|version| version.spec.task.disk());

@@ -16,24 +16,13 @@ impl Replica {
         } else if operation.version() > self.common_version() {
             let why = "a master runs an older version, which does not support this change: upgrade all masters first";
             ReplicaResponse::Rejected(why.to_owned())
-        } else if self.propose_for(request_id, operation) {
+        } else if self.propose_entry(&[operation], Some(request_id)) {
             return;
         } else {
             // Raft rejects proposals during a transfer of leadership, and when too much is uncommitted.
             ReplicaResponse::NotLeading { leader: None }
         };
         out.push(Output::Respond { request_id, response });
-    }
-
-    fn propose_for(&mut self, request_id: RequestId, operation: Operation) -> bool {
-        let proposed = self.propose_entry(&[operation], false);
-        if proposed
-            && let Some(proposal) =
-                self.leader_term.as_mut().and_then(|leader_term| leader_term.proposals.back_mut())
-        {
-            proposal.request = Some(request_id);
-        }
-        proposed
     }
 }
 

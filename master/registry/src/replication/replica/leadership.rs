@@ -1,13 +1,11 @@
 //! Leadership: the start and end of a term as leader, proposals, and announcements of the leader.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use libactor::detect::LeaderAnnouncement;
 use libactor::{Pid, Time};
 use protocol::{UnixTime, Uuid};
 
 use super::{LeaderTerm, Proposal, Replica, access};
-use crate::replication::input::{Leadership, Output};
+use crate::replication::input::{Leadership, Output, RequestId};
 use crate::replication::limits::{
     ENTRY_BYTES, FULL_REGISTRY_BYTES, MAX_OPERATION_BYTES, MAX_OPERATIONS_PER_ENTRY, MAX_WAITING_OPERATIONS,
     MAX_WATCHERS,
@@ -23,14 +21,7 @@ impl Replica {
             self.depose(out);
         }
         if leads && self.leader_term.is_none() {
-            self.leader_term = Some(LeaderTerm {
-                term,
-                proposed: false,
-                announced: false,
-                waiting: VecDeque::new(),
-                proposals: VecDeque::new(),
-                pending_identities: BTreeMap::new(),
-            });
+            self.leader_term = Some(LeaderTerm { term, ..LeaderTerm::default() });
         }
     }
 
@@ -62,7 +53,7 @@ impl Replica {
             operations.push(Operation::FoundCluster { cluster });
         }
         operations.push(Operation::StartTerm { leader });
-        let proposed = self.propose_entry(&operations, false);
+        let proposed = self.propose_entry(&operations, None);
         if let (true, Some(leader_term)) = (proposed, &mut self.leader_term) {
             leader_term.proposed = true;
         }
@@ -159,14 +150,14 @@ impl Replica {
     }
 
     /// Proposes operations of the replica itself.
-    pub(super) fn propose_entry(&mut self, operations: &[Operation], reported: bool) -> bool {
+    pub(super) fn propose_entry(&mut self, operations: &[Operation], request: Option<RequestId>) -> bool {
         let Some(leader_term) = &mut self.leader_term else { return false };
         if self.node.propose(Vec::new(), codec::encode_operations(operations)).is_err() {
             return false;
         }
         let index = self.node.raft.raft_log.last_index();
         let operations = operations.to_vec();
-        leader_term.proposals.push_back(Proposal { index, reported, request: None, operations });
+        leader_term.proposals.push_back(Proposal { index, reported: false, request, operations });
         true
     }
 

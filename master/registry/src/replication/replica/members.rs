@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
+use api::masters::NO_DISK;
 use protocol::validate::Invalid;
 use raft::ProgressState;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 
 use super::Replica;
-use crate::replication::input::{Leadership, MembersRequest, NO_DISK, Output, ReplicaResponse, RequestId};
+use crate::replication::input::{Leadership, MembersRequest, Output, ReplicaResponse, RequestId};
 use crate::replication::limits::{
     CATCH_UP_ELECTIONS, CATCH_UP_ENTRIES, CHANGE_ELECTIONS, TRANSFER_ELECTIONS,
 };

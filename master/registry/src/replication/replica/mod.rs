@@ -144,7 +144,7 @@ struct Snapshots {
 }
 
 /// State while this replica is Raft's leader.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct LeaderTerm {
     term: u64,
     /// Whether this term's `StartTerm` is proposed.

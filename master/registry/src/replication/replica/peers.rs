@@ -185,7 +185,7 @@ impl Replica {
         {
             return;
         }
-        if self.propose_entry(&[Operation::IdentifyMaster { id, disk, version }], false)
+        if self.propose_entry(&[Operation::IdentifyMaster { id, disk, version }], None)
             && let Some(leader_term) = &mut self.leader_term
         {
             leader_term.pending_identities.insert(id, (disk, version));

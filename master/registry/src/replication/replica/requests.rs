@@ -1,9 +1,9 @@
 //! Operator requests. Reads of the registry wait until this replica has applied the index that the leader reports.
 
+use api::masters::{LogRange, MasterStatus, MemberRole, SnapshotSize};
+
 use super::Replica;
-use crate::replication::input::{
-    MasterRole, MasterStatus, MembersRequest, Output, ReplicaResponse, RequestId, Status,
-};
+use crate::replication::input::{MembersRequest, Output, ReplicaResponse, RequestId};
 use crate::replication::limits::{MAX_READS, READ_ELECTIONS, RETRY_ELECTIONS};
 use crate::{Member, MemberId, Operation};
 
@@ -127,34 +127,37 @@ impl Replica {
     }
 
     /// Returns this replica's view of the masters.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> MasterStatus {
         let raft = &self.node.raft;
         let store = self.node.store();
-        Status {
-            cluster: self.identity.cluster,
+        MasterStatus {
+            answered_at: String::new(),
+            version: protocol::version::RELEASE.to_owned(),
+            protocol: protocol::version::PROTOCOL,
+            cluster: self.identity.cluster.map(|cluster| cluster.0),
             id: self.identity.id,
             term: raft.term,
             leader: Some(MemberId(raft.leader_id)).filter(|id| id.0 != 0),
             commit: raft.raft_log.committed,
             applied: self.applied.0,
-            log: (store.first(), raft.raft_log.last_index()),
-            snapshot: (store.snapshot_position().index, self.snapshots.bytes),
+            log: LogRange { first: store.first(), last: raft.raft_log.last_index() },
+            snapshot: SnapshotSize { index: store.snapshot_position().index, bytes: self.snapshots.bytes },
             masters: self.state.masters.iter().map(|(id, member)| self.master(*id, member)).collect(),
             change: self.change.as_ref().map(|change| change.description()),
         }
     }
 
-    fn master(&self, id: MemberId, member: &Member) -> MasterStatus {
+    fn master(&self, id: MemberId, member: &Member) -> api::masters::Member {
         let raft = &self.node.raft;
         let role = if raft.leader_id == id.0 {
-            MasterRole::Leader
+            MemberRole::Leader
         } else if self.members.learners.contains(&id.0) {
-            MasterRole::Learner
+            MemberRole::Learner
         } else {
-            MasterRole::Follower
+            MemberRole::Follower
         };
         let progress = raft.prs().get(id.0).filter(|_| self.leader_term.is_some());
-        MasterStatus {
+        api::masters::Member {
             id,
             address: member.address.clone(),
             disk: member.disk.map(|disk| disk.short()),

@@ -375,9 +375,9 @@ fn leader_that_inherits_its_own_removal_runs_until_others_know() {
         group.run(5);
         // The entry is delivered, but the response is lost.
         group.sim.inject(Fault::Block { from: machine(next), to: machine(old) });
-        let before = group.replica(next).status().log.1;
+        let before = group.replica(next).status().log.last;
         group.send_request(old, remove(next));
-        run_until(&mut group, |group| group.replica(next).status().log.1 > before);
+        run_until(&mut group, |group| group.replica(next).status().log.last > before);
         group.sim.run_for(Duration::from_millis(100));
         group.crash(old);
         group.sim.inject(Fault::Unblock { from: machine(next), to: machine(old) });

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use api::masters::MemberRole;
+
 use super::group::{Group, blank};
 use super::host::address;
 use crate::MemberId;
-use crate::replication::{MasterRole, MembersRequest, ReplicaResponse};
+use crate::replication::{MembersRequest, ReplicaResponse};
 
 /// Interval between proposals: there are none.
 const NEVER: Duration = Duration::ZERO;
@@ -13,7 +15,7 @@ const NEVER: Duration = Duration::ZERO;
 /// Returns the voters according to a master.
 fn voters(group: &Group, id: u64) -> Vec<u64> {
     let masters = group.replica(id).status().masters;
-    masters.iter().filter(|master| master.role != MasterRole::Learner).map(|master| master.id.0).collect()
+    masters.iter().filter(|master| master.role != MemberRole::Learner).map(|master| master.id.0).collect()
 }
 
 #[test]
@@ -42,7 +44,7 @@ fn new_master_that_never_starts_can_be_removed() {
     let other = group.response(leader, MembersRequest::Remove { id: MemberId(1 + leader % 3) });
     assert!(matches!(&other, ReplicaResponse::Rejected(why) if why.contains("in progress")), "{other:?}");
     let learner = group.replica(leader).status().masters.pop().expect("there are members");
-    assert_eq!((learner.id, learner.role), (MemberId(9), MasterRole::Learner));
+    assert_eq!((learner.id, learner.role), (MemberId(9), MemberRole::Learner));
     let removed = group.response(leader, MembersRequest::Remove { id: MemberId(9) });
     assert!(matches!(removed, ReplicaResponse::Done), "{removed:?}");
     let response = group.await_response(&adds, 1);

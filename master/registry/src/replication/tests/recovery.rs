@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use api::masters::MemberRole;
 use protocol::UnixTime;
 
 use super::group::{Group, blank, disk_id};
 use super::host::address;
-use crate::replication::{Identity, MasterRole, Recovered};
+use crate::replication::{Identity, Recovered};
 use crate::{ClusterId, MemberId};
 
 /// Crashes all masters, and recovers the cluster on the disk of one of them.
@@ -41,7 +42,7 @@ fn survivor_retains_acknowledged_changes_and_empty_masters_become_voters() {
         }
         group.assert_settled(&[1, 2, 3]);
         assert!(
-            group.replica(survivor).status().masters.iter().all(|master| master.role != MasterRole::Learner)
+            group.replica(survivor).status().masters.iter().all(|master| master.role != MemberRole::Learner)
         );
         group.crash(survivor);
         group.await_leader(&[survivor]);

@@ -156,8 +156,8 @@ fn log_is_compacted_after_a_snapshot() {
     group.run(100);
     for id in 1..=3 {
         let status = group.replica(id).status();
-        assert!(status.snapshot.0 > 300, "{status:?}");
-        assert!(status.log.1 - status.log.0 < 60 + 20 + 20, "{status:?}");
+        assert!(status.snapshot.index > 300, "{status:?}");
+        assert!(status.log.last - status.log.first < 60 + 20 + 20, "{status:?}");
         let recovered = group.disks.borrow()[&MemberId(id)].recovered();
         assert!(recovered.entries.len() < 100, "{} entries on the disk", recovered.entries.len());
     }

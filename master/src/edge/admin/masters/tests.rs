@@ -1,5 +1,6 @@
 use std::net::SocketAddr;
 
+use api::masters::{LogRange, MasterStatus, Member, MemberRole, SnapshotSize};
 use libactor::{Edge, Me, NodeConfig, ShellHandle, Time, shell};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -42,24 +43,27 @@ impl Machine for Parrot {
     fn tick(&mut self, _: Time, _: &mut Vec<Output>) {}
 }
 
-fn a_status() -> Status {
-    let master = MasterStatus {
+fn a_status() -> MasterStatus {
+    let master = Member {
         id: MemberId(1),
         address: "a:5050".into(),
         disk: Some("01234567".into()),
-        role: MasterRole::Leader,
+        role: MemberRole::Leader,
         matched: Some(7),
         active: Some(true),
     };
-    Status {
+    MasterStatus {
+        answered_at: String::new(),
+        version: protocol::version::RELEASE.to_owned(),
+        protocol: protocol::version::PROTOCOL,
         cluster: None,
         id: MemberId(1),
         term: 3,
         leader: Some(MemberId(1)),
         commit: 7,
         applied: 6,
-        log: (2, 8),
-        snapshot: (1, 100),
+        log: LogRange { first: 2, last: 8 },
+        snapshot: SnapshotSize { index: 1, bytes: 100 },
         masters: vec![master],
         change: None,
     }

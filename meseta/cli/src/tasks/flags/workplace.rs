@@ -117,9 +117,7 @@ impl TaskFlags {
     /// Reports whether a job brings its own files or account, so that the cluster's default does not apply to it.
     fn needs_sandbox(&self, spec: &JobFile) -> bool {
         // The command of an image expects the directory of that image.
-        let has_containers = (spec.image.is_some() && spec.command.is_none())
-            || !spec.sidecars.is_empty()
-            || self.task_group.is_some();
+        let has_containers = (spec.image.is_some() && spec.command.is_none()) || self.task_group.is_some();
         let has_scripts = self.job_file.is_some() && !spec.scripts.is_empty();
         let mut paths = spec.volumes.iter().map(|volume| &volume.path);
         let has_files = has_scripts || paths.any(|path| !path.starts_with('/'));

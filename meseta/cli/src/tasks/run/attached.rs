@@ -181,12 +181,12 @@ impl AttachedJob<'_> {
                 () = self.clock.sleep(REFRESH_INTERVAL), if shows_downloads => {
                     progress.update("the agent is fetching the files of the task", 0, 0);
                 }
-                () = self.clock.sleep_until(self.note_grace_at.unwrap_or_default()), if self.note_grace_at.is_some() => {
+                () = self.clock.sleep_until_some(self.note_grace_at) => {
                     self.note_grace_at = None;
                     let grace = Span(self.kill_grace);
                     print_note(&format!("the tasks have {grace} to end; press Ctrl-C again to stop waiting"));
                 }
-                () = self.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
+                () = self.clock.sleep_until_some(deadline) => {}
             }
         }
     }

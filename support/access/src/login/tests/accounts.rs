@@ -3,7 +3,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::login::{Accounts, LoginError, PasswordAccount, Token, TokenAccount};
+use crate::credentials::Credential;
+use crate::login::{Accounts, LoginError, Token, TokenAccount};
 use libactor::Time;
 use libactor::{Identity, VerifiedIdentity};
 
@@ -22,8 +23,8 @@ pub(super) fn basic(principal: &str, secret: &str) -> String {
     format!("Basic {}", bits.as_bytes().chunks(6).map(letter).collect::<String>())
 }
 
-pub(super) fn password(principal: &str, password: &str) -> PasswordAccount {
-    PasswordAccount { principal: principal.into(), password: password.into(), role: None }
+pub(super) fn password(principal: &str, password: &str) -> Credential {
+    Credential { principal: principal.into(), secret: password.into(), role: None }
 }
 
 pub(super) fn accounts_with(token: &Token) -> Accounts {
