@@ -353,6 +353,9 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
                 crash_points::reached("launch-requested");
                 self.sandboxes.launch(&spec);
                 self.sandbox_gc.run_started(&spec.container_id, &spec.sandbox);
+                if spec.needs.has_results {
+                    self.sandbox_gc.retain_results(&spec.container_id);
+                }
                 self.containerizer.launch(*spec);
             }
             Output::DetachSandbox { framework_id, executor_id, sandbox, last_run, .. } => {

@@ -121,12 +121,10 @@ impl GangBench {
                     AgentCall::Update(StatusUpdate { framework_id, status, latest_state: TaskState::Killed });
                 Some(Input::Agent { from: to, node: None, call })
             }
-            Output::ToScheduler {
-                event: Event::Update(TaskStatus { agent_id, task_id, uuid, .. }), ..
-            } => {
+            Output::ToScheduler { event: Event::Update(status), .. } => {
                 // Only the first framework launches tasks.
                 let id = self.master.frameworks().keys().next()?;
-                Some(self.call(id, Call::Acknowledge { agent_id: agent_id?, task_id, uuid: uuid? }))
+                Some(self.call(id, status.acknowledgement()?))
             }
             Output::ToScheduler { event: Event::Offers(offers), .. } => {
                 self.offers.extend(offers);

@@ -223,7 +223,7 @@ impl Receive<Event> for SimulatedScheduler {
                 }
             }
             Event::Update(status) => {
-                let (Some(agent_id), Some(uuid)) = (status.agent_id, status.uuid) else {
+                let Some(acknowledgement) = status.acknowledgement() else {
                     tracing::error!(task = %status.task_id, state = %status.state, "the master rejected a task");
                     return;
                 };
@@ -233,7 +233,7 @@ impl Receive<Event> for SimulatedScheduler {
                         tracing::error!("an event of the benchmark is lost");
                     }
                 }
-                self.link.call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+                self.link.call(acknowledgement);
             }
             _ => {}
         }

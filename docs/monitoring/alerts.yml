@@ -198,6 +198,15 @@ groups:
           summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
           description: "The log of that master has the reason."
 
+      - alert: MesetaVolumeBackupTooOld
+        expr: meseta_job_backup_age_seconds > 2 * meseta_job_backup_interval_seconds
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The volume {{ $labels.volume }} of {{ $labels.job_name }} has had no backup for {{ $value | humanizeDuration }}"
+          description: "`meseta status` has the reason."
+
       - alert: MesetaRecoveryNotConfirmed
         expr: master_recovery_hold == 1
         for: 5m

@@ -3,7 +3,6 @@
 use std::io;
 
 use protocol::MissingSecret;
-use protocol::container::TaskRuntime;
 use protocol::task::StatusCause;
 
 use crate::environment::EnvironmentError;
@@ -84,8 +83,6 @@ pub(crate) enum LaunchFailure {
 pub(crate) enum ExecutorFailure {
     #[error(transparent)]
     Environment(#[from] EnvironmentError),
-    #[error("invalid {variable}: {0}", variable = TaskRuntime::VARIABLE)]
-    TaskRuntime(serde_json::Error),
     #[error("cannot become a child subreaper: {0}")]
     Subreaper(nix::Error),
     #[error("cannot handle signals: {0}")]

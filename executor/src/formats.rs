@@ -8,6 +8,7 @@ use crate::container::link::{CommandEvent, CommandOrder};
 pub fn formats(list: &mut impl FormatList) {
     // The executor of a pod can launch further containers after an upgrade of its agent.
     list.json::<protocol::pod::MemberLaunch>("launch of a container in a pod");
+    list.json::<protocol::task::ContainerResult>("result of a container in a pod");
     list.message::<CommandOrder>("order for the supervisor of a container");
     list.message::<CommandEvent>("event of the supervisor of a container");
 }

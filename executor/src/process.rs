@@ -522,7 +522,7 @@ pub(crate) fn identity(user: &str) -> Result<Option<Identity>, LaunchFailure> {
 /// Describes the exit of a command. Source: Mesos.
 pub(crate) fn describe_exit(status: std::process::ExitStatus) -> String {
     match (status.code(), std::os::unix::process::ExitStatusExt::signal(&status)) {
-        (Some(code), _) => format!("Command exited with status {code}"),
+        (Some(code), _) => protocol::status::exit_message(code),
         (None, Some(signal)) => format!("Command terminated with signal {}", signal_name(signal)),
         (None, None) => "Command terminated with an unknown status".to_owned(),
     }

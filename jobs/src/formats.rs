@@ -33,7 +33,7 @@ pub fn formats(list: &mut impl FormatList) {
         fingerprint: crate::launch::fingerprint(&spec),
         ..Work::default()
     };
-    let origin = TaskOrigin { work, position: 3, serial: 4, ports: vec![5, 6] };
+    let origin = TaskOrigin { work, position: 3, serial: 4, ports: vec![5, 6], ..TaskOrigin::default() };
     list.constant("jobs: origin of a task", &protocol::wire::convert::origin_text(&origin));
     let job = "web".into();
     list.constant("jobs: key of a version", &VersionKey::new(&job, 7).to_string());

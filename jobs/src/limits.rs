@@ -144,6 +144,12 @@ pub(crate) const MAX_TROUBLED_AGENTS: usize = 64;
 pub(crate) const FAULT_MEMORY: Duration = Duration::from_secs(30 * 60);
 /// Number of agents of earlier attempts that a retry avoids.
 pub(crate) const MAX_AVOIDED_AGENTS: usize = 3;
+/// Number of ranges of failed elements up to which a job stores the answers of its dependencies independently.
+pub(crate) const MAX_REPEATED_RANGES: usize = 1024;
+/// Time without any launch of its job after which a retry accepts an agent on which it has failed.
+pub(crate) const RETRY_PATIENCE: Duration = Duration::from_secs(30 * 60);
+/// Time between the checks whether another agent is still worth that wait.
+pub(crate) const RETRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Length of the first quarantine of an agent.
 pub(crate) const MIN_QUARANTINE: Duration = Duration::from_secs(5 * 60);
 /// Maximum length of a quarantine, and of the probation after it.
@@ -320,3 +326,7 @@ pub(crate) const MAX_RECENT_PANICS: usize = 256;
 pub(crate) const MAX_DELAY_AFTER_JOB_PANIC: Duration = Duration::from_secs(1);
 /// Bytes of compiled patterns that count as one stored byte of their team.
 pub(crate) const PATTERN_BYTES_PER_STORED_BYTE: u64 = 16;
+/// Time without a sign of its client after which the replacement of volumes is cancelled.
+pub(crate) const REPLACEMENT_LEASE: Duration = Duration::from_secs(60);
+/// Longest pause after the backup of a volume has failed.
+pub(crate) const BACKUP_RETRY_INTERVAL: Duration = Duration::from_secs(300);

@@ -139,7 +139,7 @@ pub mod __private {
 pub use {actix, serde};
 
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
-pub use actor::{LocalAddress, LocalSendError};
+pub use actor::{LocalAddress, LocalSendError, Stateless};
 pub use advice::Advice;
 pub use attributes::{actor, main, message, test};
 pub use clock::{Clock, Sleep};

@@ -1,16 +1,13 @@
 //! The parts that the scheduler classes share: the creation of the driver, and its callbacks as events.
 
-use bytes::Bytes;
 use jni::JNIEnv;
 use jni::objects::JObject;
 use protocol::messages::{Event, MasterInfo};
 use protocol::wire::convert::{self, EventContext};
 use protocol::wire::v1;
-use protocol::{
-    AgentId, ExecutorId, FrameworkId, FrameworkInfo, InverseOffer, Offer, OfferId, OperationStatus,
-    TaskStatus,
-};
-use scheduler_driver::{Builder, Scheduler, SchedulerDriver};
+use protocol::{FrameworkId, FrameworkInfo};
+use scheduler_driver::core::Callback;
+use scheduler_driver::{Builder, CallbackHandler, SchedulerDriver};
 
 use crate::java::{self, Throws};
 
@@ -99,97 +96,45 @@ struct Notifier<F> {
     framework_id: FrameworkId,
 }
 
-impl<F: Fn(Notification) -> bool> Notifier<F> {
-    fn pass(&self, driver: &SchedulerDriver, notification: Notification) {
-        if !(self.notify)(notification) {
-            driver.abort();
-        }
-    }
-
-    fn event(&self, driver: &SchedulerDriver, event: &Event) {
-        self.pass(driver, Notification::Event(convert::scheduler_event(event, &self.context)));
-    }
-
-    fn subscribed(&self, master: &MasterInfo) -> v1::scheduler::Event {
-        let event = Event::Subscribed {
-            framework_id: self.framework_id.clone(),
-            master: master.clone(),
-            resubscribed: false,
+impl<F> Notifier<F> {
+    fn translate(&mut self, callback: Callback) -> Notification {
+        let event = match callback {
+            Callback::Registered { framework_id, master } => {
+                self.framework_id = framework_id;
+                return Notification::Event(self.subscribed(master));
+            }
+            Callback::Reregistered { master } => return Notification::Resubscribed(self.subscribed(master)),
+            Callback::Disconnected => return Notification::Disconnected,
+            Callback::Offers(offers) => Event::Offers(offers),
+            Callback::Rescinded(id) => Event::Rescind(id),
+            Callback::InverseOffers(offers) => Event::InverseOffers(offers),
+            Callback::InverseOfferRescinded(id) => Event::RescindInverseOffer(id),
+            Callback::Update(status) => Event::Update(status),
+            Callback::OperationUpdate(status) => Event::OperationUpdate(status),
+            Callback::Message { executor_id, agent_id, data } => {
+                Event::Message { agent_id, executor_id, data }
+            }
+            Callback::AgentLost(agent_id) => Event::Failure { agent_id, executor_id: None, status: None },
+            Callback::ExecutorLost { executor_id, agent_id, status } => {
+                Event::Failure { agent_id, executor_id: Some(executor_id), status: Some(status) }
+            }
+            Callback::Error(message) => Event::Error(message),
         };
+        Notification::Event(convert::scheduler_event(&event, &self.context))
+    }
+
+    fn subscribed(&self, master: MasterInfo) -> v1::scheduler::Event {
+        let event =
+            Event::Subscribed { framework_id: self.framework_id.clone(), master, resubscribed: false };
         convert::scheduler_event(&event, &self.context)
     }
 }
 
-impl<F: Fn(Notification) -> bool + Send + 'static> Scheduler for Notifier<F> {
-    fn registered(&mut self, driver: &SchedulerDriver, framework_id: &FrameworkId, master: &MasterInfo) {
-        self.framework_id = framework_id.clone();
-        self.pass(driver, Notification::Event(self.subscribed(master)));
-    }
-
-    fn reregistered(&mut self, driver: &SchedulerDriver, master: &MasterInfo) {
-        self.pass(driver, Notification::Resubscribed(self.subscribed(master)));
-    }
-
-    fn disconnected(&mut self, driver: &SchedulerDriver) {
-        self.pass(driver, Notification::Disconnected);
-    }
-
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
-        self.event(driver, &Event::Offers(offers));
-    }
-
-    fn offer_rescinded(&mut self, driver: &SchedulerDriver, id: &OfferId) {
-        self.event(driver, &Event::Rescind(id.clone()));
-    }
-
-    fn inverse_offers(&mut self, driver: &SchedulerDriver, offers: Vec<InverseOffer>) {
-        self.event(driver, &Event::InverseOffers(offers));
-    }
-
-    fn inverse_offer_rescinded(&mut self, driver: &SchedulerDriver, id: &OfferId) {
-        self.event(driver, &Event::RescindInverseOffer(id.clone()));
-    }
-
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
-        self.event(driver, &Event::Update(status.clone()));
-    }
-
-    fn operation_update(&mut self, driver: &SchedulerDriver, status: &OperationStatus) {
-        self.event(driver, &Event::OperationUpdate(status.clone()));
-    }
-
-    fn framework_message(
-        &mut self,
-        driver: &SchedulerDriver,
-        executor: &ExecutorId,
-        agent: &AgentId,
-        data: Bytes,
-    ) {
-        self.event(driver, &Event::Message { agent_id: agent.clone(), executor_id: executor.clone(), data });
-    }
-
-    fn agent_lost(&mut self, driver: &SchedulerDriver, agent: &AgentId) {
-        self.event(driver, &Event::Failure { agent_id: agent.clone(), executor_id: None, status: None });
-    }
-
-    fn executor_lost(
-        &mut self,
-        driver: &SchedulerDriver,
-        executor: &ExecutorId,
-        agent: &AgentId,
-        status: i32,
-    ) {
-        self.event(
-            driver,
-            &Event::Failure {
-                agent_id: agent.clone(),
-                executor_id: Some(executor.clone()),
-                status: Some(status),
-            },
-        );
-    }
-
-    fn error(&mut self, driver: &SchedulerDriver, message: &str) {
-        self.event(driver, &Event::Error(message.to_owned()));
+impl<F: Fn(Notification) -> bool + Send + 'static> CallbackHandler for Notifier<F> {
+    fn handle_callback(&mut self, driver: &SchedulerDriver, callback: Callback) {
+        let notification = self.translate(callback);
+        if !(self.notify)(notification) {
+            driver.abort();
+        }
     }
 }

@@ -170,7 +170,7 @@ impl ImageCommand {
     }
 }
 
-/// The way in which a command executor runs its task. The agent passes it as JSON, in [`TaskRuntime::VARIABLE`].
+/// The way in which a command executor runs its task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskRuntime {
     /// The task uses the files and users of the host.
@@ -187,11 +187,6 @@ pub enum TaskRuntime {
         /// The paths at which the executor can write the configuration files, by their paths in the container.
         files: BTreeMap<PathBuf, PathBuf>,
     },
-}
-
-impl TaskRuntime {
-    /// Name of the environment variable.
-    pub const VARIABLE: &str = "MESETA_RUNTIME";
 }
 
 /// A command for the proxy of a Docker container, as JSON in [`ProxyRequest::VARIABLE`].

@@ -43,6 +43,8 @@ pub struct NetworkDirectory {
     pub range: Ipv4Net,
     /// The members of the network.
     pub hosts: BTreeMap<AgentId, ListedHost>,
+    /// The subnets of the members whose tasks the scheduler has given up.
+    pub lost_subnets: BTreeSet<Ipv4Net>,
     /// The services by the names of their jobs, such as `shop/db@alice`.
     pub services: BTreeMap<String, ListedService>,
 }
@@ -162,6 +164,7 @@ pub struct DirectoryUpdate {
     /// The digest of the resulting directory.
     pub digest: u64,
     range: Ipv4Net,
+    lost_subnets: BTreeSet<Ipv4Net>,
     hosts: BTreeMap<AgentId, Option<ListedHost>>,
     services: BTreeMap<String, Option<ListedService>>,
 }
@@ -177,7 +180,14 @@ impl DirectoryUpdate {
     /// Returns the update that turns one directory into another.
     pub fn between(old: &NetworkDirectory, base: Option<u64>, new: &NetworkDirectory, digest: u64) -> Self {
         let hosts = differences(&old.hosts, &new.hosts);
-        Self { base, digest, range: new.range, hosts, services: differences(&old.services, &new.services) }
+        Self {
+            base,
+            digest,
+            range: new.range,
+            lost_subnets: new.lost_subnets.clone(),
+            hosts,
+            services: differences(&old.services, &new.services),
+        }
     }
 
     /// Changes the directory that is the base of this update.
@@ -186,6 +196,7 @@ impl DirectoryUpdate {
             *directory = NetworkDirectory::default();
         }
         directory.range = self.range;
+        directory.lost_subnets = self.lost_subnets;
         patch(&mut directory.hosts, self.hosts);
         patch(&mut directory.services, self.services);
     }

@@ -1,18 +1,23 @@
 //! The conventions between the command line and a container for shells, forwarded ports and file transfers.
 //! Not in Mesos.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Command, CommandInfo};
 
-/// The variable of a task whose terminal retains its first output for the client of its job.
-pub const TERMINAL_VARIABLE: &str = "MESETA_TASK_TERMINAL";
-/// The variable with the directory in which a task's sessions start. A relative path starts at the sandbox.
-pub const DIRECTORY_VARIABLE: &str = "MESETA_TASK_DIRECTORY";
-/// The variable with the umask of a task's sessions, as an octal number.
-pub const UMASK_VARIABLE: &str = "MESETA_TASK_UMASK";
 /// The named pipe in the sandbox through which a task receives the input of its client.
 pub const INPUT_PIPE: &str = ".meseta-input";
 /// Maximum size of a record in the output of [`SessionTool::Connect`], in bytes.
 pub const MAX_TUNNEL_RECORD_BYTES: usize = 32 << 10;
+
+/// The state in which the sessions of a task start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionStart {
+    /// The working directory, in place of that of the container. A relative path starts at the sandbox.
+    pub directory: Option<String>,
+    /// The umask, in place of 022.
+    pub umask: Option<u32>,
+}
 
 /// A command of a session that is part of the agent's launcher, so that an image needs no program for it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,7 +10,8 @@ use crate::{CommandInfo, ExecutorId, ExecutorInfo, Resources, TaskId, TaskInfo};
 ///
 /// A connection carries one byte, and then one call as a record in protobuf. For a launch, that byte has a socket for the
 /// supervisor of the new container attached, and a second record has a [`MemberLaunch`] in JSON. The response is a record
-/// with the HTTP status (two bytes, big endian) and the body.
+/// with the HTTP status (two bytes, big endian) and the body. For a wait, the body is a
+/// [`ContainerResult`](crate::task::ContainerResult) in JSON.
 pub const EXECUTOR_SOCKET: &str = "executors.sock";
 
 /// The part of a default executor's launch that Mesos's call has no fields for.

@@ -5,8 +5,6 @@
 
 /// The abstract Unix socket in the container's network namespace. The executor writes one byte for each change.
 pub const SERVING_SOCKET: &str = "\0meseta-serving";
-/// The framework message after which a task gets no new connections. The task itself continues.
-pub const WITHDRAW_MESSAGE: &[u8] = b"withdraw";
 
 /// Whether an instance should get new connections. Better states compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]

@@ -53,6 +53,11 @@ pub struct TaskStatus {
     pub details: Option<Carried<wire::v1::TaskStatus>>,
 }
 
+/// Returns the message about a command that has exited, if there is nothing else to report. Source: Mesos.
+pub fn exit_message(status: i32) -> String {
+    format!("Command exited with status {status}")
+}
+
 impl TaskStatus {
     /// Creates a status with only these fields set.
     pub fn new(task_id: TaskId, state: TaskState, source: Source) -> Self {

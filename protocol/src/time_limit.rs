@@ -64,29 +64,13 @@ impl FromStr for WarningSignal {
     }
 }
 
-/// A framework message that replaces the `max_completion_time` of an executor's tasks, except that of sidecars.
+/// An order that replaces the `max_completion_time` of an executor's tasks, except that of sidecars.
 ///
-/// Messages can be lost, so the executor sends the same message back, and the framework repeats it until then.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Messages can be lost, so the executor confirms the order, and the framework repeats it until then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTimeLimit {
     /// Grows with each change, from 1. The executor ignores a change that a later one has overtaken.
     pub serial: u64,
     /// The time from the start of each task.
     pub limit: Duration,
-}
-
-impl NewTimeLimit {
-    /// Reads a message of the form `time_limit SERIAL NANOSECONDS`. Returns `None` for other messages.
-    pub fn from_message(message: &[u8]) -> Option<Self> {
-        let (serial, nanos) = str::from_utf8(message).ok()?.strip_prefix("time_limit ")?.split_once(' ')?;
-        // As in Mesos, a duration has at most 63 bits, so that it can be added to a time.
-        let nanos = u64::try_from(nanos.parse::<i64>().ok()?).ok()?;
-        Some(Self { serial: serial.parse().ok()?, limit: Duration::from_nanos(nanos) })
-    }
-}
-
-impl fmt::Display for NewTimeLimit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "time_limit {} {}", self.serial, self.limit.as_nanos())
-    }
 }

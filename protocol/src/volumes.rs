@@ -8,6 +8,11 @@ use crate::resources::{ClaimKind, VolumeTag};
 use crate::validate::Invalid;
 use crate::{Resource, Resources, Role, Scalar, TaskInfo};
 
+/// The name of a user or a group in the archive of a volume that stands for the account of the volume's tasks.
+pub const ACCOUNT_IN_ARCHIVE: &str = "meseta-account";
+/// The name of a user or a group in such an archive whose number is an ID within an image.
+pub const IMAGE_USER_IN_ARCHIVE: &str = "meseta-image";
+
 /// Returns the name of the attribute with an agent's node ID in a CSI plugin. The attributes with the node's topology
 /// have this name, a slash, and the key of a segment.
 pub fn node_attribute(plugin: &str) -> String {

@@ -19,7 +19,7 @@ use protocol::{
 use crate::core::{Input, SessionConfig};
 use crate::edge::{self, Startup};
 use crate::limits::MAX_CALLS;
-use crate::{Scheduler, Status};
+use crate::{CallbackHandler, Status};
 
 /// The handle through which a framework calls the master. Clones refer to the same driver.
 ///
@@ -38,7 +38,7 @@ pub struct SchedulerDriver {
 
 /// Configures a [`SchedulerDriver`]. Made by [`SchedulerDriver::builder`].
 pub struct Builder {
-    scheduler: Box<dyn Scheduler>,
+    scheduler: Box<dyn CallbackHandler>,
     framework: FrameworkInfo,
     masters: String,
     implicit_acknowledgements: bool,
@@ -135,7 +135,7 @@ impl SchedulerDriver {
     /// # Errors
     /// If the addresses of the masters are invalid.
     pub fn new(
-        scheduler: impl Scheduler,
+        scheduler: impl CallbackHandler,
         framework: FrameworkInfo,
         masters: &str,
     ) -> Result<Self, AddressError> {
@@ -143,7 +143,7 @@ impl SchedulerDriver {
     }
 
     /// Returns a builder, for drivers that need more configuration than [`new`](Self::new) takes.
-    pub fn builder(scheduler: impl Scheduler, framework: FrameworkInfo, masters: &str) -> Builder {
+    pub fn builder(scheduler: impl CallbackHandler, framework: FrameworkInfo, masters: &str) -> Builder {
         Builder {
             scheduler: Box::new(scheduler),
             framework,

@@ -18,11 +18,11 @@ use zookeeper::MasterSource;
 
 use crate::core::{Callback, Input, Output, Session, SessionConfig};
 use crate::leader::detect_leader;
-use crate::{Scheduler, SchedulerDriver, security};
+use crate::{CallbackHandler, SchedulerDriver, security};
 
 /// Everything that a driver needs when it is started.
 pub(crate) struct Startup {
-    pub(crate) scheduler: Box<dyn Scheduler>,
+    pub(crate) scheduler: Box<dyn CallbackHandler>,
     pub(crate) config: SessionConfig,
     pub(crate) masters: MasterSource,
     pub(crate) calls: Calls<Input>,
@@ -138,8 +138,8 @@ async fn run_session(
 ) -> Outcome {
     let Startup { scheduler, config, masters, mut calls, .. } = startup;
     let handle = driver.handle().clone();
-    let dispatch = move |scheduler: &mut Box<dyn Scheduler>, callback| {
-        run_callback(&driver, &mut **scheduler, callback);
+    let dispatch = move |scheduler: &mut Box<dyn CallbackHandler>, callback| {
+        scheduler.handle_callback(&driver, callback);
     };
     let callbacks = match spawn_callback_thread("scheduler-callbacks", handle, scheduler, dispatch) {
         Ok(callbacks) => callbacks,
@@ -166,28 +166,4 @@ async fn next_leader(leader: &mut watch::Receiver<Option<Leader>>) -> Input {
         std::future::pending::<()>().await;
     }
     Input::MasterDetected { master: leader.borrow_and_update().clone() }
-}
-
-fn run_callback(driver: &SchedulerDriver, scheduler: &mut dyn Scheduler, callback: Callback) {
-    match callback {
-        Callback::Registered { framework_id, master } => {
-            scheduler.registered(driver, &framework_id, &master);
-        }
-        Callback::Reregistered { master } => scheduler.reregistered(driver, &master),
-        Callback::Disconnected => scheduler.disconnected(driver),
-        Callback::InverseOffers(offers) => scheduler.inverse_offers(driver, offers),
-        Callback::InverseOfferRescinded(offer_id) => scheduler.inverse_offer_rescinded(driver, &offer_id),
-        Callback::Offers(offers) => scheduler.resource_offers(driver, offers),
-        Callback::Rescinded(offer_id) => scheduler.offer_rescinded(driver, &offer_id),
-        Callback::Update(status) => scheduler.status_update(driver, &status),
-        Callback::Message { executor_id, agent_id, data } => {
-            scheduler.framework_message(driver, &executor_id, &agent_id, data);
-        }
-        Callback::OperationUpdate(status) => scheduler.operation_update(driver, &status),
-        Callback::AgentLost(agent_id) => scheduler.agent_lost(driver, &agent_id),
-        Callback::ExecutorLost { executor_id, agent_id, status } => {
-            scheduler.executor_lost(driver, &executor_id, &agent_id, status);
-        }
-        Callback::Error(message) => scheduler.error(driver, &message),
-    }
 }

@@ -55,6 +55,6 @@ pub use ::driver::Status;
 pub use driver::{Builder, SchedulerDriver};
 pub use libactor::detect::{Address as MasterAddress, AddressError as MasterAddressError};
 pub use libactor::login::{ParseTokenError, Token};
-pub use scheduler::Scheduler;
+pub use scheduler::{CallbackHandler, Scheduler};
 pub use security::{FindTokenError, TOKEN_VARIABLE, find_token};
 pub use store::StateStore;

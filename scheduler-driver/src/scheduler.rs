@@ -5,6 +5,7 @@ use protocol::messages::MasterInfo;
 use protocol::{AgentId, ExecutorId, FrameworkId, InverseOffer, Offer, OfferId, OperationStatus, TaskStatus};
 
 use crate::SchedulerDriver;
+use crate::core::Callback;
 
 /// The scheduler of a framework.
 ///
@@ -73,4 +74,37 @@ pub trait Scheduler: Send + 'static {
 
     /// An error has aborted the driver. No other callback follows.
     fn error(&mut self, driver: &SchedulerDriver, message: &str) {}
+}
+
+/// Receives the callbacks of a driver as values. Frameworks implement [`Scheduler`] instead, unless they only pass
+/// their callbacks on.
+pub trait CallbackHandler: Send + 'static {
+    /// Handles a callback, under the rules that [`Scheduler`] describes.
+    fn handle_callback(&mut self, driver: &SchedulerDriver, callback: Callback);
+}
+
+impl<S: Scheduler> CallbackHandler for S {
+    fn handle_callback(&mut self, driver: &SchedulerDriver, callback: Callback) {
+        match callback {
+            Callback::Registered { framework_id, master } => {
+                self.registered(driver, &framework_id, &master);
+            }
+            Callback::Reregistered { master } => self.reregistered(driver, &master),
+            Callback::Disconnected => self.disconnected(driver),
+            Callback::InverseOffers(offers) => self.inverse_offers(driver, offers),
+            Callback::InverseOfferRescinded(offer_id) => self.inverse_offer_rescinded(driver, &offer_id),
+            Callback::Offers(offers) => self.resource_offers(driver, offers),
+            Callback::Rescinded(offer_id) => self.offer_rescinded(driver, &offer_id),
+            Callback::Update(status) => self.status_update(driver, &status),
+            Callback::Message { executor_id, agent_id, data } => {
+                self.framework_message(driver, &executor_id, &agent_id, data);
+            }
+            Callback::OperationUpdate(status) => self.operation_update(driver, &status),
+            Callback::AgentLost(agent_id) => self.agent_lost(driver, &agent_id),
+            Callback::ExecutorLost { executor_id, agent_id, status } => {
+                self.executor_lost(driver, &executor_id, &agent_id, status);
+            }
+            Callback::Error(message) => self.error(driver, &message),
+        }
+    }
 }

@@ -54,7 +54,8 @@ async function withTask(page, filter, none, render) {
   const rows = [...recent, ...history.filter(({ id }) => !recent.some((task) => task.id === id))].slice(0, MAX_CHOICES);
   const { task: id, framework } = page.parameters;
   if (!id && !rows.length) return h('div.card', empty(none));
-  const wanted = id ? { task: id, framework } : parametersOf(rows.find(({ ended }) => !ended) ?? rows[0]);
+  const counts = (row) => !history.some((task) => task.id === row.id && (task.superseded || task.earlier));
+  const wanted = id ? { task: id, framework } : parametersOf(rows.find(({ ended }) => !ended) ?? rows.find(counts) ?? rows[0]);
   const result = await first({ view: 'task', ...wanted, ...filter }, page.signal);
   const task = result.error ? history.find(({ id }) => id === wanted.task) : result;
   if (!task) throw new Error(result.error);

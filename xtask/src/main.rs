@@ -22,7 +22,7 @@ usage: cargo xtask COMMAND
 
   system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
-  nightly [PART...]         Run the long tests. Parts: seeds, drills, upgrade, chaos, fuzz, programs, benchmarks. The default is all of them.
+  nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
                             that has recorded the newest release, or else HEAD. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Inject faults into a cluster in network namespaces, as root. Flags: --faults N, --seed N, --only KIND,...

@@ -16,6 +16,7 @@ struct NightlyPart {
 
 const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "seeds", run: seeds },
+    NightlyPart { name: "comparison", run: comparison },
     NightlyPart { name: "drills", run: drills },
     NightlyPart { name: "upgrade", run: || crate::upgrades::test(&[]) },
     NightlyPart { name: "chaos", run: || crate::chaos::run(&["--faults=1000"]) },
@@ -26,6 +27,9 @@ const PARTS: &[NightlyPart] = &[
 
 /// Number of seeds of each simulation, and of cases of each property.
 const SEEDS: u64 = 5_000;
+
+/// Number of seeds for which jobs run without and with faults.
+const COMPARED_SEEDS: u64 = 10_000;
 
 /// Filters for the tests that read `MESETA_SIM_SEEDS`.
 const SIMULATIONS: &[&str] = &["simulation::", "replication::tests::random::", "core::chaos::"];
@@ -100,6 +104,14 @@ fn seeds() -> Result<(), TaskError> {
     let mut command = test_command(RunMode::Simulation, &tests)?;
     set_default(&mut command, "PROPTEST_CASES", SEEDS);
     set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
+    process::run(&mut command)
+}
+
+fn comparison() -> Result<(), TaskError> {
+    let catalog = Catalog::load()?;
+    let tests = matching(&catalog, &["faults_change_only_what_the_manual_allows"])?;
+    let mut command = test_command(RunMode::Simulation, &tests)?;
+    set_default(&mut command, "MESETA_SIM_SEEDS", COMPARED_SEEDS);
     process::run(&mut command)
 }
 

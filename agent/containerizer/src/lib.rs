@@ -42,9 +42,7 @@ pub use containers::family::api::ContainerApi;
 pub use containers::family::console::InputAttachment;
 pub use containers::family::directories::is_guarded;
 pub use containers::family::error::ContainerCallError;
-pub use containers::family::origin::{
-    ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult, PodMember,
-};
+pub use containers::family::origin::{ContainerKind, ContainerOrigin, ContainerRequest, PodMember};
 pub use containers::family::reading;
 pub use containers::family::relative::Relative;
 pub use containers::family::streams::OutputChunk;

@@ -88,10 +88,8 @@ pub enum Input {
         /// The reason why the host should get no tasks; absent if it is healthy.
         problem: Option<String>,
     },
-    /// A container of a job is idle, or is in use again.
-    IdlenessMeasured { container_id: ContainerId, report: protocol::idle::IdleReport },
-    /// The load of a container was measured, because its service scales by it.
-    LoadMeasured { container_id: ContainerId, sample: protocol::idle::LoadSample },
+    /// The idleness or the load of a container was measured for its framework.
+    Measured { container_id: ContainerId, report: protocol::task::ExecutorReport },
     /// The QoS controller requests the end of a container with revocable resources.
     Preempt { container_id: ContainerId, message: String },
     /// The work requested by [`Output::ChangeVolumes`] has ended.

@@ -83,6 +83,7 @@ mod golden;
 
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{AgentEvent, ExecutorCallKind};
+use protocol::task::{CommandRequest, TaskOrder};
 
 use executors::Caller;
 use parts::{Timer, Workloads};
@@ -157,12 +158,7 @@ impl Agent {
             }
             Input::RevocableEstimated { total } => self.revocable_estimated(total, out),
             Input::HealthChecked { problem } => self.health_checked(problem, out),
-            Input::IdlenessMeasured { container_id, report } => {
-                self.report_measurement(&container_id, &report, out)
-            }
-            Input::LoadMeasured { container_id, sample } => {
-                self.report_measurement(&container_id, &sample, out)
-            }
+            Input::Measured { container_id, report } => self.report_measurement(&container_id, &report, out),
             Input::Preempt { container_id, message } => self.preempt(container_id, message, out),
             Input::Shutdown => self.operator_shutdown(now, out),
             Input::Checkpointed { .. } | Input::Inspect => {}
@@ -214,8 +210,9 @@ impl Agent {
                 }
             }
             AgentEvent::Files { framework_id, order, .. } => {
-                let data = serde_json::to_vec(&order).expect("an order must have only textual keys");
-                self.message_to_executor(&framework_id, &order.task_id.as_str().into(), data.into(), out);
+                let executor_id = order.task_id.as_str().into();
+                let data = TaskOrder::Command(CommandRequest::Files(order)).to_message();
+                self.message_to_executor(&framework_id, &executor_id, data, out);
             }
             AgentEvent::Stamp(stamp) => self.witness.stamp_received(stamp, &mut self.checkpoint),
             AgentEvent::ReportLedger { epoch } => self.report_ledger(epoch, out),

@@ -11,7 +11,7 @@ use protocol::{
 
 use super::Output;
 use super::checkpoint::RecordKey;
-use super::executors::{add_container_status, add_limitation};
+use super::executors::add_container_status;
 use super::limits::MAX_REPORTED_IMAGES;
 use super::parts::UpdateStream;
 use super::state::Agent;
@@ -62,6 +62,8 @@ impl Agent {
         let ip6 = self.config.ip6;
         if let Some(executor) = self.workloads.executor(&framework_id, &executor_id) {
             add_container_status(&mut status, executor, address, ip6);
+            // A task may control any executor but that of a pod, which passes on the causes that the agent has stated.
+            status.cause.take_if(|_| !executor.info.is_default());
         }
         if self.drain.is_active() && matches!(status.state, TaskState::Killing | TaskState::Killed) {
             // Replaces any other reason: frameworks must see that the agent is draining.
@@ -71,7 +73,9 @@ impl Agent {
         self.delivery_confirmed(container_id, &status.task_id);
         if status.state.is_terminal() && has_disk {
             // The scheduler detaches the disk when it receives this update, so the disk must be unmounted first.
+            let task_id = status.task_id.clone();
             self.update_streams.hold_end(container_id, status);
+            self.persist_task(&framework_id, &task_id);
         } else {
             self.report_status(now, &framework_id, status, out);
         }
@@ -167,7 +171,7 @@ impl Agent {
         status.usage = termination.usage.map(Box::new);
         status.cause = termination.cause;
         if let Some(limitation) = termination.limitation {
-            add_limitation(&mut status, limitation);
+            status.add_limitation(limitation);
         }
         if let Some(framework) = self.workloads.framework_mut(framework_id)
             && let Some(task) = framework.tasks.get(task_id)

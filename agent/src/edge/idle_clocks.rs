@@ -10,6 +10,7 @@ use libactor::Time;
 use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::idle::{IdleReport, LoadSample, MAX_SAMPLE_INTERVAL};
+use protocol::task::ExecutorReport;
 
 use super::limits::BUSY_CPU_PERCENT;
 use crate::core::Input;
@@ -104,12 +105,12 @@ impl IdleClocks {
             if container.reports_load
                 && let Some(sample) = usage.and_then(|usage| clock.load.advance(usage, now))
             {
-                inputs.push(Input::LoadMeasured { container_id: container_id.clone(), sample });
+                let report = ExecutorReport::Load(sample);
+                inputs.push(Input::Measured { container_id: container_id.clone(), report });
             }
             clock.advance(usage, container.has_gpus, now);
-            inputs.extend(
-                clock.report(container.limits).map(|report| Input::IdlenessMeasured { container_id, report }),
-            );
+            let report = clock.report(container.limits).map(ExecutorReport::Idle);
+            inputs.extend(report.map(|report| Input::Measured { container_id, report }));
         }
         inputs
     }

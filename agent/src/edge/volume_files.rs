@@ -92,12 +92,15 @@ impl PermittedVolume {
             api.containers.as_ref().ok_or_else(ErrorResponse::not_implemented)?.first_image_id()?;
         let is_unlimited = resource.is_unlimited_volume();
         let work_dir = api.work_dir.clone();
-        let transfer = on_thread(move || VolumeTransfer::open(&work_dir, &resource, first_id)).await?;
+        let mut transfer = on_thread(move || VolumeTransfer::open(&work_dir, &resource, first_id)).await?;
         if access == VolumeAccess::Files && transfer.belongs_to_root() {
             let reason = "The volume belongs to root, and its team may not run tasks as root";
             permit
                 .require(ActionKind::RunTask, Some(AGENT_USER))
                 .map_err(|_| ErrorResponse::forbidden(reason))?;
+        }
+        if permit.clone().require(ActionKind::RunTask, Some(AGENT_USER)).is_ok() {
+            transfer.trust_owners();
         }
         let size_bytes =
             if is_unlimited { u64::MAX } else { volumes::to_bytes(total.volume_size(role, volume_id)) };

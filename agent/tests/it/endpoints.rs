@@ -179,7 +179,7 @@ fn previous_run(boot_id: &str) -> OpenCheckpoint {
         Record::Agent(AgentRecord { info, boot_id: boot_id.to_owned(), containers: None }),
         Record::Framework(framework),
         Record::Executor(executor),
-        Record::Task(TaskRecord { task, info: None, group_position: None, order: 0 }),
+        Record::Task(TaskRecord { task, info: None, group_position: None, order: 0, held_end: None }),
     ] {
         checkpoint.records.apply(Change::Put(Box::new(record)));
     }

@@ -19,6 +19,7 @@ use registry::replication::{Input, NAME, Output, Parcel, Recovered, Replica, Rep
 use registry::{DiskId, MemberId, Operation};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::DISK_EVENTS;
 use crate::measurement::{Measurement, Results};
 use crate::setup::random_seed;
 use crate::setup::{STALL_TIMEOUT, Scale};
@@ -26,8 +27,6 @@ use crate::setup::{STALL_TIMEOUT, Scale};
 const MASTERS: u64 = 3;
 /// Number of synced writes that measure the disk alone.
 const SYNCS: usize = 500;
-/// Capacity of the channel for disk events.
-const DISK_EVENTS: usize = 1024;
 
 pub(crate) fn run(scale: Scale, directory: &Path) -> Results {
     let (single, many) = match scale {

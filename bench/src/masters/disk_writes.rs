@@ -13,11 +13,9 @@ use registry::replication::{Entry, EntryKind, Persist, Recovered};
 use registry::{DiskId, MemberId};
 use tokio::sync::mpsc;
 
+use super::DISK_EVENTS;
 use crate::measurement::{Measurement, Results};
 use crate::setup::Scale;
-
-/// Capacity of the channel for disk events.
-const DISK_EVENTS: usize = 1024;
 
 /// The writes of one measurement.
 #[derive(Clone, Copy, Debug)]

@@ -12,6 +12,7 @@ use libactor::sync::lock;
 use libactor::{Clock, Node, NodeConfig, Pid};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use protocol::messages::AgentCall;
+use protocol::validate::Invalid;
 use protocol::wire::convert::libprocess::{Packet, masters, pack, short_name, unpack};
 use protocol::wire::v1::{self, internal};
 use protocol::wire::{API_VERSION, convert};
@@ -207,22 +208,17 @@ impl FleetMember {
         })
     }
 
-    fn handle(&self, message: &ReceivedMessage) -> Result<(), DropReason> {
+    fn handle(&self, message: &ReceivedMessage) -> Result<(), Invalid> {
         match short_name(&message.name) {
             "SlaveRegisteredMessage" => {
-                lock(&self.info).id = Some(
-                    unpack::<internal::SlaveRegisteredMessage>(&message.body)
-                        .map_err(|invalid| DropReason::Invalid(invalid.0))?
-                        .slave_id
-                        .into(),
-                );
+                lock(&self.info).id =
+                    Some(unpack::<internal::SlaveRegisteredMessage>(&message.body)?.slave_id.into());
                 self.progress.add_permits(1);
             }
             "SlaveReregisteredMessage" | "StatusUpdateAcknowledgementMessage" => self.progress.add_permits(1),
             "PingSlaveMessage" => self.send(&pack(&internal::PongSlaveMessage {})),
             "RunTaskMessage" => {
-                let internal::RunTaskMessage { framework, task, .. } =
-                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
+                let internal::RunTaskMessage { framework, task, .. } = unpack(&message.body)?;
                 let agent_id = protocol::AgentId::from(task.agent_id);
                 let mut status = TaskStatus::new(task.task_id.into(), TaskState::Running, Source::Executor);
                 status.uuid = Some(Uuid::from_random(1));
@@ -238,10 +234,7 @@ impl FleetMember {
                 }
             }
             "ResourceOffersMessage" => {
-                for offer in unpack::<internal::ResourceOffersMessage>(&message.body)
-                    .map_err(|invalid| DropReason::Invalid(invalid.0))?
-                    .offers
-                {
+                for offer in unpack::<internal::ResourceOffersMessage>(&message.body)?.offers {
                     let tasks = tasks(&offer.agent_id.value, LAUNCHED_TASKS)
                         .map(|task| convert::task_info_to_wire(&task, false))
                         .collect();
@@ -256,11 +249,9 @@ impl FleetMember {
             }
             "StatusUpdateMessage" => {
                 let internal::StatusUpdate { framework_id, slave_id, status, uuid, .. } =
-                    unpack::<internal::StatusUpdateMessage>(&message.body)
-                        .map_err(|invalid| DropReason::Invalid(invalid.0))?
-                        .update;
+                    unpack::<internal::StatusUpdateMessage>(&message.body)?.update;
                 let (slave_id, uuid) =
-                    slave_id.zip(uuid).ok_or_else(|| DropReason::Invalid("a task has failed".to_owned()))?;
+                    slave_id.zip(uuid).ok_or_else(|| Invalid("a task has failed".to_owned()))?;
                 self.send(&pack(&internal::StatusUpdateAcknowledgementMessage {
                     slave_id,
                     framework_id,
@@ -276,7 +267,7 @@ impl FleetMember {
 
 impl Receiver for FleetMember {
     fn receive(&self, message: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
-        Box::pin(std::future::ready(self.handle(&message)))
+        Box::pin(std::future::ready(self.handle(&message).map_err(|invalid| DropReason::Invalid(invalid.0))))
     }
 
     fn exited(&self, _: Pid, _: bool) -> Handling<'_, ()> {

@@ -6,3 +6,6 @@ pub(crate) mod failover;
 pub(crate) mod mesos_fleet;
 mod processes;
 pub(crate) mod registration;
+
+/// Capacity of the channel for disk events.
+const DISK_EVENTS: usize = 1024;

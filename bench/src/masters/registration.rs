@@ -18,13 +18,11 @@ use registry::replication::Recovered;
 use registry::{Admitted, DiskId, MemberId, OperatorSettings};
 use tokio::sync::mpsc;
 
+use super::DISK_EVENTS;
 use crate::measurement::{Measurement, Results};
 use crate::setup::Scale;
 use crate::setup::random_seed;
 use crate::simulated::agents::{self, FormerAgent};
-
-/// Capacity of the channel for disk events.
-const DISK_EVENTS: usize = 1024;
 
 pub(crate) fn register(scale: Scale, directory: &Path) -> Results {
     let sizes: &[usize] = match scale {

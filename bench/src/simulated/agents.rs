@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use libactor::{Clock, Context, Me, Node, Pid, Random, Receive, SpawnError};
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::{
-    AgentId, AgentInfo, Attributes, FrameworkId, FrameworkInfo, Source, StatusUpdate, Task, TaskId,
-    TaskState, TaskStatus, UnixTime, Uuid,
+    AgentId, AgentInfo, FrameworkId, FrameworkInfo, Source, StatusUpdate, Task, TaskId, TaskState,
+    TaskStatus, UnixTime, Uuid,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -157,14 +157,8 @@ impl Agent {
 }
 
 pub(crate) fn info(index: usize) -> AgentInfo {
-    AgentInfo {
-        domain: None,
-        hostname: format!("host-{index}"),
-        port: 1,
-        resources: "cpus:10;mem:10240;disk:10240;ports:[31000-32000]".parse().expect("resources"),
-        attributes: Attributes::default(),
-        id: None,
-    }
+    let resources = "cpus:10;mem:10240;disk:10240;ports:[31000-32000]".parse().expect("resources");
+    AgentInfo::new(format!("host-{index}"), 1, resources)
 }
 
 impl Actor for Agent {

@@ -169,11 +169,11 @@ impl Receive<Event> for LaunchingScheduler {
                 }
             }
             Event::Update(status) => {
-                let (Some(agent_id), Some(uuid)) = (status.agent_id, status.uuid) else {
+                let Some(acknowledgement) = status.acknowledgement() else {
                     tracing::error!(task = %status.task_id, state = %status.state, "the master rejected a task");
                     return;
                 };
-                self.link.call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+                self.link.call(acknowledgement);
                 if let Some(accepted) = self.accepted.take() {
                     // Fails at the end of the benchmark, when the receiver is dropped.
                     let _ = self.progress.try_send(self.clock.now().since(accepted));

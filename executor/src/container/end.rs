@@ -3,7 +3,7 @@
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-use protocol::wire::v1;
+use protocol::task::Limitation;
 use protocol::{Reason, TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +31,9 @@ pub(crate) struct CommandEnd {
     pub(super) fault: Option<ContainerFault>,
     /// A sentence for each output file that is incomplete.
     pub(super) output_losses: Vec<String>,
-    /// The limit that a nested container has exceeded. Only the agent can report it.
+    /// The limit or the fault that has ended a nested container. Only the agent can report it.
     #[serde(skip)]
-    pub(crate) exceeded: Option<ExceededLimit>,
+    pub(crate) limitation: Option<Limitation>,
 }
 
 /// A cause of a failure outside the command.
@@ -43,15 +43,9 @@ pub(crate) struct ContainerFault {
     pub(crate) message: String,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct ExceededLimit {
-    pub(crate) fault: ContainerFault,
-    pub(crate) resources: Option<v1::TaskResourceLimitation>,
-}
-
 impl CommandEnd {
     pub(crate) fn new(wait_status: Result<i32, String>) -> Self {
-        Self { wait_status, fault: None, output_losses: Vec::new(), exceeded: None }
+        Self { wait_status, fault: None, output_losses: Vec::new(), limitation: None }
     }
 
     /// Returns the end of a command whose supervisor has reported nothing but its exit.
@@ -120,8 +114,10 @@ mod tests {
     #[test]
     fn supervisor_in_a_pod_cannot_blame_the_cluster() {
         let fault = Some(ContainerFault { reason: Reason::AgentDraining, message: String::new() });
-        let sent = serde_json::to_vec(&CommandEnd { fault, ..CommandEnd::new(Ok(9)) }).unwrap();
-        assert!(serde_json::from_slice::<CommandEnd>(&sent).unwrap().fault.is_none());
+        let limitation = Some(Limitation::new(Reason::AgentRestarted, String::new()));
+        let sent = serde_json::to_vec(&CommandEnd { fault, limitation, ..CommandEnd::new(Ok(9)) }).unwrap();
+        let received: CommandEnd = serde_json::from_slice(&sent).unwrap();
+        assert!(received.fault.is_none() && received.limitation.is_none());
     }
 
     #[test]

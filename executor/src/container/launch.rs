@@ -17,7 +17,7 @@ use super::docker::{self, DockerTask};
 use super::setup::CommandPlace;
 use super::spawner::{self, SpawnedChild};
 use super::step_server::StepServer;
-use crate::error::{ExecutorFailure, LaunchFailure};
+use crate::error::LaunchFailure;
 use crate::process::{self, AwaitedChild, AwaitedChildren};
 
 pub(super) const SHELL: &str = "/bin/sh";
@@ -55,16 +55,13 @@ pub(crate) struct LaunchContext {
 impl LaunchContext {
     /// Returns the context of a command that inherits the directory and the streams of this process.
     pub(crate) fn of_process(
+        runtime: TaskRuntime,
         environment: Vec<(String, String)>,
         spawner: Option<UnixStream>,
         awaited: AwaitedChildren,
-    ) -> Result<Self, ExecutorFailure> {
-        let variable = environment.iter().rfind(|(name, _)| name == TaskRuntime::VARIABLE);
-        let runtime = variable.map(|(_, text)| serde_json::from_str(text)).transpose();
-        let runtime = runtime.map_err(ExecutorFailure::TaskRuntime)?.unwrap_or_default();
-        let others = environment.into_iter().filter(|(name, _)| name != TaskRuntime::VARIABLE);
-        let environment = others.map(|(name, value)| (name.into(), value.into())).collect();
-        Ok(Self { environment, sandbox: None, output: TaskOutput::Inherited, awaited, runtime, spawner })
+    ) -> Self {
+        let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        Self { environment, sandbox: None, output: TaskOutput::Inherited, awaited, runtime, spawner }
     }
 
     /// Returns the spawner that starts the processes of a task. The command of a step server cannot be process 1.

@@ -3,11 +3,11 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 
-use bytes::Bytes;
 use libactor::Message;
 use libactor::pipe::{self, PipeReceiver, PipeSender};
 use protocol::Carried;
-use protocol::task::StatusCause;
+use protocol::task::{CommandRequest, StatusCause};
+use protocol::task_files::FilesReceipt;
 use protocol::time_limit::WarningSignal;
 use protocol::wire::v1;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub(crate) enum CommandOrder {
     /// Send the signal that precedes the time limit.
     Warn(WarningSignal),
     /// Handle a message of the framework: a notice for the user, new files, or a signal.
-    Message(Bytes),
+    Message(CommandRequest),
 }
 
 /// A fact about a command. The last event is `NotStarted` or `Ended`.
@@ -42,8 +42,8 @@ pub(crate) enum CommandEvent {
         cause: Option<StatusCause>,
     },
     Checked(CheckReport),
-    /// The response to a message of the framework.
-    Reply(Bytes),
+    /// The response to new files.
+    Reply(FilesReceipt),
     /// The first process has exited.
     Exited {
         wait_status: Result<i32, String>,

@@ -42,9 +42,14 @@ use supervisor::{CommandSite, CommandSupervisor};
 
 /// Supervises a container of a pod as the only work of this process, and returns the status of its command. `link` leads
 /// to the executor of the pod. [`ProcessContext`](crate::task::ProcessContext) describes the other arguments.
-pub fn main(link: UnixStream, environment: Vec<(String, String)>, spawner: Option<UnixStream>) -> ExitStatus {
+pub fn main(
+    link: UnixStream,
+    runtime: TaskRuntime,
+    environment: Vec<(String, String)>,
+    spawner: Option<UnixStream>,
+) -> ExitStatus {
     own_process::run(async |awaited, signals| {
-        let context = LaunchContext::of_process(environment, spawner, awaited)?;
+        let context = LaunchContext::of_process(runtime, environment, spawner, awaited);
         let site =
             CommandSite { context: context.into(), scope: TaskScope::AllDescendants, clock: Clock::real() };
         let mut link = PodLink { socket: LinkSocket::new(link)?, signals };

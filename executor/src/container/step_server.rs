@@ -64,7 +64,8 @@ impl StepServer {
         Ok(())
     }
 
-    pub(super) fn send(&self, order: ServerOrder<'_>) {
+    pub(super) fn send(&self, order: &ServerOrder) {
+        let order = serde_json::to_string(order).expect("an order must be valid JSON");
         if let Err(error) = (&self.writer).write_all(format!("{order}\n").as_bytes()) {
             tracing::warn!(%order, %error, "cannot send an order to the step server");
         }

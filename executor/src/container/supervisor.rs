@@ -4,11 +4,10 @@ use std::os::unix::process::ExitStatusExt;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use bytes::Bytes;
 use libactor::Clock;
 use protocol::container::TaskRuntime;
-use protocol::idle::NOTICE_PREFIX;
 use protocol::steps::ServerOrder;
+use protocol::task::CommandRequest;
 use protocol::{TaskInfo, gpus};
 
 use super::config_files::WrittenFiles;
@@ -140,32 +139,20 @@ impl CommandSupervisor {
                 self.checker = None;
                 process::kill_tree(self.process.pid, &self.site.scope).await;
             }
-            CommandOrder::Warn(warning) => self.signal(ServerOrder::Warn(&format!("SIG{}", warning.name))),
-            CommandOrder::Message(message) => {
-                if let Some(reply) = self.handle_message(&message) {
-                    link.report(CommandEvent::Reply(reply)).await;
-                }
+            CommandOrder::Warn(warning) => self.signal(&ServerOrder::Warn(format!("SIG{}", warning.name))),
+            CommandOrder::Message(CommandRequest::Notice(text)) => self.write_notice(&text),
+            CommandOrder::Message(CommandRequest::Signal(order)) => self.signal(&order),
+            CommandOrder::Message(CommandRequest::Files(order)) => {
+                link.report(CommandEvent::Reply(self.files.rewrite(*order, self.process.pid))).await;
             }
         }
     }
 
-    /// Returns the reply to a message of the framework, if it needs one.
-    fn handle_message(&mut self, message: &[u8]) -> Option<Bytes> {
-        if message.starts_with(NOTICE_PREFIX.as_bytes()) {
-            self.write_notice(message);
-        } else if let Some(order) = ServerOrder::from_message(message) {
-            self.signal(order);
-        } else if let Ok(order) = serde_json::from_slice(message) {
-            let receipt = self.files.rewrite(order, self.process.pid);
-            return Some(serde_json::to_vec(&receipt).expect("a receipt must be valid JSON").into());
-        }
-        None
-    }
-
     /// Passes a warning of the scheduler to the user, unless nobody has read the previous one.
-    fn write_notice(&mut self, line: &[u8]) {
+    fn write_notice(&mut self, text: &str) {
         if self.notice.as_ref().is_none_or(JoinHandle::is_finished) {
-            match self.place.output.add_notice(line.to_vec(), &self.site.context.output) {
+            let line = format!("meseta: {text}\n").into_bytes();
+            match self.place.output.add_notice(line, &self.site.context.output) {
                 Ok(thread) => self.notice = Some(thread),
                 Err(error) => tracing::warn!(%error, "cannot add a notice to the output of the task"),
             }
@@ -173,7 +160,7 @@ impl CommandSupervisor {
     }
 
     /// Has the step server deliver a signal, or else sends it to the command's process group. Not in Mesos.
-    fn signal(&self, order: ServerOrder<'_>) {
+    fn signal(&self, order: &ServerOrder) {
         if let Some(server) = &self.process.server {
             server.send(order);
         } else if let ServerOrder::SignalAll(name) | ServerOrder::Warn(name) = order {
@@ -182,7 +169,7 @@ impl CommandSupervisor {
     }
 
     /// Sends the stop signal, or `order` to a step server. Only the first call has an effect.
-    fn terminate(&mut self, reason: TerminationReason, order: ServerOrder<'_>) {
+    fn terminate(&mut self, reason: TerminationReason, order: ServerOrder) {
         if self.termination.is_some() {
             return;
         }
@@ -191,7 +178,7 @@ impl CommandSupervisor {
             checker.stop();
         }
         if let Some(server) = &self.process.server {
-            return server.send(order);
+            return server.send(&order);
         }
         let pid = self.process.pid;
         match &self.site.context.runtime {

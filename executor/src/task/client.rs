@@ -11,10 +11,9 @@ use bytes::{Buf, Bytes};
 use libactor::Clock;
 use protocol::ContainerId;
 use protocol::pod::{EXECUTOR_SOCKET, MemberLaunch};
-use protocol::task::StatusCause;
+use protocol::task::{ContainerResult, StatusCause};
+use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{self, Type};
-use protocol::wire::v1::agent::response::WaitContainer;
-use protocol::wire::v1::agent::{Call, Response};
 use protocol::wire::{self, Format, recordio};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -56,19 +55,15 @@ impl AgentClient {
     }
 
     /// Waits until nothing is left of a container.
-    pub(super) async fn wait(&self, id: &ContainerId) -> WaitContainer {
+    pub(super) async fn wait(&self, id: &ContainerId) -> ContainerResult {
         let wait_container = Some(call::WaitContainer { container_id: id.into() });
         let request = record(Type::WaitContainer, Call { wait_container, ..Call::default() });
-        let error = match self
-            .call(&request, &[])
-            .await
-            .map(|body| wire::decode::<Response>(Format::Protobuf, &body))
-        {
-            Ok(Ok(response)) => return response.wait_container.unwrap_or_default(),
+        let error = match self.call(&request, &[]).await.map(|body| serde_json::from_slice(&body)) {
+            Ok(Ok(result)) => return result,
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
-        WaitContainer { message: Some(error), ..WaitContainer::default() }
+        ContainerResult { message: Some(error), ..ContainerResult::default() }
     }
 
     /// Requests the end of a container until the future is dropped.

@@ -12,16 +12,16 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use libactor::{Machine, Time};
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
+use protocol::task::{CommandRequest, ExecutorReport};
 use protocol::time_limit::NewTimeLimit;
 use protocol::wire::v1;
 use protocol::{Carried, CheckStatus, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus};
 
 use super::countdown::Countdown;
 use crate::checks::{CheckReport, TaskChecks};
-use crate::container::end::{CommandEnd, ExceededLimit, TerminationReason};
+use crate::container::end::{CommandEnd, TerminationReason};
 use crate::container::link::{CommandEvent, CommandOrder};
 
 /// Facts and requests. A group ignores those about tasks of other groups.
@@ -40,7 +40,7 @@ pub(super) enum Input {
     /// The framework changes the time limit of the main tasks.
     TimeLimit(NewTimeLimit),
     /// The framework sends a message to the command of the first task.
-    Message(Bytes),
+    Message(CommandRequest),
     /// All tasks must have ended within this time.
     Shutdown {
         within: Duration,
@@ -60,7 +60,7 @@ pub(super) enum Output {
     },
     Update(TaskStatus),
     /// Send a message to the framework.
-    Reply(Bytes),
+    Reply(ExecutorReport),
     /// End the traffic to a task that stops without TASK_KILLING.
     Withdraw(TaskId),
     /// Remove a task whose command has exited from its service.
@@ -177,7 +177,9 @@ impl Lifecycle {
         let Some(member) = self.live().find(|member| member.container_id == *container_id) else { return };
         let status = match event {
             CommandEvent::Started { networks } => return member.launched(now, networks),
-            CommandEvent::Reply(message) if is_first => return out.push(Output::Reply(message)),
+            CommandEvent::Reply(receipt) if is_first => {
+                return out.push(Output::Reply(ExecutorReport::Files(receipt)));
+            }
             // The other tasks get no messages, and must not speak for the group.
             CommandEvent::Reply(_) => return,
             CommandEvent::Exited { .. } => {
@@ -230,7 +232,7 @@ impl Lifecycle {
     }
 
     /// Drops a message while the command does not run. The framework repeats those that need a reply.
-    fn forward(&self, message: Bytes, out: &mut Vec<Output>) {
+    fn forward(&self, message: CommandRequest, out: &mut Vec<Output>) {
         if let Some(first) = self.members.first()
             && matches!(first.phase, MemberPhase::Launched | MemberPhase::Running)
         {
@@ -451,11 +453,11 @@ impl TaskMember {
             StopCause::Sibling(_) | StopCause::MainTasksEnded => Some(TerminationReason::Killed),
             StopCause::AfterExit => None,
         });
-        let exceeded = end.exceeded.take();
-        let status = end.terminal_status(self.status(TaskState::Running), reason);
-        let Some(ExceededLimit { fault, resources }) = exceeded else { return self.with_cause(status) };
-        let details = Carried::new(&v1::TaskStatus { limitation: resources, ..self.carried() });
-        TaskStatus { state: TaskState::Failed, details, ..status }.because(fault.reason, fault.message)
+        let limitation = end.limitation.take();
+        let mut status = end.terminal_status(self.status(TaskState::Running), reason);
+        let Some(limitation) = limitation else { return self.with_cause(status) };
+        status.add_limitation(&limitation);
+        TaskStatus { state: TaskState::Failed, ..status }.because(limitation.reason, limitation.message)
     }
 
     /// Explains the terminal status of a task that its group has stopped.

@@ -14,10 +14,10 @@ use linux::task_dir::{Create, TaskDir};
 use protocol::pod::MemberLaunch;
 use protocol::wire::convert;
 use protocol::wire::v1::agent::call::LaunchContainer;
-use protocol::{ContainerId, Reason, TaskInfo};
+use protocol::{ContainerId, TaskInfo};
 
 use super::client::AgentClient;
-use crate::container::end::{CommandEnd, ContainerFault, ExceededLimit};
+use crate::container::end::CommandEnd;
 use crate::container::link::{CommandEvent, CommandOrder, ExecutorLink, LinkSocket};
 use crate::error::LaunchFailure;
 use crate::limits::{OUTPUT_FILE_TIMEOUT, SUPERVISOR_KILL_TIMEOUT};
@@ -195,14 +195,9 @@ impl NestedContainer {
                 return CommandEvent::NotStarted { message, cause: None };
             }
             Some(CommandEvent::Ended(end)) => end,
-            _ => Box::new(CommandEnd::new(result.exit_status.ok_or_else(|| message.clone()))),
+            _ => Box::new(CommandEnd::new(result.wait_status.ok_or(message))),
         };
-        if let Some(reason) = result.reason.and_then(Reason::from_number) {
-            end.exceeded = Some(ExceededLimit {
-                fault: ContainerFault { reason, message },
-                resources: result.limitation,
-            });
-        }
+        end.limitation = result.limitation;
         CommandEvent::Ended(end)
     }
 }

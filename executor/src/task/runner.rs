@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use driver::seed;
 use libactor::{Clock, Machine};
 use protocol::pod::MemberPolicy;
-use protocol::serving::WITHDRAW_MESSAGE;
-use protocol::time_limit::NewTimeLimit;
+use protocol::task::{ExecutorReport, TaskOrder};
 use protocol::{Capability, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::sync::{Notify, mpsc};
 
@@ -116,7 +114,7 @@ impl Runner {
                     None if self.tasks.is_empty() => return,
                     None => break,
                 },
-                () = async { clock.sleep_until(deadline.unwrap_or_default()).await }, if deadline.is_some() => {
+                () = clock.sleep_until_some(deadline) => {
                     for task in &mut self.tasks {
                         task.tick(clock.now(), &mut out);
                     }
@@ -160,20 +158,21 @@ impl Runner {
             Callback::Reregistered { .. } => {
                 out.extend(self.deferred.take().unwrap_or_default().into_values().map(Output::Update));
             }
-            Callback::Message(message) => self.handle_message(message, out),
+            Callback::Message(message) => self.handle_message(&message, out),
         }
     }
 
-    fn handle_message(&mut self, message: Bytes, out: &mut Vec<Output>) {
-        match NewTimeLimit::from_message(&message) {
+    fn handle_message(&mut self, message: &[u8], out: &mut Vec<Output>) {
+        let Some(order) = TaskOrder::from_message(message) else { return };
+        match order {
             // A change that arrives before the task is not confirmed, so the framework repeats it.
-            Some(_) if self.tasks.is_empty() => {}
-            Some(change) => {
+            TaskOrder::TimeLimit(_) if self.tasks.is_empty() => {}
+            TaskOrder::TimeLimit(change) => {
                 self.feed(&Input::TimeLimit(change), out);
-                out.push(Output::Reply(message));
+                out.push(Output::Reply(ExecutorReport::TimeLimit(change)));
             }
-            None if message == WITHDRAW_MESSAGE => self.serving.withdraw(),
-            None => self.feed(&Input::Message(message), out),
+            TaskOrder::Withdraw => self.serving.withdraw(),
+            TaskOrder::Command(request) => self.feed(&Input::Message(request), out),
         }
     }
 
@@ -221,8 +220,8 @@ impl Runner {
                     }
                     Output::Order { container_id, order } => self.send_order(&container_id, order),
                     Output::Update(status) => self.update(status),
-                    Output::Reply(message) => {
-                        self.driver.send_framework_message(message);
+                    Output::Reply(report) => {
+                        self.driver.send_framework_message(report.to_message());
                     }
                     Output::Withdraw(task_id) => self.serving.withdraw_task(&task_id),
                     Output::EndServing(task_id) => self.serving.end(&task_id),

@@ -3,7 +3,7 @@
 use libactor::codec::FormatList;
 use prost_types::field_descriptor_proto::Label;
 use prost_types::{DescriptorProto, EnumDescriptorProto};
-use protocol::container::{ProxyReport, ProxyRequest, TaskRuntime};
+use protocol::container::{ProxyReport, ProxyRequest};
 use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorCall, ExecutorEvent, SchedulerCall};
 use protocol::store::{StoreRequest, StoreResult};
 use protocol::wire::{decode_stored, encode_stored};
@@ -63,8 +63,8 @@ fn shared_types(list: &mut FormatRecorder) {
     list.json::<protocol::directory::DirectoryUpdate>("directory: update");
     list.json::<protocol::directory::DirectoryReceipt>("directory: receipt");
     list.json::<protocol::task_files::FilesOrder>("files: order");
-    list.json::<protocol::task_files::FilesReceipt>("files: receipt");
-    list.json::<TaskRuntime>("input of the command executor");
+    list.json::<protocol::task::TaskOrder>("order for a built-in executor");
+    list.json::<protocol::task::ExecutorReport>("report about a running task");
     list.json::<ProxyRequest>("input of the proxy for Docker");
     list.json::<ProxyReport>("report of the proxy for Docker");
 }

@@ -19,6 +19,7 @@ use super::executor::ExecutorHost;
 use super::executor_http::ExecutorStreams;
 use super::history::SharedHistory;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
+use super::testbed::ProgramExecutor;
 
 /// Addresses of processes that have terminated themselves. The cluster restarts them.
 pub type TerminatedProcesses = Rc<RefCell<BTreeSet<SocketAddr>>>;
@@ -275,10 +276,12 @@ impl AgentHost {
         let spec = self.containers[&container_id].spec.as_ref();
         let has_volumes =
             spec.is_none_or(|spec| volume_ids(&spec.resources).is_subset(&self.disk().directories()));
+        let programs = self.setup.history.borrow().programs.clone();
         let fails = if destroyed {
             self.random.chance(500) || !has_volumes
         } else {
             self.random.chance(self.setup.launch_failure_thousandths)
+                || programs.as_ref().is_some_and(|world| world.borrow().is_broken(cx.me()))
         };
         if fails {
             let container = self.containers.remove(&container_id);
@@ -300,8 +303,12 @@ impl AgentHost {
         self.setup.disk.mount(&container_id, &spec.resources);
         let command = spec.command_executor;
         let history = self.setup.history.clone();
-        let host = ExecutorHost::new(session_config(spec, seed), command, http && !command, history);
-        let process = cx.spawn(&format!("executor-{os_pid}"), Box::new(host));
+        let config = session_config(spec, seed);
+        let host: Box<dyn Host<Message = Message>> = match programs {
+            Some(world) => Box::new(ProgramExecutor::new(config, world, self.setup.disk.clone())),
+            None => Box::new(ExecutorHost::new(config, command, http && !command, history)),
+        };
+        let process = cx.spawn(&format!("executor-{os_pid}"), host);
         self.setup.disk.started(&container_id, &process);
         if destroyed {
             cx.kill(&process);

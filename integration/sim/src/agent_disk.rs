@@ -22,6 +22,8 @@ struct AgentDiskContent {
     recovered: u64,
     /// IDs of the volumes that have a directory.
     directories: BTreeSet<String>,
+    /// Number of rows that programs have written into each volume.
+    rows: BTreeMap<String, u32>,
     /// IDs of the volumes of each running container.
     mounts: BTreeMap<ContainerId, BTreeSet<String>>,
 }
@@ -47,7 +49,10 @@ impl AgentDisk {
             );
             match change.kind {
                 VolumeChangeKind::Create => disk.directories.insert(id),
-                VolumeChangeKind::Erase => disk.directories.remove(&id),
+                VolumeChangeKind::Erase => {
+                    disk.rows.remove(&id);
+                    disk.directories.remove(&id)
+                }
             };
         }
     }
@@ -58,6 +63,18 @@ impl AgentDisk {
         let ids = volume_ids(resources);
         assert!(ids.is_subset(&disk.directories), "{container_id} starts without the directories of {ids:?}");
         disk.mounts.insert(container_id.clone(), ids);
+    }
+
+    /// Appends a row to a volume, and returns the number of earlier rows.
+    pub(super) fn append_row(&self, volume: &str) -> u32 {
+        let mut disk = self.0.borrow_mut();
+        let rows = disk.rows.entry(volume.to_owned()).or_default();
+        std::mem::replace(rows, *rows + 1)
+    }
+
+    /// Removes all records and volumes.
+    pub(super) fn erase(&self) {
+        self.0.take();
     }
 
     /// Returns the durable records.

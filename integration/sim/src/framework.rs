@@ -104,7 +104,6 @@ pub struct FrameworkHost {
     pub(super) random: Random,
     pub(super) timers: Timers<Timer>,
     pub(super) offers: BTreeMap<OfferId, Offer>,
-    unacknowledged: BTreeMap<Uuid, (AgentId, TaskId)>,
     /// The newest update that was acknowledged explicitly.
     pub(super) last_acknowledged: Option<(AgentId, TaskId, Uuid)>,
     /// Roles that this process has suppressed. Every subscription must name them.
@@ -118,7 +117,7 @@ pub(super) enum Timer {
     UseOffers,
     Reconcile,
     Revive,
-    Acknowledge(Uuid),
+    Acknowledge(Uuid, AgentId, TaskId),
     AcknowledgeOperation(AgentId, OperationId, Uuid),
 }
 
@@ -144,7 +143,6 @@ impl FrameworkHost {
             random,
             timers: Timers::default(),
             offers: BTreeMap::new(),
-            unacknowledged: BTreeMap::new(),
             last_acknowledged: None,
             suppressed: BTreeSet::new(),
         }
@@ -298,9 +296,8 @@ impl FrameworkHost {
         if let (Some(uuid), Some(agent_id), false) =
             (status.uuid, status.agent_id.clone(), self.setup.implicit_acknowledgements)
         {
-            self.unacknowledged.insert(uuid, (agent_id, status.task_id.clone()));
             let at = now + self.random.delay(300);
-            self.timers.set(Timer::Acknowledge(uuid), at);
+            self.timers.set(Timer::Acknowledge(uuid, agent_id, status.task_id.clone()), at);
         }
         let mut store = self.setup.store.borrow_mut();
         let Some(task) = store.tasks.get_mut(&status.task_id) else { return };
@@ -328,11 +325,9 @@ impl FrameworkHost {
             Timer::AcknowledgeOperation(agent_id, operation_id, uuid) => {
                 self.call(now, Call::AcknowledgeOperation { agent_id, operation_id, uuid }, cx);
             }
-            Timer::Acknowledge(uuid) => {
-                if let Some((agent_id, task_id)) = self.unacknowledged.remove(&uuid) {
-                    self.last_acknowledged = Some((agent_id.clone(), task_id.clone(), uuid));
-                    self.call(now, Call::Acknowledge { agent_id, task_id, uuid }, cx);
-                }
+            Timer::Acknowledge(uuid, agent_id, task_id) => {
+                self.last_acknowledged = Some((agent_id.clone(), task_id.clone(), uuid));
+                self.call(now, Call::Acknowledge { agent_id, task_id, uuid }, cx);
             }
         }
     }

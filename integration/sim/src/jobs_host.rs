@@ -2,7 +2,7 @@
 //! master's process, it starts from the store again whenever the leader changes.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use scheduler_driver::core::{self as session, Session, SessionConfig};
 use super::Message;
 use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
 use super::teams::{TeamsWorld, use_jobs};
+use super::testbed;
 
 /// Request IDs from this one on belong to the scheduler of jobs.
 pub(super) const FIRST_REQUEST: u64 = 1 << 63;
@@ -40,8 +41,8 @@ pub struct JobsWorld {
     pub files: VecDeque<(Time, Submission)>,
     /// The attached job whose client renews the lease once a second, whenever a scheduler runs.
     pub renewed: Option<JobId>,
-    /// Whether an operator confirms a recovery as soon as that is possible.
-    pub confirms_recovery: bool,
+    /// Present in a testbed, whose users send requests instead, and whose store loses no responses.
+    pub programs: Option<testbed::SharedWorld>,
     /// Number of starts from the store.
     pub terms: u64,
     /// The jobs of which a webhook has accepted an event. It fails at random.
@@ -78,6 +79,8 @@ pub struct JobsHost {
     /// The position in the master's changes of the cluster. Absent until the first update of a term.
     cursor: Option<String>,
     next_query: Time,
+    /// The responses to users that wait for a write.
+    responses: BTreeMap<RequestId, Message>,
 }
 
 impl JobsHost {
@@ -99,6 +102,7 @@ impl JobsHost {
             next_second: incarnation.started_at,
             cursor: None,
             next_query: incarnation.started_at,
+            responses: BTreeMap::new(),
         }
     }
 
@@ -107,7 +111,31 @@ impl JobsHost {
         self.term.as_ref().map(|(jobs, _)| jobs)
     }
 
+    /// Returns the machine if it belongs to this leader and no write is pending, so that the API would show its state.
+    pub(super) fn durable_machine(&self, master: &Pid) -> Option<&Jobs> {
+        let is_current = self.leader.as_ref().is_some_and(|leader| leader.pid == *master);
+        self.machine().filter(|_| is_current && self.cursor.is_some() && self.request.is_none())
+    }
+
+    /// Passes the secrets of a testbed to the machine.
+    fn follow_secrets(&mut self) {
+        if let Some(world) = &self.world.borrow().programs
+            && let Some((jobs, _)) = &mut self.term
+        {
+            jobs.set_secrets(world.borrow().secrets.index());
+        }
+    }
+
+    fn serve(&mut self, now: Time, number: u64, path: &str, body: String, cx: &mut Context<Message>) {
+        self.follow_secrets();
+        let Some((jobs, _)) = self.term.as_mut().filter(|_| self.cursor.is_some()) else { return };
+        let result = testbed::respond(jobs.at(now), path, body);
+        self.responses.insert(RequestId(number), Message::ApiResponse { number, result });
+        self.step(now, Some(Input::Confirm(RequestId(number))), cx);
+    }
+
     fn end_term(&mut self) {
+        self.responses.clear();
         self.term = None;
         self.cursor = None;
         self.session = None;
@@ -152,6 +180,7 @@ impl JobsHost {
     }
 
     fn responded(&mut self, now: Time, response: ReplicaResponse, cx: &mut Context<Message>) {
+        let is_reliable = self.world.borrow().programs.is_some();
         match (response, &mut self.term) {
             (ReplicaResponse::Registry(state), _) => {
                 let (storage, tables) = load(&state);
@@ -159,10 +188,13 @@ impl JobsHost {
                 self.term =
                     Some((Jobs::recover(tables, 86_400 * SECOND, self.random.next_u64(), now), storage));
                 self.world.borrow_mut().terms += 1;
+                self.follow_secrets();
                 self.query_cluster(now, cx);
             }
             // Some responses are lost, so that the scheduler fails between a write and its effects.
-            (ReplicaResponse::Written(Ok(revision)), Some((_, storage))) if !self.random.chance(20) => {
+            (ReplicaResponse::Written(Ok(revision)), Some((_, storage)))
+                if is_reliable || !self.random.chance(20) =>
+            {
                 match (storage.committed(revision), storage.bytes()) {
                     (Some(transaction), _) => self.write(now, transaction, cx),
                     (None, bytes) => {
@@ -177,7 +209,13 @@ impl JobsHost {
 
     /// Feeds the machine, or without an input lets it tick.
     fn step(&mut self, now: Time, input: Option<Input>, cx: &mut Context<Message>) {
+        // A check takes longer than the step, so a testbed has one only for each write.
+        let is_checked =
+            self.world.borrow().programs.is_none() || matches!(input, Some(Input::Persisted { .. }));
         let outputs = self.term.as_mut().map(|(jobs, _)| advance(jobs, now, input));
+        if let Some(jobs) = self.machine().filter(|_| is_checked) {
+            jobs.check();
+        }
         for output in outputs.into_iter().flatten() {
             match output {
                 Output::Persist(changes) => {
@@ -202,11 +240,19 @@ impl JobsHost {
                     self.drive(now, Some(session::Input::MasterDetected { master: self.leader.clone() }), cx);
                 }
                 Output::Call(call) => self.drive(now, Some(session::Input::Call(call)), cx),
+                Output::Durable(id) if self.responses.contains_key(&id) => {
+                    let response = self.responses.remove(&id).expect("the response must wait");
+                    cx.send(&super::operator::address(), response);
+                }
                 Output::Durable(RequestId(remaining)) => {
                     let files = &mut self.world.borrow_mut().files;
                     files.drain(..files.len().saturating_sub(remaining as usize));
                 }
-                Output::Teardown => panic!("the framework must stay"),
+                Output::Teardown => {
+                    assert!(self.world.borrow().programs.is_some(), "the framework must stay");
+                    self.drive(now, Some(session::Input::Stop { failover: false }), cx);
+                    self.session = None;
+                }
                 Output::Disk(_) => panic!("the simulated jobs have no network disks"),
                 Output::Deliver(notification) => {
                     let result = if self.random.chance(200) {
@@ -229,7 +275,9 @@ impl JobsHost {
     fn drive(&mut self, now: Time, input: Option<session::Input>, cx: &mut Context<Message>) {
         let Some((id, session)) = &mut self.session else { return };
         let id = id.clone();
-        for output in advance(session, now, input) {
+        let outputs = advance(session, now, input);
+        session.check();
+        for output in outputs {
             match output {
                 session::Output::Link { pid } => cx.link(&pid),
                 session::Output::Unlink { pid } => cx.unlink(&pid),
@@ -253,20 +301,10 @@ impl JobsHost {
         if self.cursor.is_none() {
             return;
         }
+        self.follow_secrets();
         let file = self.world.borrow().files.front().cloned();
         let files = self.world.borrow().files.len() as u64;
         let Some((jobs, _)) = &mut self.term else { return };
-        if self.world.borrow().confirms_recovery
-            && jobs.at(now).confirm_recovery(Default::default()).is_ok()
-            && let Some(leader) = &self.leader
-        {
-            cx.send(
-                &leader.pid,
-                Message::OperatorRequested(
-                    master::core::OperatorRequest::ConfirmRecovery(Default::default()),
-                ),
-            );
-        }
         if let Some(inputs) = &self.world.borrow().services {
             inputs.borrow_mut().act(jobs.at(now), self.world.borrow().terms);
         }
@@ -306,7 +344,6 @@ fn advance<M: Machine>(machine: &mut M, now: Time, input: Option<M::Input>) -> V
         Some(input) => machine.handle(now, input, &mut out),
         None => machine.tick(now, &mut out),
     }
-    machine.check();
     out
 }
 
@@ -331,6 +368,7 @@ impl Host for JobsHost {
                     self.responded(now, response, cx);
                 }
             }
+            Message::ApiRequest { number, path, body } => self.serve(now, number, path, body, cx),
             other => panic!("the scheduler of jobs does not accept {other:?}"),
         }
     }
@@ -359,7 +397,7 @@ impl Host for JobsHost {
             self.every_second(now, cx);
         }
         self.drive(now, None, cx);
-        if self.cursor.is_some() {
+        if self.cursor.is_some() && self.machine().and_then(Jobs::deadline).is_some_and(|due| due <= now) {
             self.step(now, None, cx);
         }
         if self.next_query <= now {

@@ -29,6 +29,7 @@
 //!
 //! In a [`SimulatedCluster::stateful`] cluster, frameworks and operators also change reservations, volumes and quotas.
 //! In [`SimulatedCluster::with_teams`], several [`teams`] share the cluster, and one of them is hostile.
+//! The [`testbed`] runs generated jobs without and with faults, for a comparison of their results.
 //! [`SimulatedCluster::calm`] builds clusters for directed scenarios. [`drill`] has fake masters that exercise one kind of component each.
 
 pub mod agent;
@@ -56,6 +57,7 @@ mod scheduler_actions;
 pub mod scheduler_http;
 mod service_inputs;
 pub mod teams;
+pub mod testbed;
 mod workload;
 
 pub use cluster::{RunPhase, SimulatedCluster};

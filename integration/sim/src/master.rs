@@ -15,6 +15,7 @@ use master::core::observer::Observer;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, Ticket};
 use master::undelivered::Substitute;
 use protocol::messages::AgentEvent;
+use protocol::validate::Invalid;
 use protocol::{AgentId, Resources, Role};
 use registry::replication::Leadership;
 use registry::{Drain, Operation, State};
@@ -109,12 +110,16 @@ impl Host for Standby {
 }
 
 /// Adds the values of secrets to a launch, as the edge of a real master does.
-fn reveal_secrets(event: &mut AgentEvent) {
+fn reveal_secrets(history: &SharedHistory, event: &mut AgentEvent) -> Result<(), Invalid> {
+    if let Some(world) = &history.borrow().programs {
+        return world.borrow().secrets.reveal(event);
+    }
     if let AgentEvent::RunTask { task, .. } = event {
         for container in task.containers_mut() {
-            container.reveal_secrets(&mut |_| Ok("value".into())).expect("the value is a text");
+            container.reveal_secrets(&mut |_| Ok("value".into()))?;
         }
     }
+    Ok(())
 }
 
 /// A simulated master that leads.
@@ -333,9 +338,10 @@ impl MasterHost {
                     }
                 }
                 Output::ToAgent { to, mut event } => {
-                    reveal_secrets(&mut event);
-                    let full = self.queue_is_full();
-                    if !self.substitute(&to, full.then(|| Substitute::of_agent_event(&event)).flatten()) {
+                    let is_unsent =
+                        reveal_secrets(&self.setup.history, &mut event).is_err() || self.queue_is_full();
+                    if !self.substitute(&to, is_unsent.then(|| Substitute::of_agent_event(&event)).flatten())
+                    {
                         cx.send(&to, Message::AgentEvent(event));
                     }
                 }

@@ -113,13 +113,17 @@ impl MasterGroup {
                 config.snapshot_entries = 5 + self.random.below(30);
                 config.kept_entries = self.random.below(20);
             }
-            let profile = DiskProfile {
+            let mut profile = DiskProfile {
                 sync: Duration::from_millis(1 + self.random.below(30)),
                 slow_thousandths: if slow_disks { self.random.below(60) } else { 5 },
                 slowest: Duration::from_millis(3_000),
                 failures_per_100_000: if self.random.chance(100) { 100 } else { 0 },
                 chunk_bytes: 256 + self.random.below(4096) as usize,
             };
+            if self.history.borrow().programs.is_some() {
+                profile.slow_thousandths = 0;
+                profile.failures_per_100_000 = 0;
+            }
             let setup = ReplicaSetup {
                 config,
                 disk: server.disk.clone(),

@@ -89,6 +89,12 @@ pub enum Message {
     OperatorRequested(OperatorRequest),
     /// Sent by a master to the operator.
     OperatorResponse { request: OperatorRequest, response: Response },
+    /// A user posts JSON to the API of jobs.
+    ApiRequest { number: u64, path: &'static str, body: String },
+    /// Sent to the operator when the effect of a [`Message::ApiRequest`] is durable.
+    ApiResponse { number: u64, result: Result<(), comparison::RequestFailure> },
+    /// Makes the main program of an executor fail.
+    CrashProgram,
 }
 
 /// Messages between the replica and the master machine of one process.
@@ -175,6 +181,9 @@ impl fmt::Debug for Message {
             Message::MembershipResponse { id, response } => write!(f, "{id:?} {response:?}"),
             Message::OperatorRequested(request) => write!(f, "requested {request:?}"),
             Message::OperatorResponse { request, response } => write!(f, "{request:?}: {response:?}"),
+            Message::ApiRequest { number, path, .. } => write!(f, "request {number}: POST {path}"),
+            Message::ApiResponse { number, result } => write!(f, "response {number}: {result:?}"),
+            Message::CrashProgram => f.write_str("CrashProgram"),
         }
     }
 }

@@ -233,6 +233,7 @@ impl Host for Operator {
             // The response to a request that was repeated in the meantime.
             Message::MembershipResponse { .. }
             | Message::OperatorRequested(_)
+            | Message::ApiResponse { .. }
             | Message::OperatorResponse { .. } => {}
             other => panic!("operators do not accept {other:?}"),
         }

@@ -55,9 +55,7 @@ fn meseta_behaves_like_mesos() {
         // Use a new cluster for each behavior, so that the tests do not affect each other.
         let cluster = two_agent_cluster();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(cluster.master(0)))) {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
-            failed.push(format!("{name}: {}", text.unwrap_or_default()));
+            failed.push(format!("{name}: {}", libactor::panics::message(&*panic)));
         }
     }
     assert!(failed.is_empty(), "{} differences:\n{}", failed.len(), failed.join("\n"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::SharedPolicy;
-use libactor::{Context, Install, Node, Pid, RequestOf, SpawnError};
+use libactor::{Install, Node, Pid, RequestOf, SpawnError, Stateless};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -37,12 +37,6 @@ pub struct AccountingConfig {
 #[serde(rename = "meseta.master.CopyAccounting")]
 pub(crate) struct CopyRequest {
     after: u64,
-}
-
-struct AccountingActor;
-
-impl actix::Actor for AccountingActor {
-    type Context = Context<Self>;
 }
 
 /// The result of the archivist's last round.
@@ -81,7 +75,7 @@ impl Accounting {
             status: watch::Sender::default(),
         });
         let server = accounting.clone();
-        let install = |install: &mut Install<AccountingActor>| {
+        let install = |install: &mut Install<Stateless>| {
             install.request_with::<RequestOf<CopyRequest, Option<RecordBatch>>>(
                 move |_, request, _, reply, _| {
                     let server = server.clone();
@@ -91,7 +85,7 @@ impl Accounting {
                 },
             );
         };
-        node.spawn_with(ACTOR, |_| AccountingActor, install)?;
+        node.spawn_with(ACTOR, |_| Stateless, install)?;
         libactor::task::spawn_local(accounting.clone().run(store));
         Ok(accounting)
     }

@@ -18,7 +18,7 @@
 //! |---|---|
 //! | `store` | the records, their queries, and the pending write |
 //! | `answers` | the refusals and the reasons for a wait that all parts return |
-//! | `alarms` | the timers of all parts |
+//! | `clock`, `alarms` | the time of day, and the timers of all parts |
 //! | `focus` | the job on which the scheduler is working, in case of a panic |
 //! | `panics` | jobs that are frozen after a panic, or because of an unreadable record |
 //! | `events` | the log of events, and notifications |
@@ -35,12 +35,14 @@
 //! | `admission` | the checks of new versions, the indexes of jobs, and the retention of history |
 //! | `status` | the reason why a job waits |
 //!
-//! [`Jobs`] owns the parts. Its methods are in `flows`, and carry out the changes that concern several parts.
+//! [`Jobs`] has one field for the state of each part. Its methods are in `flows`, and carry out the changes that concern
+//! several parts.
 
 mod admission;
 mod alarms;
 mod answers;
 mod attempts;
+mod clock;
 mod events;
 mod fleet;
 mod flows;
@@ -69,7 +71,7 @@ use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::recovery::Work;
-use protocol::{FrameworkId, FrameworkInfo, TaskId, TaskStatus};
+use protocol::{FrameworkId, FrameworkInfo};
 use scheduler_driver::core::Callback;
 
 pub(crate) use admission::merge;
@@ -99,23 +101,25 @@ pub use store::{
 };
 pub(crate) use store::{TableLoader, responsible_team};
 pub(crate) use volumes::DiskStep;
-pub use volumes::{DiskCall, DiskProfile, DiskReply, VolumeView};
+pub use volumes::{BackupCommand, BackupSeries, DiskCall, DiskProfile, DiskReply, DueBackup, VolumeView};
 
 use crate::limits::MAX_CLOCK_SKEW;
-use admission::{ClaimIndex, HistoryIndex};
+use admission::JobIndexes;
 use alarms::Alarm;
 use attempts::LaunchFaults;
+use clock::DayClock;
 use events::EventLog;
 use fleet::Fleet;
 use framework::Subscription;
-use inputs::{Autoscaler, ConfigurationMemory, CredentialIssuer};
+use inputs::InputMemory;
+use panics::PanicMemory;
 use placement::Roster;
 use queue::JobQueue;
-use reconcile::{Dependents, Replacements};
+use reconcile::ReviewMemory;
 use recovery::RecoveryMemory;
-use routing::{ClusterNetwork, IngressMemory};
+use routing::{IngressMemory, RoutingMemory};
 use store::{Revisions, WriteGate};
-use volumes::{DiskMemory, VolumeMemory};
+use volumes::VolumeMemory;
 
 /// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
 #[derive(Clone, Debug)]
@@ -184,66 +188,61 @@ pub enum JobEvent {
     },
 }
 
-/// The scheduler of all jobs.
-#[derive(Debug)]
-pub struct Jobs {
-    tables: Tables,
-    policy: AccessPolicy,
-    pub(crate) focus: JobFocus,
-    pub(crate) recent_panics: RecentPanics,
-    /// The unacknowledged ends of the tasks of marked jobs, until the thaw. Agents repeat them after a failover.
-    deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
-    /// Whether an administrator requests the present change, so that no limit of a team applies to it.
-    serves_admin: bool,
-    catalog: JobCatalog,
-    claims: ClaimIndex,
-    pub(crate) ingress: IngressMemory,
-    events: EventLog,
+/// The operator's choices that apply to all jobs.
+#[derive(Debug, Default)]
+pub(crate) struct CoreSettings {
+    /// Time for which ended jobs and tasks are retained.
+    history: Duration,
     /// The settings by which new rules for notifications are checked.
     pub(crate) delivery_abilities: DeliveryAbilities,
     /// The settings that clients apply to their submissions.
     pub(crate) defaults: api::jobs::JobDefaults,
-    /// Teams that have got further records since the last tick.
-    grown: BTreeSet<protocol::TeamName>,
-    /// The unfinished deployment of each service that has one.
-    deployment_ids: BTreeMap<JobId, JobId>,
-    /// Time for which ended jobs and tasks are retained.
-    history: Duration,
-    history_index: HistoryIndex,
-    /// The time of day. All times of records and alarms are on this scale.
-    now: Time,
-    /// The time of the last input, with its monotonic reading.
-    reading: Time,
-    /// The time from which history expires.
-    clock_trusted_from: Time,
-    random: Random,
-    pub(crate) issuer: CredentialIssuer,
+}
+
+/// The scheduler of all jobs.
+#[derive(Debug)]
+pub struct Jobs {
+    // The store, and the means that all parts use.
+    tables: Tables,
+    held: WriteGate<Output>,
+    revisions: Revisions,
+    clock: DayClock,
     timers: Timers<Alarm>,
-    subscription: Subscription,
+    random: Random,
+    policy: AccessPolicy,
+    pub(crate) focus: JobFocus,
+    pub(crate) settings: CoreSettings,
+
+    // The state of each part, in the order of the table above.
+    pub(crate) panics: PanicMemory,
+    events: EventLog,
     faults: LaunchFaults,
-    autoscalers: BTreeMap<JobId, Autoscaler>,
+    subscription: Subscription,
     fleet: Fleet,
-    queue: JobQueue,
-    /// The version of the last launch, so that an array does not hash its description for each task.
-    last_work: Work,
+    pub(crate) routing: RoutingMemory,
+    volumes: VolumeMemory,
     /// The posts of the active services that run on every agent.
     rosters: BTreeMap<JobId, Roster>,
-    replacements: Replacements,
-    volumes: VolumeMemory,
-    disks: DiskMemory,
-    network: ClusterNetwork,
-    configuration: ConfigurationMemory,
+    queue: JobQueue,
+    reviews: ReviewMemory,
     recovery: RecoveryMemory,
+    pub(crate) inputs: InputMemory,
+    indexes: JobIndexes,
+
+    // The state of the flows.
     /// Jobs that need a review.
     stale: BTreeSet<JobId>,
-    dependents: Dependents,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
+    /// Whether an administrator requests the present change, so that no limit of a team applies to it.
+    serves_admin: bool,
+    /// The unfinished deployment of each service that has one.
+    deployment_ids: BTreeMap<JobId, JobId>,
+    /// The version of the last launch, so that an array does not hash its description for each task.
+    last_work: Work,
     stored_bytes: u64,
     /// The newest protocol version that all masters understand.
     masters_protocol: u32,
-    revisions: Revisions,
-    held: WriteGate<Output>,
 }
 
 impl Jobs {
@@ -265,48 +264,35 @@ impl Jobs {
         tables.apply_marks();
         let now = reading.time_of_day();
         let mut jobs = Self {
-            subscription: Subscription::default(),
-            faults: LaunchFaults::default(),
-            autoscalers: BTreeMap::new(),
-            fleet: Fleet::default(),
-            last_work: Work::default(),
-            queue: JobQueue::new(now, !tables.numbers.is_empty()),
-            rosters: BTreeMap::new(),
-            replacements: Replacements::default(),
-            volumes: VolumeMemory::default(),
-            disks: DiskMemory::default(),
-            network: ClusterNetwork::default(),
-            configuration: ConfigurationMemory::default(),
-            recovery: RecoveryMemory::default(),
-            stale: tables.jobs.keys().cloned().collect(),
-            tables,
-            focus,
-            recent_panics: RecentPanics::default(),
-            deferred_ends: BTreeMap::new(),
-            policy: AccessPolicy::mesos(Acls::default()),
-            serves_admin: false,
-            catalog: JobCatalog::default(),
-            claims: ClaimIndex::default(),
-            ingress: IngressMemory::new(reading),
-            events: EventLog::default(),
-            delivery_abilities: DeliveryAbilities::default(),
-            defaults: api::jobs::JobDefaults::default(),
-            grown: BTreeSet::new(),
-            deployment_ids: BTreeMap::new(),
-            history,
-            history_index: HistoryIndex::default(),
-            now,
-            reading,
-            clock_trusted_from: now,
-            random: Random::new(seed),
-            issuer: CredentialIssuer::default(),
+            held: WriteGate::new(),
+            revisions: Revisions::new(now.as_nanos()),
+            clock: DayClock::new(reading),
             timers: Timers::default(),
-            dependents: Dependents::default(),
+            random: Random::new(seed),
+            policy: AccessPolicy::mesos(Acls::default()),
+            focus,
+            settings: CoreSettings { history, ..CoreSettings::default() },
+            panics: PanicMemory::default(),
+            events: EventLog::default(),
+            faults: LaunchFaults::default(),
+            subscription: Subscription::default(),
+            fleet: Fleet::default(),
+            routing: RoutingMemory { network: Default::default(), ingress: IngressMemory::new(reading) },
+            volumes: VolumeMemory::default(),
+            rosters: BTreeMap::new(),
+            queue: JobQueue::new(now, !tables.numbers.is_empty()),
+            reviews: ReviewMemory::default(),
+            recovery: RecoveryMemory::default(),
+            inputs: InputMemory::default(),
+            indexes: JobIndexes::default(),
+            stale: tables.jobs.keys().cloned().collect(),
             is_due: true,
+            serves_admin: false,
+            deployment_ids: BTreeMap::new(),
+            last_work: Work::default(),
             stored_bytes: 0,
             masters_protocol: protocol::version::PROTOCOL,
-            revisions: Revisions::new(now.as_nanos()),
-            held: WriteGate::new(),
+            tables,
         };
         jobs.derive_from_records();
         jobs
@@ -315,14 +301,14 @@ impl Jobs {
     /// Builds the indexes, the queue and the alarms.
     fn derive_from_records(&mut self) {
         for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            self.work_on(&name, |jobs| jobs.claims.update_claims(&jobs.tables, &name));
+            self.work_on(&name, |jobs| jobs.indexes.claims.update_claims(&jobs.tables, &name));
         }
         self.tables.finish_disk_releases();
         self.event_writer().index_events();
-        self.network.index_network(&self.tables);
+        self.routing.network.index_network(&self.tables);
         self.index_deployments();
         for name in self.tables.jobs.keys_where(|_| true) {
-            self.work_on(&name, |jobs| jobs.history_index.index_job(&jobs.tables, &name));
+            self.work_on(&name, |jobs| jobs.indexes.history.index_job(&jobs.tables, &name));
         }
         self.check_stored_times(MAX_CLOCK_SKEW);
         self.rebuild_queue();
@@ -344,7 +330,7 @@ impl Jobs {
     /// Sets the time for the following changes and questions.
     pub fn at(&mut self, now: Time) -> &mut Self {
         self.read_clock(now);
-        self.queue.expire_forecast(self.now);
+        self.queue.expire_forecast(self.clock.now());
         self.is_due = true;
         self.serves_admin = false;
         self
@@ -352,7 +338,7 @@ impl Jobs {
 
     /// Returns the time of day of the last input.
     pub fn now(&self) -> Time {
-        self.now
+        self.clock.now()
     }
 
     /// Returns all records, including those that are not durable yet.
@@ -370,7 +356,9 @@ impl Jobs {
 
     /// Reports whether any volume or network disk exists or has been ordered.
     fn has_storage(&self) -> bool {
-        !(self.tables.volumes.is_empty() && self.volumes.ordered().len() == 0 && self.tables.disks.is_empty())
+        !(self.tables.volumes.is_empty()
+            && self.volumes.ordered().count() == 0
+            && self.tables.disks.is_empty())
     }
 }
 
@@ -382,7 +370,11 @@ impl Machine for Jobs {
         self.at(now);
         match input {
             Input::Driver(id, callback) => self.callback(&id, callback, out),
-            Input::Cluster(update) => self.follow_cluster(update),
+            Input::Cluster(mut update) => {
+                let silences = std::mem::take(&mut update.silent_agents);
+                self.follow_cluster(update);
+                self.follow_silences(silences, out);
+            }
             Input::Persisted { bytes } => {
                 self.stored_bytes = bytes;
                 out.extend(self.held.finish_write());
@@ -405,7 +397,7 @@ impl Machine for Jobs {
         self.read_clock(now);
         self.is_due = false;
         self.serves_admin = false;
-        while let Some(alarm) = self.timers.pop(self.now) {
+        while let Some(alarm) = self.timers.pop(self.clock.now()) {
             match alarm {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
@@ -418,11 +410,11 @@ impl Machine for Jobs {
                 }
                 Alarm::Delivery(key) => self.event_writer().end_delivery_pause(&key),
                 Alarm::Mailbox(mailbox) => self.events.release_mailbox(&mailbox),
-                Alarm::Disk(key) => self.disks.resume_disk(key),
-                Alarm::Directory => self.network.start_round(),
-                Alarm::Subnets => self.network.reconsider_agents(),
+                Alarm::Disk(key) => self.volumes.disks.resume_disk(key),
+                Alarm::Directory => self.routing.network.start_round(),
+                Alarm::Subnets => self.routing.network.reconsider_agents(),
                 Alarm::Inputs(name) => {
-                    self.configuration.repeat_orders(&name);
+                    self.inputs.configuration.repeat_orders(&name);
                     self.stale.insert(name);
                 }
                 Alarm::Pass => self.queue.request_pass(),
@@ -450,7 +442,7 @@ impl Machine for Jobs {
         self.trim_grown_teams();
         let notifications = self.event_writer().start_deliveries();
         self.held.extend(notifications.into_iter().map(Output::Deliver));
-        self.queue.expire_forecast(self.now);
+        self.queue.expire_forecast(self.clock.now());
         let write = self.held.flush(&mut self.tables, out);
         out.extend(write.map(Output::Persist));
     }
@@ -466,16 +458,19 @@ impl Machine for Jobs {
                 "{name} must have a lease while it is attached"
             );
         }
-        self.catalog.check_catalog(&self.tables);
+        self.indexes.catalog.check_catalog(&self.tables);
         self.check_autoscalers();
-        self.catalog.check_numbers(&self.tables);
-        self.network.check_network(&self.tables);
-        self.volume_view().check_volume_hosts();
+        self.indexes.catalog.check_numbers(&self.tables);
+        self.routing.network.check_network(&self.tables);
+        // During a hold, the records still have the tasks that have ended before their volume was moved.
+        if self.recovery().hold().is_none() {
+            self.volume_view().check_volume_hosts();
+        }
         self.check_posts();
         self.tables.check_elements();
         self.events.check_events(&self.tables);
         self.tables.check_environments();
-        self.history_index.check_history_index(&self.tables);
+        self.indexes.history.check_history_index(&self.tables);
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;

@@ -52,6 +52,7 @@ impl Explainer<'_> {
             .explain_unreadable(name)
             .or_else(|| self.recovery.explain_recovery(name))
             .or_else(|| job.explain_unreachable())
+            .or_else(|| job.explain_silence())
         {
             return Some(wait);
         }
@@ -148,8 +149,8 @@ impl Explainer<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::reconcile::tests::SampleState;
     use crate::core::store::Mandate;
+    use crate::core::tests::sample::SampleState;
 
     #[test]
     fn hold_is_named_before_a_dependency() {

@@ -11,12 +11,11 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use libactor::http::{HttpResponse, forward};
-use libactor::{Install, Node};
+use libactor::{Install, Node, Stateless};
 use router::{Failure, Json, Original, Raw};
 use utoipa::OpenApi;
 
 use crate::limits::FAILOVER_WAIT;
-use crate::shell::RouteActor;
 
 #[derive(OpenApi)]
 #[openapi(paths(masters, agents))]
@@ -38,7 +37,7 @@ pub trait DaemonDirectory: Send + Sync + 'static {
 }
 
 /// Adds the paths to the actor of Meseta's own API.
-pub fn install_routes<D: DaemonDirectory>(directory: D, install: &mut Install<RouteActor>) {
+pub fn install_routes<D: DaemonDirectory>(directory: D, install: &mut Install<Stateless>) {
     let routes = Router::new()
         .route(targets::MASTERS, get(masters::<D>))
         .route(targets::AGENTS, get(agents::<D>))

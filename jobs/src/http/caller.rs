@@ -343,7 +343,7 @@ impl<'a> Caller<'a> {
         let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
         self.check_ingress_use(&spec, &owner)?;
         for rule in spec.notify.iter() {
-            self.jobs.delivery_abilities.check(&rule.to, &owner)?;
+            self.jobs.settings.delivery_abilities.check(&rule.to, &owner)?;
         }
         Ok(Submission { spec, origin, principal, sets_image_user, ..Submission::default() })
     }

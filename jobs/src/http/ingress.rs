@@ -66,7 +66,7 @@ impl Caller<'_> {
                 .ingress_view()
                 .ingress_settings()
                 .and_then(|settings| Some(settings.acme.as_ref()?.server.clone())),
-            authority: self.jobs.ingress.authority(),
+            authority: self.jobs.routing.ingress.authority(),
         }
     }
 

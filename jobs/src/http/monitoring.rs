@@ -159,7 +159,19 @@ fn add_scaling(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
     }
 }
 
+fn add_backups(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
+    let team = name.team();
+    let since_submission = jobs.now().since(jobs.tables().jobs[name].submitted_at);
+    for volume in jobs.volume_view().protected_volumes(name) {
+        let labels = [("team", team.as_str()), ("job_name", name.base()), ("volume", &volume.label)];
+        let age = volume.age(jobs.now()).unwrap_or(since_submission);
+        metrics.add("meseta_job_backup_age_seconds", &labels, age.as_secs_f64());
+        metrics.add("meseta_job_backup_interval_seconds", &labels, volume.spec.every.0.as_secs_f64());
+    }
+}
+
 fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
+    add_backups(metrics, jobs, name);
     let team = name.team();
     let mut add =
         |metric, value| metrics.add(metric, &[("team", team.as_str()), ("job_name", name.base())], value);
@@ -172,7 +184,7 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
             add("meseta_job_wanted_instances", jobs.job(name).unfinished_size().into());
             add(
                 "meseta_job_ready_instances",
-                jobs.tasks(name).filter(|task| task.is_serving()).count() as f64,
+                jobs.tasks(name).filter(|task| jobs.is_ready(task)).count() as f64,
             );
             add("meseta_job_restarts_total", job.tally.failed_attempts as f64);
             add("meseta_job_failing", jobs.job(name).is_failing().into());

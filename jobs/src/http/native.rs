@@ -302,6 +302,7 @@ impl Caller<'_> {
             JobAction::Rollback { version } => self.jobs.roll_back(name, version)?,
             JobAction::ReplaceLostVolumes => {
                 self.may_wipe(name)?;
+                self.may_wipe_named(self.jobs.current(name).spec.named_volumes())?;
                 self.jobs.replace_lost_volumes(name)?;
             }
             JobAction::Promote => self.jobs.promote(name)?,

@@ -76,6 +76,12 @@ impl Caller<'_> {
                     "the job depends on job {selector}, which {problem}; remove the dependency"
                 )));
             };
+            if self.jobs.tables().follows_earlier(&spec.name, &part.name) {
+                return Err(Refusal::Conflict(format!(
+                    "the job already depends on an earlier job named '{}'; stop it, and submit it again",
+                    part.name
+                )));
+            }
             if part.name.team() != spec.name.team() {
                 // The dependency retains the other job's record, which counts against the space of its team.
                 self.may_change(&part.name)?;

@@ -17,7 +17,7 @@ use api::notifications::{NotificationList, RuleChange, RuleReceipt};
 use api::recovery::{Confirmation, JOBS_CONFIRM, JOBS_STATUS, RecoveryReport};
 use api::scaling::AgentDemand;
 use api::targets::TargetGroup;
-use api::volumes::{self, VolumeList, VolumeQuery, VolumeRequest};
+use api::volumes::{self, ReplacementRequest, VolumeList, VolumeQuery, VolumeReplacement, VolumeRequest};
 use api::{ApiError, Empty, ErrorCode};
 use axum::Router;
 use axum::routing::{get, post};
@@ -61,7 +61,8 @@ type JsonResult<T> = Result<Json<T>, Failure>;
     recovery,
     confirm,
     list_volumes,
-    change_volume
+    change_volume,
+    replace_volume
 ))]
 struct JobsApi;
 
@@ -120,6 +121,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::LIFT_QUARANTINE, post(lift))
         .route(volumes::LIST, get(list_volumes))
         .route(volumes::CHANGE, post(change_volume))
+        .route(volumes::REPLACE, post(replace_volume))
         .with_state(scheduler)
 }
 
@@ -250,9 +252,8 @@ async fn targets(session: ClientSession) -> JsonResult<Vec<TargetGroup>> {
 #[utoipa::path(get, path = jobs::DEFAULTS, tag = "jobs", operation_id = "read_job_defaults",
     responses((status = OK, body = JobDefaults), (status = "default", body = ApiError)))]
 async fn defaults(session: ClientSession) -> JsonResult<JobDefaults> {
-    session
-        .ask(Timing { responds_at_once: true, ..Timing::default() }, |caller| Ok(caller.jobs.defaults))
-        .await
+    let timing = Timing { responds_at_once: true, ..Timing::default() };
+    session.ask(timing, |caller| Ok(caller.jobs.settings.defaults)).await
 }
 
 /// Returns the JSON schema of job files.
@@ -393,6 +394,19 @@ async fn lift(session: ClientSession, Json(request): Json<LiftRequest>) -> JsonR
     responses((status = OK, body = VolumeList), (status = "default", body = ApiError)))]
 async fn list_volumes(session: ClientSession, Query(query): Query<VolumeQuery>) -> JsonResult<VolumeList> {
     session.ask(with_agents(Duration::ZERO), move |caller| Ok(caller.volumes(&query))).await
+}
+
+/// Takes a step in moving or restoring a volume.
+///
+/// Send `start`, and repeat `continue` until you have finished. When the stage is `copying`, import the files into each
+/// new volume, and then send `finish`. Until then, any failure leaves the jobs with their old volumes.
+#[utoipa::path(post, path = volumes::REPLACE, tag = "volumes", request_body = ReplacementRequest,
+    responses((status = OK, body = VolumeReplacement), (status = "default", body = ApiError)))]
+async fn replace_volume(
+    session: ClientSession,
+    Json(request): Json<ReplacementRequest>,
+) -> JsonResult<VolumeReplacement> {
+    session.ask(with_agents(Duration::ZERO), move |caller| caller.replace_volume(&request)).await
 }
 
 /// Starts growing or removing a volume.

@@ -88,7 +88,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         version: job.version,
         desired,
         running,
-        healthy: jobs.tasks(name).filter(|task| task.is_serving()).count() as u64,
+        healthy: jobs.tasks(name).filter(|task| jobs.is_ready(task)).count() as u64,
         pending: if job.is_active() { desired.saturating_sub(running + job.tally.done.count()) } else { 0 },
         succeeded: job.tally.succeeded,
         failed: job.tally.failed,
@@ -107,6 +107,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
             .or_else(|| view.idle_warning())
             .or_else(|| view.inputs_warning())
             .or_else(|| jobs.tables().is_asleep(name).then(|| "sleeps until the next request".to_owned()))
+            .or_else(|| jobs.backup_notice(name))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
 }
@@ -129,7 +130,7 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         version: task.version,
         state: task.state,
         reason: task.reason,
-        healthy: task.ended_at().is_none().then(|| task.is_serving()),
+        healthy: task.ended_at().is_none().then(|| jobs.is_ready(task)),
         framework_id: task.framework_id.clone(),
         agent_id: task.agent_id.clone(),
         agent_address: task.agent_address.clone(),
@@ -139,8 +140,9 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         ended_at: task.ended_at().map(seconds),
         exit_status: task.exit_status,
         failed: task.has_failed(),
-        cause: task.end.map(|end| end.cause.rule().name.to_owned()),
+        cause: task.end().map(|end| end.cause.rule().name.to_owned()),
         earlier: task.ended_at().is_some() && task.launched_at < jobs.tables().jobs[name].submitted_at,
+        superseded: task.is_superseded(),
         outdated: task.ended_at().is_none() && task.template != jobs.current(name).template,
         message: task.message.clone(),
         sidecars: sidecars.collect(),
@@ -173,7 +175,7 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
     reports
 }
 
-pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
+pub(crate) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let version = jobs.current(name);
     let runs = jobs.tables().runs(name);
     let run_summary = |run| {

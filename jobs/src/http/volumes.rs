@@ -2,11 +2,15 @@
 
 use access::ActionKind;
 use api::job_file::JobId;
-use api::volumes::{VolumeAction, VolumeList, VolumeQuery, VolumeRequest, VolumeSummary};
+use api::volumes::{
+    ReplacementRequest, ReplacementStep, VolumeAction, VolumeAddress, VolumeList, VolumeQuery,
+    VolumeReplacement, VolumeRequest, VolumeSummary,
+};
 use protocol::TeamName;
+use protocol::user::{AGENT_USER, user_of};
 
 use super::Caller;
-use crate::core::Refusal;
+use crate::core::{BackupSeries, Refusal};
 use crate::limits::VOLUME_PAGE;
 
 /// Reports whether a query selects a volume. A name with a team overrides the team of the query.
@@ -26,7 +30,12 @@ impl Caller<'_> {
     /// # Errors
     /// The client lacks the permission for one of them.
     pub fn may_wipe_application(&self, team: &TeamName, application: &str) -> Result<(), Refusal> {
-        for name in self.jobs.volume_view().application_volumes(team, application) {
+        self.may_wipe_named(self.jobs.volume_view().application_volumes(team, application))
+    }
+
+    pub(super) fn may_wipe_named(&self, volumes: impl IntoIterator<Item = JobId>) -> Result<(), Refusal> {
+        for name in volumes {
+            let team = &name.team();
             let creator = self
                 .jobs
                 .volume_view()
@@ -61,20 +70,65 @@ impl Caller<'_> {
         list
     }
 
-    pub(super) fn change_volume(&mut self, request: VolumeRequest) -> Result<(), Refusal> {
-        let VolumeRequest { volume: address, action } = request;
+    fn find_volume(&self, address: &VolumeAddress) -> Result<VolumeSummary, Refusal> {
         let volume = self
             .jobs
             .volume_view()
             .volumes_on(&address.agent_id)
             .into_iter()
-            .find(|one| one.address == address);
-        let volume = volume.filter(|volume| self.may_view_volume(volume)).ok_or_else(|| {
+            .find(|one| one.address == *address);
+        volume.filter(|volume| self.may_view_volume(volume)).ok_or_else(|| {
             Refusal::Unknown(format!(
                 "there is no volume '{:.200}'; 'meseta volume list' shows all",
                 address.volume_id
             ))
-        })?;
+        })
+    }
+
+    /// Applies the rules with which an agent protects the files of a volume.
+    fn may_use_files(&self, volume: &VolumeSummary) -> Result<(), Refusal> {
+        self.require(ActionKind::Deploy, None, &volume.team)?;
+        self.require(ActionKind::RegisterFramework, Some(volume.address.role.as_str()), &volume.team)?;
+        self.may_replace_creator(&volume.team, volume.creator.as_deref())?;
+        for job in self.jobs.jobs_of_volume(volume)? {
+            if user_of(None, &self.jobs.current(&job).spec.task.user) == AGENT_USER {
+                self.require(ActionKind::RunTask, Some(AGENT_USER), &volume.team)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the series of a volume, if the client may read its backups.
+    pub(crate) fn readable_series(&self, address: &VolumeAddress) -> Result<BackupSeries, Refusal> {
+        let volume = self.find_volume(address)?;
+        self.may_use_files(&volume)?;
+        self.jobs
+            .volume_view()
+            .series_of(&volume)
+            .ok_or_else(|| Refusal::Invalid("this volume cannot have backups".to_owned()))
+    }
+
+    pub(super) fn replace_volume(
+        &mut self,
+        request: &ReplacementRequest,
+    ) -> Result<VolumeReplacement, Refusal> {
+        let volume = self.find_volume(&request.volume)?;
+        self.may_use_files(&volume)?;
+        if request.step == ReplacementStep::Start {
+            let step = ReplacementStep::Plan;
+            for pair in
+                self.jobs.replace_volume(&volume, &ReplacementRequest { step, ..request.clone() })?.volumes
+            {
+                self.may_use_files(&pair.old)?;
+                self.require(ActionKind::DestroyVolume, pair.old.creator.as_deref(), &pair.old.team)?;
+            }
+        }
+        self.jobs.replace_volume(&volume, request)
+    }
+
+    pub(super) fn change_volume(&mut self, request: VolumeRequest) -> Result<(), Refusal> {
+        let VolumeRequest { volume: address, action } = request;
+        let volume = self.find_volume(&address)?;
         let creator = volume.creator.as_deref();
         let (kinds, object) = match action {
             VolumeAction::Grow { .. } => {

@@ -52,10 +52,6 @@ impl TaskContext<'_> {
         let mut variables = self.variables(member);
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
-        if member.is_own && fields.tty && self.version.spec.task.session.is_some() && self.task.position == 0
-        {
-            variables.insert(protocol::interactive::TERMINAL_VARIABLE.to_owned(), "attached".to_owned());
-        }
         if fields.image.is_some() && self.named_user(fields).is_none() {
             variables.entry(IMAGE_USER_VARIABLE.to_owned()).or_default();
         }
@@ -111,11 +107,6 @@ impl TaskContext<'_> {
             Some(directory) => {
                 preamble.add_step("cd -- \"$MESETA_CWD\"");
                 preamble.variables.insert("MESETA_CWD".to_owned(), directory.clone());
-                if spec.task.works_in_upload() {
-                    preamble
-                        .variables
-                        .insert(protocol::interactive::DIRECTORY_VARIABLE.to_owned(), directory.clone());
-                }
             }
             None if spec.task.scripts.is_empty() => {}
             None => preamble.add_step("cd \"$MESOS_SANDBOX\""),

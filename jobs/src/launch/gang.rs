@@ -59,6 +59,8 @@ impl TaskContext<'_> {
         if nodes.len() > 1 && !self.version.spec.task.env.contains_key(MPI_ALONE_VARIABLE) {
             all.set("PMI_PORT", MPI_ADVICE);
             all.set("OMPI_MCA_ess_singleton_server", format!("file:{MPI_ADVICE}"));
+            // Open MPI 5 then fails for lack of a server. With PMIX_RANK as well, it would run and crash at its end.
+            all.set("PMIX_NAMESPACE", "meseta");
         }
     }
 

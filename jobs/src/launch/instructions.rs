@@ -2,6 +2,7 @@
 
 use api::job_file::{AutoscaleSpec, CheckSpec, JobKind, JobSpec, Sidecar, VolumeSpec};
 use protocol::directory::ServiceMembership;
+use protocol::interactive::SessionStart;
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
 use protocol::task::{ContainerNeeds, Execution, OnDrain, Supervision};
 use protocol::volumes::BorrowedVolume;
@@ -31,6 +32,12 @@ fn on_drain(spec: &JobSpec) -> OnDrain {
     } else {
         OnDrain::Kill
     }
+}
+
+/// Returns the working directory within an uploaded project, unless the containerizer enters it for an image.
+fn directory_in_upload(spec: &JobSpec) -> Option<String> {
+    let task = &spec.task;
+    task.cwd.clone().filter(|_| task.works_in_upload() && (task.image.is_none() || task.docker.is_some()))
 }
 
 /// Returns a volume of the task as one of its containers mounts it, if that container does.
@@ -91,6 +98,15 @@ impl TaskContext<'_> {
                 && member.fields.user.is_none(),
             uses_any_port: member.is_own && spec.ingress().is_some(),
             membership: self.membership(member).unwrap_or_default(),
+            awaits_client: member.is_own
+                && spec.task.tty
+                && spec.task.session.is_some()
+                && self.task.position == 0,
+            has_results: member.is_own && !spec.results().is_empty(),
+            session_start: SessionStart {
+                directory: directory_in_upload(spec).filter(|_| member.is_own),
+                umask: None,
+            },
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::job_file::{FilePattern, JobSpec, PatternField, PatternValues};
 use api::jobs::is_cluster_variable;
-use protocol::interactive::{DIRECTORY_VARIABLE, UMASK_VARIABLE};
+use protocol::interactive::SessionStart;
 use protocol::setup::{OutputFile, SCRIPT_PREFIX, TaskSetup, WriteMode};
 use protocol::{Command, CommandInfo, SecretText, SecretVariable, TaskInfo};
 
@@ -43,9 +43,7 @@ impl TaskContext<'_> {
             self.inherit_variables(command);
         }
         let setup = self.setup();
-        let variables = &mut command.environment.0;
-        variables.extend(setup.directory.clone().map(|path| (DIRECTORY_VARIABLE.to_owned(), path)));
-        variables.extend(setup.umask.map(|mask| (UMASK_VARIABLE.to_owned(), format!("{mask:03o}"))));
+        task.needs.session_start = SessionStart { directory: setup.directory.clone(), umask: setup.umask };
         task.execution.setup = Some(Box::new(setup));
     }
 

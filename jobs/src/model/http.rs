@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use access::AccessPolicy;
+use api::jobs::{JobDetails, JobId};
 use libactor::Identity;
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::sync::lock;
@@ -42,6 +43,11 @@ pub fn request(line: &str, body: Vec<u8>) -> Option<HttpRequest> {
         identity: Identity::Trusted,
         ..HttpRequest::for_test(method.parse().ok()?, target)
     })
+}
+
+/// Returns the response to a request for the status of a job, without the cost of routing and JSON.
+pub fn status(jobs: &Jobs, name: &JobId) -> Option<JobDetails> {
+    jobs.tables().jobs.get(name).map(|_| http::views::details(jobs, name))
 }
 
 /// Handles a request as the shell would, but waits neither for a change nor for durability.

@@ -26,7 +26,7 @@ use protocol::{
 };
 use scheduler_driver::core::Callback;
 
-pub use http::{request, respond};
+pub use http::{request, respond, status};
 
 use crate::core::{DiskCall, DiskProfile, Input, Jobs, Notification, Output, RecordChange, Tables};
 use crate::storage::RecordStorage;
@@ -61,6 +61,8 @@ pub struct ModelCluster {
     /// The agents that are reachable.
     pub(crate) agents: BTreeMap<AgentId, AgentInfo>,
     pub(crate) running: BTreeMap<TaskId, RunningTask>,
+    /// The registered agents whose hosts do not respond.
+    pub(crate) silent: BTreeMap<AgentId, api::cluster::Silence>,
     pub(crate) draining: BTreeSet<AgentId>,
     /// The agents on which `launch_failure` applies.
     pub(crate) broken: BTreeSet<AgentId>,
@@ -169,6 +171,7 @@ impl ModelCluster {
             disk_profiles: BTreeMap::new(),
             agents: (0..agents).map(agent).map(|info| (info.hostname.as_str().into(), info)).collect(),
             running: BTreeMap::new(),
+            silent: BTreeMap::new(),
             draining: BTreeSet::new(),
             broken: ["a0".into()].into(),
             fates: BTreeMap::new(),
@@ -248,6 +251,7 @@ impl ModelCluster {
             cursor: String::new(),
             is_complete: true,
             agents: self.agents.keys().map(|id| (id.clone(), Some(self.capacity(id)))).collect(),
+            silent_agents: self.silent.clone(),
             roles: Some(self.roles.clone()),
             used_by_others: BTreeMap::new(),
             masters_protocol: None,
@@ -276,6 +280,7 @@ impl ModelCluster {
             used_by_others: self.used_by_others.get(id).cloned().unwrap_or_default(),
             gpus: self.gpus.get(id).cloned().unwrap_or_default(),
             unavailability: self.windows.get(id).copied(),
+            connected: !self.silent.contains_key(id),
             draining: self.draining.contains(id),
             deactivated: self.draining.contains(id),
             network: (!self.without_network.contains(id)).then_some(self.network_ability),
@@ -291,11 +296,16 @@ impl ModelCluster {
     pub(crate) fn report(&mut self, id: &TaskId, state: TaskState, refine: impl FnOnce(&mut TaskStatus)) {
         let Some(RunningTask { framework_id, info }) = self.running.get(id).cloned() else { return };
         let state = if self.agents.contains_key(&info.agent_id) { state } else { TaskState::Unreachable };
+        let is_silent = self.silent.contains_key(&info.agent_id);
+        if is_silent && state != TaskState::Running {
+            return;
+        }
         let is_well = command(&info) != "sick";
         let mut status =
             TaskStatus::new(id.clone(), state, Source::Executor).with_check(CheckStatus::Tcp(Some(is_well)));
         status.healthy = info.details().health_check.map(|_| is_well);
         status.message = state.is_terminal().then(|| "ended".into());
+        status.reason = is_silent.then_some(Reason::Reconciliation);
         refine(&mut status);
         self.witnesses.record(&framework_id, &info, &status);
         self.inputs.push_back(Input::Driver(framework_id, Callback::Update(status)));

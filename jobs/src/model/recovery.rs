@@ -18,8 +18,11 @@ pub(crate) struct Witnesses {
 
 impl Witnesses {
     pub(super) fn record(&mut self, framework_id: &FrameworkId, info: &TaskInfo, status: &TaskStatus) {
-        let task =
-            Task { statuses: vec![status.clone()], ..Task::new(framework_id.clone(), info, status.state) };
+        let running = TaskStatus { state: TaskState::Running, ..status.clone() };
+        let task = Task {
+            statuses: vec![running, status.clone()],
+            ..Task::new(framework_id.clone(), info, status.state)
+        };
         self.ledgers.entry(info.agent_id.clone()).or_default().record(&task);
     }
 }

@@ -1,14 +1,12 @@
 //! The actor of one term, and the driver of its framework.
 
-use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::{Edge, Me, Node, Pid, ShellHandle, SpawnError, Time, shell};
-use protocol::messages::MasterInfo;
-use protocol::{AgentId, ExecutorId, FrameworkId, FrameworkInfo, Offer, OfferId, TaskStatus};
+use protocol::{FrameworkId, FrameworkInfo};
 use scheduler_driver::core::Callback;
-use scheduler_driver::{Scheduler, SchedulerDriver};
+use scheduler_driver::{CallbackHandler, SchedulerDriver};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -175,58 +173,11 @@ struct Forwarder {
     runtime: Handle,
 }
 
-impl Forwarder {
-    fn forward(&self, driver: &SchedulerDriver, callback: Callback) {
+impl CallbackHandler for Forwarder {
+    fn handle_callback(&mut self, driver: &SchedulerDriver, callback: Callback) {
         let input = ServerInput::Core(Input::Driver(self.id.clone(), callback));
         if self.runtime.block_on(self.shell.feed(input)).is_err() {
             driver.stop(true);
         }
-    }
-}
-
-impl Scheduler for Forwarder {
-    fn registered(&mut self, driver: &SchedulerDriver, _: &FrameworkId, master: &MasterInfo) {
-        self.reregistered(driver, master);
-    }
-
-    fn reregistered(&mut self, driver: &SchedulerDriver, master: &MasterInfo) {
-        self.forward(driver, Callback::Reregistered { master: master.clone() });
-    }
-
-    fn disconnected(&mut self, driver: &SchedulerDriver) {
-        self.forward(driver, Callback::Disconnected);
-    }
-
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
-        self.forward(driver, Callback::Offers(offers));
-    }
-
-    fn offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {
-        self.forward(driver, Callback::Rescinded(offer_id.clone()));
-    }
-
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
-        self.forward(driver, Callback::Update(status.clone()));
-    }
-
-    fn framework_message(
-        &mut self,
-        driver: &SchedulerDriver,
-        executor_id: &ExecutorId,
-        agent_id: &AgentId,
-        data: Bytes,
-    ) {
-        self.forward(
-            driver,
-            Callback::Message { executor_id: executor_id.clone(), agent_id: agent_id.clone(), data },
-        );
-    }
-
-    fn agent_lost(&mut self, driver: &SchedulerDriver, agent_id: &AgentId) {
-        self.forward(driver, Callback::AgentLost(agent_id.clone()));
-    }
-
-    fn error(&mut self, driver: &SchedulerDriver, message: &str) {
-        self.forward(driver, Callback::Error(message.to_owned()));
     }
 }

@@ -5,6 +5,7 @@
 //! a term too: see `supervisor`. A scheduler without jobs writes nothing and has no framework.
 
 mod actor;
+mod backups;
 mod certificates;
 mod controller;
 mod logins;
@@ -23,14 +24,13 @@ use std::time::Duration;
 use access::{RequestSlots, SharedPolicy};
 use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::login::Token;
-use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Time};
+use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Stateless, Time};
 use protocol::store::StoreError;
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinError;
 
 pub use logins::{JobLoginError, JobLogins};
-pub use requests::RouteActor;
 
 use self::actor::{Chore, ClusterInterest};
 use self::server::{JobsServer, ServerInput};
@@ -150,7 +150,7 @@ impl JobsService {
     pub fn install(
         node: &Node,
         config: JobsConfig,
-        further_routes: impl FnOnce(&mut Install<RouteActor>),
+        further_routes: impl FnOnce(&mut Install<Stateless>),
     ) -> Result<Arc<Self>, SpawnError> {
         let service = Arc::new(Self {
             node: node.clone(),
@@ -281,7 +281,7 @@ impl JobsService {
             jobs
         };
         let mut jobs = supervisor.prepare(now, recover).await?;
-        jobs.recent_panics = supervisor.recent.clone();
+        jobs.panics.recent = supervisor.recent.clone();
         Ok((storage, jobs))
     }
 
@@ -294,8 +294,8 @@ impl JobsService {
             .map_err(|error| TermError::Masters(error.into()))?;
         let (storage, mut jobs) = self.recover(&store, supervisor).await?;
         let mut contacts = self.contact.subscribe();
-        jobs.issuer.contact = contacts.borrow().clone();
-        jobs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
+        jobs.inputs.issuer.contact = contacts.borrow().clone();
+        jobs.inputs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
         let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };
         let update = changes(query).await.ok_or(TermError::UnknownCluster)?;

@@ -8,7 +8,7 @@ use access::messages::MASTER;
 use api::secrets::{MAX_LISTED_USES, SecretUse};
 use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, LabeledMetrics, StatusCode, forward};
-use libactor::{Context, Install, Node, SpawnError};
+use libactor::{Install, SpawnError, Stateless};
 use tokio::sync::oneshot;
 
 use super::server::{ServerInput, client_error};
@@ -18,24 +18,6 @@ use crate::http::{self, ClientSession, Errand, Scheduler, SchedulerFuture, Timin
 use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
 use crate::secrets::SecretReader;
 use crate::uploads::{ChunkResponse, TeamUploads, Uploads};
-
-/// An actor that only has HTTP routes.
-#[derive(Debug)]
-pub struct RouteActor;
-
-impl RouteActor {
-    /// Starts the actor for the paths of Meseta's own API that the master does not serve itself.
-    ///
-    /// # Errors
-    /// The node has this actor already, or is shut down.
-    pub fn spawn(node: &Node, routes: impl FnOnce(&mut Install<Self>)) -> Result<(), SpawnError> {
-        node.spawn_with(router::ACTOR, |_| Self, routes).map(drop)
-    }
-}
-
-impl actix::Actor for RouteActor {
-    type Context = Context<Self>;
-}
 
 /// The reason why no scheduler handles a request. A later attempt may succeed.
 #[derive(Debug, thiserror::Error)]
@@ -65,26 +47,26 @@ impl Unavailable {
 impl JobsService {
     pub(super) fn install_routes(
         self: &Arc<Self>,
-        further_routes: impl FnOnce(&mut Install<RouteActor>),
+        further_routes: impl FnOnce(&mut Install<Stateless>),
     ) -> Result<(), SpawnError> {
         let routes = http::router(self.clone());
         let service = self.clone();
-        let native = move |install: &mut Install<RouteActor>| {
+        let native = move |install: &mut Install<Stateless>| {
             further_routes(install);
             let serve = move |request| service.clone().serve_native(routes.clone(), request);
             install.route("/v1/targets/services", "targets for Prometheus", serve.clone());
             install.route("/v1/jobs", "services and jobs; see docs/openapi.json", serve);
         };
-        RouteActor::spawn(&self.node, native)?;
+        self.node.spawn_with(router::ACTOR, |_| Stateless, native)?;
         for (adapter, factory) in self.config.adapters.iter().enumerate() {
             for route in factory.routes {
                 let service = self.clone();
-                let install = move |install: &mut Install<RouteActor>| {
+                let install = move |install: &mut Install<Stateless>| {
                     install.route("/", route.help, move |request| {
                         service.clone().serve_adapted(adapter, request)
                     });
                 };
-                self.node.spawn_with(route.actor, |_| RouteActor, install)?;
+                self.node.spawn_with(route.actor, |_| Stateless, install)?;
             }
         }
         Ok(())

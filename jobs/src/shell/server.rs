@@ -70,8 +70,8 @@ pub(super) struct JobsServer {
 impl JobsServer {
     pub(super) fn new(mut jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
         jobs.set_policy(&config.policy.current());
-        jobs.defaults = config.defaults;
-        jobs.delivery_abilities = config.courier.abilities();
+        jobs.settings.defaults = config.defaults;
+        jobs.settings.delivery_abilities = config.courier.abilities();
         Self {
             holders: Arc::new(Mutex::new(HolderIndex::of(&jobs))),
             jobs,
@@ -171,14 +171,14 @@ impl Machine for JobsServer {
         match input {
             ServerInput::Core(input) => self.jobs.handle(now, input, out),
             ServerInput::PolicyChanged => self.jobs.at(now).set_policy(&self.policy.current()),
-            ServerInput::Contact(contact) => self.jobs.issuer.contact = contact,
+            ServerInput::Contact(contact) => self.jobs.inputs.issuer.contact = contact,
             ServerInput::Secrets(secrets) => self.jobs.at(now).set_secrets(secrets),
             // An error means that the term is ending.
             ServerInput::ListCertificates(manager) => {
                 drop(manager.send(self.jobs.at(now).certificate_needs()))
             }
             ServerInput::Certificates { conditions, authority } => {
-                self.jobs.ingress.record_certificates(conditions, authority);
+                self.jobs.routing.ingress.record_certificates(conditions, authority);
             }
             ServerInput::Native(mut errand) => {
                 let policy = self.policy.current();

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use libactor::sync::lock;
-use libactor::{Context, Install, Node, Pid, RequestOf, SpawnError};
+use libactor::{Install, Node, Pid, RequestOf, SpawnError, Stateless};
 use protocol::upload::{ACTOR, ChunkReply, FetchChunk, UploadError};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_blocking, spawn_local};
@@ -35,12 +35,6 @@ pub struct UploadConfig {
     pub limits: UploadLimits,
     /// The masters that store copies.
     pub members: Box<dyn PeerList>,
-}
-
-struct UploadActor;
-
-impl actix::Actor for UploadActor {
-    type Context = Context<Self>;
 }
 
 /// The uploads of one master.
@@ -82,7 +76,7 @@ impl Uploads {
         });
         let for_masters = uploads.clone();
         let for_agents = uploads.clone();
-        let install = |install: &mut Install<UploadActor>| {
+        let install = |install: &mut Install<Stateless>| {
             install.request_with::<RequestOf<ChunkRequest, ChunkResponse>>(move |_, request, _, reply, _| {
                 let uploads = for_masters.clone();
                 spawn_local(async move { reply.send(uploads.ask(request.message).await) });
@@ -92,7 +86,7 @@ impl Uploads {
                 spawn_local(async move { reply.send(uploads.serve_agent(request.message).await) });
             });
         };
-        node.spawn_with(ACTOR, |_| UploadActor, install)?;
+        node.spawn_with(ACTOR, |_| Stateless, install)?;
         spawn_local(uploads.clone().maintain());
         Ok(uploads)
     }

@@ -36,6 +36,14 @@ pub(crate) use reply::RemoteReply;
 pub use reply::Reply;
 pub(crate) use running::RunningActor;
 
+/// An actor that consists only of the closures that are installed for it, such as HTTP routes.
+#[derive(Debug)]
+pub struct Stateless;
+
+impl Actor for Stateless {
+    type Context = Context<Self>;
+}
+
 /// An actor whose type determines what it accepts, for [`Node::spawn`](crate::Node::spawn).
 pub trait Behavior: Actor<Context = Context<Self>> {
     /// Registers what actors of this type accept. Called once, before the first one is spawned.

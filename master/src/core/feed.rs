@@ -141,7 +141,9 @@ impl Master {
                     self.feed.push(FeedEntry::Agent(id.clone()));
                     self.gangs.review_holds_on(id);
                     self.review_gpus_on(id);
+                    self.review_silence(id);
                 }
+                Change::AgentMoved(id) => self.review_silence(id),
                 Change::TaskAdded(task) | Change::TaskUpdated { task, .. } => {
                     self.feed.push(FeedEntry::Work(task.agent_id.clone(), task.framework_id.clone()));
                     self.gangs.review_holds_on(&task.agent_id);
@@ -166,7 +168,6 @@ impl Master {
                 | Change::FrameworkRemoved(_)
                 | Change::FrameworkForgotten(_)
                 | Change::FrameworkRestored(_)
-                | Change::AgentMoved(_)
                 | Change::TaskMoved(..) => {}
             }
         }
@@ -191,7 +192,7 @@ impl Master {
         }
     }
 
-    /// Returns the changes since a cursor, in a time that is proportional to their number.
+    /// Returns the changes since a cursor, in a time that is proportional to their number and that of the silent hosts.
     pub fn cluster_changes(&mut self, query: &ClusterQuery) -> ClusterUpdate {
         let own = query.framework_id.as_ref();
         let framework = own.and_then(|id| self.frameworks.get(id));
@@ -216,6 +217,7 @@ impl Master {
             is_complete,
             recovery,
             agents,
+            silent_agents: self.silent_hosts.stages(),
             roles: has_new_roles.then(|| self.role_policy()),
             used_by_others: self.feed.quota_use_of_others(
                 &self.agents,

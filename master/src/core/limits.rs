@@ -121,3 +121,11 @@ pub const PREEMPTION_KILL_GRACE: Duration = Duration::from_secs(10);
 pub const MAX_REASON_CHARS: usize = 4096;
 /// Size of the copies of a framework's description for the tasks of one call, in bytes. Not in Mesos.
 pub const MAX_COPIED_DESCRIPTION_BYTES: usize = 256 << 20;
+/// Silence that has preceded the end of a link to an unresponsive host. Source: the default of libactor's nodes.
+pub const LINK_SILENCE: Duration = Duration::from_secs(15);
+/// Time after which a new master suspects an agent that has not returned. Not in Mesos.
+pub const SUSPICION_DELAY: Duration = Duration::from_secs(5);
+/// Shortest silence after which a host is presumed dead. Not in Mesos.
+pub const MIN_DEADLY_SILENCE: Duration = Duration::from_secs(25);
+/// Time that the last agents get to return after many were silent. It covers their longest backoff. Not in Mesos.
+pub const OUTAGE_PATIENCE: Duration = Duration::from_secs(60);

@@ -89,6 +89,7 @@ use protocol::messages::MasterInfo;
 use protocol::resources::Interner;
 use protocol::{AgentId, FrameworkId, MasterId, OfferId, Uuid};
 
+use agents::silence::SilentHosts;
 use agents::table::Agents;
 use allocator::Allocator;
 use counters::Counters;
@@ -122,6 +123,7 @@ pub struct Master {
     next_ticket: Ticket,
     requests: PendingRequests,
     agents: Agents,
+    silent_hosts: SilentHosts,
     frameworks: Frameworks,
     offers: Offers,
     inverse_offers: InverseOffers,
@@ -163,6 +165,8 @@ enum Timer {
     Recovery,
     /// End of the time in which one recovered agent may return. Set if its process exits during a return.
     Return(AgentId),
+    /// A silent host reaches its next stage.
+    Silence(AgentId),
     /// The next agent may become unreachable.
     Removal,
     RegistryGc,
@@ -206,6 +210,7 @@ impl Master {
             next_ticket: Ticket::default(),
             requests: PendingRequests::default(),
             agents: Agents::default(),
+            silent_hosts: SilentHosts::default(),
             frameworks: Frameworks::new(config.max_completed_frameworks),
             offers: Offers::default(),
             inverse_offers: InverseOffers::default(),
@@ -236,6 +241,9 @@ impl Master {
         self.masters_protocol = registry.common_protocol();
         if !registry.admitted.is_empty() {
             self.timers.set(Timer::Recovery, now + self.config.agent_reregister_timeout);
+        }
+        for id in registry.admitted.keys() {
+            self.silent_hosts.begin(now, id, now, &mut self.timers);
         }
         for (id, framework) in &registry.frameworks {
             self.recover_framework(now, id, framework);
@@ -293,6 +301,7 @@ impl Machine for Master {
             Input::Unresponsive { pid } => {
                 self.scheduler_disconnected(turn, &pid, PeerState::Unresponsive);
                 self.agent_disconnected(turn, &pid, PeerState::Unresponsive);
+                self.host_unresponsive(now, &pid);
             }
             Input::Applied { ticket, operation } => self.commit(turn, ticket, operation),
             Input::Explain { request_id, subject, question } => {
@@ -340,6 +349,7 @@ impl Machine for Master {
                 Timer::Recovery => self.recovery_due(turn),
                 Timer::Return(id) => self.return_due(turn, &id),
                 Timer::Moves(id) => self.check_drain_later(&id),
+                Timer::Silence(id) => self.silence_due(now, &id),
                 Timer::Removal => self.removal_due(turn),
                 Timer::RegistryGc => self.registry_gc_due(turn),
                 Timer::Stamps => self.stamps_due(turn),

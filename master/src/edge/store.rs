@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use access::{Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
+use libactor::{Clock, Identity, Install, RequestOf, SpawnError, Stateless};
 use protocol::TeamName;
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
@@ -43,12 +43,6 @@ struct StoreServer {
     watches: RequestSlots,
 }
 
-struct StoreActor;
-
-impl actix::Actor for StoreActor {
-    type Context = Context<Self>;
-}
-
 /// Starts the actor.
 pub(crate) fn start(
     site: &MasterContext,
@@ -67,7 +61,7 @@ pub(crate) fn start(
         quota,
         watches: RequestSlots::new(MAX_WATCHES),
     });
-    let install = |install: &mut Install<StoreActor>| {
+    let install = |install: &mut Install<Stateless>| {
         for (path, help) in [
             (
                 "/keys",
@@ -87,7 +81,7 @@ pub(crate) fn start(
             },
         );
     };
-    site.node.spawn_with(STORE, |_| StoreActor, install).map(drop)
+    site.node.spawn_with(STORE, |_| Stateless, install).map(drop)
 }
 
 impl StoreServer {

@@ -17,7 +17,10 @@ use crate::edge::NAME;
 use crate::edge::admin::masters::ReplicaRequests;
 use crate::edge::admin::secret_values::{SecretKeys, SecretValues};
 use crate::edge::responses::unavailable_reason;
+use crate::edge::sandboxes::found_tasks::container_id;
 use crate::edge::snapshot::Snapshot;
+use protocol::wire::v1::ContainerId;
+use protocol::{FrameworkId, TaskId};
 use registry::AccessChange;
 use registry::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 
@@ -96,6 +99,11 @@ impl GroupHandle {
     pub async fn snapshot(&self) -> Option<Snapshot> {
         let leading = self.leading.borrow().clone();
         leading?.view.snapshot().await
+    }
+
+    /// Returns the container of an active task, while this master leads.
+    pub async fn container_of(&self, framework_id: &FrameworkId, task_id: &TaskId) -> Option<ContainerId> {
+        container_id(&self.snapshot().await?.frameworks.get(framework_id)?.tasks.get(task_id)?.task)
     }
 
     /// Returns the changes of the cluster since a cursor; `None` if this master does not lead, or is overloaded.

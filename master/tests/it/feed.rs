@@ -37,6 +37,7 @@ pub(crate) fn update_lines(update: &ClusterUpdate) -> Vec<String> {
         update.roles.is_some(),
         update.has_rivals
     )];
+    lines.extend(update.silent_agents.iter().map(|(id, silence)| format!("  {id} {silence:?}")));
     for (id, agent) in &update.agents {
         lines.push(match agent {
             Some(agent) => format!(

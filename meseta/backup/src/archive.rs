@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use age::stream::{StreamReader, StreamWriter};
 use age::{DecryptError, Decryptor, Encryptor};
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::failed;
 use crate::limits::MAX_SMALL_FILES_BYTES;
+use crate::volumes::{ShelfRequest, ShelfResponse};
 use crate::{BackupError, BackupKeys};
 
 /// Version of the layout. A release that adds a file raises it.
@@ -59,6 +61,20 @@ fn damaged(reason: impl Display) -> BackupError {
     BackupError::Damaged(reason.to_string())
 }
 
+pub(crate) fn encrypt<W: Write>(keys: &BackupKeys, output: W) -> io::Result<StreamWriter<W>> {
+    let recipient = keys.recipient();
+    Encryptor::with_recipients(std::iter::once(&recipient as _))
+        .map_err(io::Error::other)?
+        .wrap_output(output)
+}
+
+pub(crate) fn decrypt<R: Read>(keys: &BackupKeys, input: R) -> Result<StreamReader<R>, BackupError> {
+    match Decryptor::new(input).map_err(damaged)?.decrypt(keys.0.iter().map(|key| key as _)) {
+        Err(DecryptError::NoMatchingKeys) => Err(BackupError::WrongKey),
+        result => result.map_err(damaged),
+    }
+}
+
 impl Archive {
     /// Writes the backup. `history` has as many bytes as the manifest states.
     pub(crate) fn write(
@@ -67,10 +83,7 @@ impl Archive {
         keys: &BackupKeys,
         output: &mut dyn Write,
     ) -> io::Result<()> {
-        let recipient = keys.recipient();
-        let encryptor =
-            Encryptor::with_recipients(std::iter::once(&recipient as _)).map_err(io::Error::other)?;
-        let mut tar = tar::Builder::new(GzEncoder::new(encryptor.wrap_output(output)?, Compression::fast()));
+        let mut tar = tar::Builder::new(GzEncoder::new(encrypt(keys, output)?, Compression::fast()));
         let mut append = |name: &str, bytes: u64, content: &mut dyn Read| {
             let mut header = tar::Header::new_gnu();
             header.set_size(bytes);
@@ -100,12 +113,7 @@ impl Archive {
         keys: &BackupKeys,
         history: Option<&Path>,
     ) -> Result<Self, BackupError> {
-        let decrypted =
-            match Decryptor::new(input).map_err(damaged)?.decrypt(keys.0.iter().map(|key| key as _)) {
-                Err(DecryptError::NoMatchingKeys) => return Err(BackupError::WrongKey),
-                result => result.map_err(damaged)?,
-            };
-        let mut tar = tar::Archive::new(GzDecoder::new(decrypted));
+        let mut tar = tar::Archive::new(GzDecoder::new(decrypt(keys, input)?));
         let mut manifest = None;
         let mut state = None;
         let mut security = BTreeMap::new();
@@ -167,4 +175,6 @@ fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
 pub fn formats(list: &mut impl libactor::codec::FormatList) {
     list.constant("backup: files", &format!("{FORMAT} {MANIFEST} {REGISTRY} {SECURITY} {HISTORY}"));
     list.json::<BackupManifest>("backup: manifest");
+    list.message::<ShelfRequest>("meseta.master.VolumeBackups");
+    list.message::<ShelfResponse>("meseta.master.VolumeBackups: reply");
 }

@@ -1,19 +1,22 @@
 //! Backups in S3-compatible storage. All functions block. The variables `AWS_*` select the server and the login.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::str::FromStr;
 
+use bytes::Bytes;
+use futures_util::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path as ObjectPath;
 use object_store::{ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
 
 use crate::catalog::{self, BackupName};
 use crate::error::failed;
-use crate::limits::{BUCKET_RETRIES, BUCKET_TIMEOUT, PART_BYTES};
+use crate::limits::{BUCKET_RETRIES, BUCKET_TIMEOUT, PART_BYTES, VOLUME_PART_BYTES};
+use crate::volumes::{FOLDER, Shelf, ShelfUpload};
 use crate::{BackupError, BackupRetention};
 
 /// A folder or a backup in a bucket: `s3://BUCKET/PATH`.
@@ -127,6 +130,11 @@ impl BucketUrl {
         &self,
         work: impl AsyncFnOnce(&AmazonS3) -> Result<T, BackupError>,
     ) -> Result<T, BackupError> {
+        let OpenBucket { runtime, store, .. } = self.open()?;
+        runtime.block_on(work(&store))
+    }
+
+    pub(crate) fn open(&self) -> Result<OpenBucket, BackupError> {
         // An error means that the process has a provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -148,7 +156,8 @@ impl BucketUrl {
             let reason = format!("{} is malformed", setting.as_ref().to_uppercase());
             return Err(BackupError::Bucket { url: self.to_string(), reason });
         }
-        runtime.block_on(async { work(&builder.build().map_err(self.failure())?).await })
+        let store = runtime.block_on(async { builder.build() }).map_err(self.failure())?;
+        Ok(OpenBucket { url: self.clone(), store, runtime })
     }
 
     fn failure(&self) -> impl Fn(object_store::Error) -> BackupError {
@@ -156,6 +165,70 @@ impl BucketUrl {
             url: self.to_string(),
             reason: format!("{:.600}", error.to_string().replace('\n', " ")),
         }
+    }
+}
+
+/// The backups of volumes in a bucket.
+pub(crate) struct OpenBucket {
+    url: BucketUrl,
+    store: AmazonS3,
+    runtime: tokio::runtime::Runtime,
+}
+
+impl OpenBucket {
+    fn object(&self, path: &str) -> ObjectPath {
+        self.url.path.parts().chain([FOLDER].into_iter().chain(path.split('/')).map(Into::into)).collect()
+    }
+
+    fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+        self.runtime.block_on(request).map_err(self.url.failure()).map_err(io::Error::other)
+    }
+}
+
+impl Shelf for OpenBucket {
+    fn part_bytes(&self) -> usize {
+        VOLUME_PART_BYTES
+    }
+
+    fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
+        let objects: Vec<_> = self.wait(self.store.list(Some(&self.object(folder))).try_collect())?;
+        let root = format!("{}/", self.object(""));
+        Ok(objects
+            .iter()
+            .filter_map(|one| Some((one.location.as_ref().strip_prefix(&root)?.to_owned(), one.size)))
+            .collect())
+    }
+
+    fn read(&self, path: &str, offset: u64) -> io::Result<Bytes> {
+        self.wait(self.store.get_range(&self.object(path), offset..offset + PART_BYTES))
+    }
+
+    fn create(&self, path: &str) -> io::Result<Box<dyn ShelfUpload + '_>> {
+        let upload = self.wait(self.store.put_multipart(&self.object(path)))?;
+        Ok(Box::new(BucketUpload { bucket: self, upload }))
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.wait(self.store.delete(&self.object(path)))
+    }
+}
+
+struct BucketUpload<'a> {
+    bucket: &'a OpenBucket,
+    upload: Box<dyn MultipartUpload>,
+}
+
+impl ShelfUpload for BucketUpload<'_> {
+    fn append(&mut self, part: Bytes) -> io::Result<()> {
+        self.bucket.wait(self.upload.put_part(part.into()))
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        self.bucket.wait(self.upload.complete()).map(drop)
+    }
+
+    fn abort(&mut self) -> io::Result<()> {
+        self.bucket.wait(self.upload.abort())
     }
 }
 

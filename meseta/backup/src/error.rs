@@ -45,6 +45,8 @@ pub enum BackupError {
     NoBackups(String),
     #[error("{place} has backups of several clusters; name one of these files: {newest}")]
     SeveralClusters { place: String, newest: String },
+    #[error(transparent)]
+    Copy(io::Error),
     #[error("cannot run the work for a backup: {0}")]
     Thread(io::Error),
 }

@@ -24,7 +24,7 @@ struct BackupApi;
 
 /// Returns the part of the OpenAPI document that describes backups.
 pub fn openapi() -> utoipa::openapi::OpenApi {
-    BackupApi::openapi()
+    BackupApi::openapi().merge_from(crate::volumes::openapi())
 }
 
 impl Backups {

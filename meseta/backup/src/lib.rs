@@ -7,6 +7,7 @@
 //! | `catalog` | the names of the files, and which of them are retained |
 //! | `bucket` | copies in S3-compatible storage; the only user of `object_store` |
 //! | `service`, `http` | writes backups on a master, and serves them to administrators |
+//! | `volumes` | the backups of the volumes of jobs |
 
 #![warn(missing_docs)]
 
@@ -20,6 +21,7 @@ mod limits;
 mod service;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 pub use archive::{Archive, BackupManifest, formats};
 pub use bucket::BucketUrl;
@@ -28,3 +30,4 @@ pub use error::BackupError;
 pub use http::openapi;
 pub use keys::{BackupKeys, KEY_FILE};
 pub use service::{BackupConfig, Backups};
+pub use volumes::VolumeBackups;

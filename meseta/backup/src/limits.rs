@@ -20,3 +20,27 @@ pub(crate) const BUCKET_RETRIES: usize = 3;
 pub(crate) const MAX_SMALL_FILES_BYTES: u64 = 64 << 20;
 /// Maximum number of keys: the current one, and those of older backups.
 pub(crate) const MAX_KEYS: usize = 1000;
+/// Interval in which the leader asks the scheduler for due backups of volumes.
+pub(crate) const VOLUME_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// Number of the newest backups of a volume that are retained besides the daily ones.
+pub(crate) const RECENT_VOLUME_BACKUPS: usize = 3;
+/// Maximum number of volumes that are backed up at once, and of backups that are read at once.
+pub(crate) const MAX_VOLUME_COPIES: usize = 8;
+/// Maximum number of backups that one team reads at once.
+pub(crate) const MAX_READS_OF_TEAM: usize = 2;
+/// Time without progress after which the copy of a volume fails.
+pub(crate) const COPY_STALL: Duration = Duration::from_secs(300);
+/// Time after which the backup of a volume fails, including its command.
+pub(crate) const MAX_BACKUP_TIME: Duration = Duration::from_secs(6 * 3600);
+/// Maximum output of a command that writes no archive, in bytes. More is probably a dump, which would be lost.
+pub(crate) const MAX_COMMAND_OUTPUT: u64 = 1024;
+/// Size of the parts that masters exchange, in bytes. Larger ones would delay the messages of Raft.
+pub(crate) const PEER_PART_BYTES: usize = 512 << 10;
+/// Time for another master to store or read a part.
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+/// Size of the parts of a volume's backup in a bucket, in bytes. S3 allows 10,000 parts.
+pub(crate) const VOLUME_PART_BYTES: usize = 32 << 20;
+/// Age at which the backups of a removed volume expire.
+pub(crate) const ORPHAN_AGE: Duration = Duration::from_secs(30 * 86_400);
+/// Interval in which the leader searches for such backups.
+pub(crate) const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);

@@ -60,8 +60,8 @@ impl BackupProgress {
 }
 
 /// The facts of the registry that the schedule needs.
-struct ClusterFacts {
-    tag: ClusterTag,
+pub(crate) struct ClusterFacts {
+    pub(crate) tag: ClusterTag,
     key_saved: bool,
 }
 
@@ -70,7 +70,7 @@ pub struct Backups {
     pub(crate) config: BackupConfig,
     clock: Clock,
     started: Time,
-    master: GroupHandle,
+    pub(crate) master: GroupHandle,
     accounting: Arc<Accounting>,
     /// Held while a backup is written.
     writing: Arc<tokio::sync::Mutex<()>>,
@@ -140,7 +140,7 @@ impl Backups {
         }
     }
 
-    fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         Timestamp::UNIX_EPOCH + Duration::from_millis(self.clock.now().as_nanos() / 1_000_000)
     }
 
@@ -190,7 +190,7 @@ impl Backups {
         }
     }
 
-    async fn facts(&self) -> Result<ClusterFacts, BackupError> {
+    pub(crate) async fn facts(&self) -> Result<ClusterFacts, BackupError> {
         let state = self.registry().await?;
         let cluster =
             state.cluster.ok_or_else(|| BackupError::Unavailable("the cluster is new".to_owned()))?;
@@ -386,14 +386,14 @@ fn unavailable(response: ReplicaResponse) -> BackupError {
 }
 
 /// Removes a file if it exists.
-fn remove(path: &Path) -> Result<(), BackupError> {
+pub(crate) fn remove(path: &Path) -> Result<(), BackupError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", path)(error)),
         _ => Ok(()),
     }
 }
 
-fn require_space(path: &Path, bytes: u64) -> Result<(), BackupError> {
+pub(crate) fn require_space(path: &Path, bytes: u64) -> Result<(), BackupError> {
     let disk = nix::sys::statvfs::statvfs(path).map_err(io::Error::from).map_err(failed("inspect", path))?;
     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
     let needed = bytes + RESERVED_BYTES;

@@ -89,7 +89,13 @@ impl NameServerFlags {
             refresh: self.refresh,
             resolvers: self.resolvers,
         };
-        serve_until_signal(async { Ok(name_server::serve(settings, client).await?) })
+        process::block_on_as_client(async {
+            let mut signals = TerminationSignals::listen()?;
+            tokio::select! {
+                _ = signals.next() => Ok(ExitCode::SUCCESS),
+                failed = name_server::serve(settings, client) => match failed? {},
+            }
+        })
     }
 }
 
@@ -170,14 +176,4 @@ impl BalancerFlags {
             Ok(ExitCode::SUCCESS)
         })
     }
-}
-
-fn serve_until_signal(server: impl Future<Output = Result<std::convert::Infallible>>) -> Result<ExitCode> {
-    process::block_on_as_client(async {
-        let mut signals = TerminationSignals::listen()?;
-        tokio::select! {
-            _ = signals.next() => Ok(ExitCode::SUCCESS),
-            failed = server => match failed? {},
-        }
-    })
 }

@@ -13,7 +13,7 @@ use anyhow::Result;
 use api::cluster::{CHANGES, ClusterQuery, ClusterUpdate};
 use api::job_file::Workplace;
 use api::jobs::JobDefaults;
-use backup::{BackupConfig, Backups};
+use backup::{BackupConfig, Backups, VolumeBackups};
 use clap::Args;
 use cli::connection::ConnectionArgs;
 use cli::exit::usage;
@@ -22,10 +22,10 @@ use client::Client;
 use jobs::core::{ClusterRange, MasterContact, ShareSettings};
 use jobs::delivery::Courier;
 use jobs::discovery::prometheus::{self, DaemonDirectory as _};
-use jobs::shell::{JobsConfig, JobsService, RouteActor};
+use jobs::shell::{JobsConfig, JobsService};
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
-use libactor::{Install, Node};
+use libactor::{Install, Node, Stateless};
 use master::GroupHandle;
 use protocol::Scalar;
 use protocol::notation::ByteSize;
@@ -177,22 +177,30 @@ impl EmbeddedSchedulerFlags {
         }
         let accounting = self.accounting.start(node, master, work_dir)?;
         let backups = backups.map(|config| Backups::start(node, config, master.clone(), accounting.clone()));
+        let peers = Box::new(crate::uploads::VotingPeers(master.clone()));
+        let volume_backups = backups.clone().map(|backups| VolumeBackups::new(node, backups, peers));
         let own = OwnMaster { node: node.clone(), handle: master.clone() };
         let courier = self.notifications.courier(Some(Box::new(own.clone())))?;
-        let routes = |install: &mut Install<RouteActor>| {
+        let routes = |install: &mut Install<Stateless>| {
             accounting.install_routes(install);
             if let Some(backups) = backups {
+                backups.install_routes(install);
+            }
+            if let Some(backups) = volume_backups.clone() {
                 backups.install_routes(install);
             }
             prometheus::install_routes(own.clone(), install);
         };
         if !self.jobs {
-            RouteActor::spawn(node, routes)?;
+            node.spawn_with(router::ACTOR, |_| Stateless, routes)?;
             return Ok(());
         }
         let config =
             config(node.address().to_string(), self.jobs_history, &self.common, master.policy(), courier)?;
         let service = install(node, config, routes)?;
+        if let Some(backups) = volume_backups {
+            backups.start(&service)?;
+        }
         crate::job_secrets::connect(master, service.clone());
         service.accept_uploads(self.uploads.config(master, work_dir))?;
         if let Some(policy) = logins {
@@ -245,7 +253,7 @@ fn install(
     node: &Node,
 
     config: JobsConfig,
-    routes: impl FnOnce(&mut Install<RouteActor>),
+    routes: impl FnOnce(&mut Install<Stateless>),
 ) -> Result<Arc<JobsService>> {
     if !config.disk_profiles.is_empty() {
         disks::report_calls(node);

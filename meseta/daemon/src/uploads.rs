@@ -51,7 +51,7 @@ impl UploadFlags {
 }
 
 #[derive(Debug)]
-struct VotingPeers(GroupHandle);
+pub(crate) struct VotingPeers(pub(crate) GroupHandle);
 
 impl PeerList for VotingPeers {
     fn peers(&self) -> Pin<Box<dyn Future<Output = Option<Vec<String>>> + Send + '_>> {

@@ -35,6 +35,7 @@ pub(crate) const OF_STEP_ONLY: &[OptionKey] = &[
 ];
 /// The options that describe the step if `srun` has a job, and otherwise its new job.
 pub(crate) const OF_STEP_OR_JOB: &[OptionKey] = &[
+    OptionKey::ContainerEnv,
     OptionKey::CpusPerTask,
     OptionKey::Directory,
     OptionKey::Exclude,
@@ -62,9 +63,18 @@ pub(crate) fn patience(options: &GivenOptions) -> Result<Option<Duration>> {
     Ok(options.has(OptionKey::Immediate).then(|| Duration::from_secs(seconds.into())))
 }
 
+/// Returns the variables of `--export` together with those of `--container-env`.
+pub(crate) fn exported_variables(options: &GivenOptions) -> Result<Option<Export>> {
+    let Some(names) = options.text(OptionKey::ContainerEnv) else {
+        return Ok(options.parse(OptionKey::Export)?);
+    };
+    let both = options.read(OptionKey::Export, |text| format!("{text},{names}").parse::<Export>())?;
+    Ok(both.or(options.parse(OptionKey::ContainerEnv)?))
+}
+
 /// Returns the step that runs the operands.
 pub(crate) fn request(options: &GivenOptions) -> Result<StepRequest> {
-    let export: Option<Export> = options.parse(OptionKey::Export)?;
+    let export = exported_variables(options)?.filter(|_| options.has(OptionKey::Export));
     let wait_secs = options.parse::<u32>(OptionKey::Wait)?.filter(|seconds| *seconds > 0);
     let mut request = StepRequest {
         caller: "srun",

@@ -40,7 +40,11 @@ fn dashboard_and_alerts_use_metrics_that_exist() {
         assert!(Meseta::start(&words).wait().0.success(), "{line}");
     };
     succeed("run -- true");
-    succeed("submit --name=web --instances=1 -- sleep 600");
+    let file = directory.path().join("web.toml");
+    let job =
+        "name='web'\ntype='service'\ncommand='sleep 600'\nvolumes=[{path='data',size=1,backup.every='1h'}]";
+    std::fs::write(&file, job).unwrap();
+    succeed(&format!("submit {}", file.display()));
     succeed("submit --name=report --cron=@yearly -- true");
     succeed("notify add chat secret:url");
     let mut queries = dashboard_queries();

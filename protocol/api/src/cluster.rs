@@ -37,6 +37,10 @@ pub struct ClusterUpdate {
     /// The agents by ID. An agent that is no longer registered is null.
     #[schema(value_type = BTreeMap<String, AgentCapacity>)]
     pub agents: BTreeMap<AgentId, Option<AgentCapacity>>,
+    /// All agents whose hosts do not respond, and that are not yet unreachable.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, Silence>)]
+    pub silent_agents: BTreeMap<AgentId, Silence>,
     /// The weights, quotas and priorities of all roles; null if they have not changed.
     #[schema(value_type = Option<Object>)]
     pub roles: Option<RolePolicy>,
@@ -54,6 +58,18 @@ pub struct ClusterUpdate {
 }
 
 impl Eq for ClusterUpdate {}
+
+/// The master's opinion about a host that does not respond. The stages follow each other in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Silence {
+    /// The state of the host's tasks is unknown, but it is too early to replace them.
+    Suspected,
+    /// The host has probably died. Tasks should be replaced if that loses no work.
+    PresumedDead,
+    /// The host would be unreachable by now, if the leader had not changed.
+    Overdue,
+}
 
 /// An agent's capacity and status, for frameworks that plan task placement ahead of time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -44,7 +44,7 @@ pub enum EventKind {
     RunMissed,
     /// An agent is in quarantine.
     Quarantined,
-    /// An agent is unreachable, or was removed.
+    /// An agent is presumed dead, is unreachable, or was removed.
     AgentLost,
     /// Notifications cannot be delivered to a receiver.
     Undelivered,

@@ -6,6 +6,7 @@ use protocol::{AgentId, Role, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::backups::StoredBackup;
 use crate::job_file::JobId;
 
 /// `GET` with a [`VolumeQuery`] returns a [`VolumeList`].
@@ -18,6 +19,12 @@ pub const USAGE: &str = "/meseta/v1/volumes/usage";
 pub const EXPORT: &str = "/meseta/v1/volumes/export";
 /// `POST` of a tar archive, with a [`VolumeAddress`] and [`ImportOptions`], returns the [`VolumeUsage`] of its files.
 pub const IMPORT: &str = "/meseta/v1/volumes/import";
+/// `POST` of a [`ReplacementRequest`] returns a [`VolumeReplacement`].
+pub const REPLACE: &str = "/meseta/v1/jobs/volumes/replace";
+/// `GET` with a [`VolumeAddress`] returns a [`VolumeBackupList`]. Only the leading master serves this and the next path.
+pub const BACKUPS: &str = "/meseta/v1/volume-backups";
+/// `POST` with a [`VolumeAddress`] and a [`BackupChoice`] returns a tar archive that is compressed with gzip.
+pub const READ_BACKUP: &str = "/meseta/v1/volume-backups/read";
 /// The content type of archives.
 pub const TAR: &str = "application/x-tar";
 
@@ -97,6 +104,114 @@ pub struct VolumeSummary {
     /// Whether the volume has no size, so that it may fill the free space of its agent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unlimited: bool,
+    /// The start of the last good backup, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backed_up_at: Option<u64>,
+}
+
+impl VolumeSummary {
+    /// Returns a description for people, such as `'shop/data'`. It remains the same when the volume moves to another agent.
+    pub fn label(&self) -> String {
+        match (&self.name, &self.job) {
+            (Some(name), _) => format!("'{name}'"),
+            (None, Some(job)) => {
+                format!("'{}' of instance {} of '{job}'", self.path, self.instance.unwrap_or(0))
+            }
+            (None, None) => format!("'{}'", self.address.volume_id),
+        }
+    }
+}
+
+/// The backups of a volume.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeBackupList {
+    /// The backups, the newest first.
+    pub backups: Vec<StoredBackup>,
+}
+
+/// Selects a backup of a volume.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct BackupChoice {
+    /// A name from the list of the volume's backups.
+    pub backup: String,
+}
+
+/// A step in the replacement of volumes by new ones, which the client fills.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplacementRequest {
+    /// The volume to replace. The volumes that must be on the same agent are replaced with it.
+    pub volume: VolumeAddress,
+    /// A random number of the client, which is the same in all steps.
+    pub id: u32,
+    /// The agent of the new volumes.
+    pub destination: VolumeDestination,
+    /// Further space for each new volume that has a size.
+    #[serde(default)]
+    pub growth_bytes: u64,
+    /// The step to take.
+    pub step: ReplacementStep,
+}
+
+/// The agents that may get new volumes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeDestination {
+    /// The present agent if it accepts tasks, and otherwise another one.
+    Nearest,
+    /// Any agent except the present one.
+    Elsewhere,
+    /// The agent with this ID or host name.
+    Agent(String),
+}
+
+/// The steps of a replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplacementStep {
+    /// Describes the replacement, and changes nothing.
+    Plan,
+    /// Creates the new volumes. No further task gets the old ones.
+    Start,
+    /// Stops the tasks once the new volumes exist. A replacement is cancelled after a minute without this step.
+    Continue,
+    /// Gives the new volumes to the jobs, and destroys the old ones.
+    Finish,
+    /// Destroys the new volumes. The jobs continue with the old ones.
+    Cancel,
+}
+
+/// The state of a replacement.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeReplacement {
+    /// The volumes, with their successors.
+    pub volumes: Vec<VolumePair>,
+    /// The jobs that cannot use their volumes meanwhile.
+    pub jobs: Vec<JobId>,
+    /// The stage that the replacement has reached.
+    pub stage: ReplacementStage,
+}
+
+/// The progress of a replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplacementStage {
+    /// The new volumes do not exist yet.
+    Creating,
+    /// Tasks still use the old volumes.
+    Stopping,
+    /// The client can fill the new volumes.
+    Copying,
+}
+
+/// A volume and its successor.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct VolumePair {
+    /// The volume that the jobs have now.
+    pub old: VolumeSummary,
+    /// The volume that the client fills.
+    pub new: VolumeSummary,
 }
 
 /// The current state of a volume.

@@ -4,10 +4,11 @@ use std::io::Read;
 use std::time::Duration;
 
 use api::Empty;
+use api::backups::StoredBackup;
 use api::tickets::{TicketRequest, TicketScope};
 use api::volumes::{
-    self, ExportOptions, ImportOptions, VolumeAction, VolumeAddress, VolumeList, VolumeQuery, VolumeRequest,
-    VolumeSummary, VolumeUsage,
+    self, BackupChoice, ExportOptions, ImportOptions, ReplacementRequest, VolumeAction, VolumeAddress,
+    VolumeBackupList, VolumeList, VolumeQuery, VolumeReplacement, VolumeRequest, VolumeSummary, VolumeUsage,
 };
 use ureq::http::header;
 use ureq::{AsSendBody, Body, SendBody};
@@ -44,6 +45,39 @@ impl Client {
     pub fn change_volume(&self, volume: &VolumeAddress, action: VolumeAction) -> Result<(), ClientError> {
         let request = VolumeRequest { volume: volume.clone(), action };
         self.ask_scheduler(&Request::post(volumes::CHANGE, &request)).map(|Empty {}| ())
+    }
+
+    /// Takes a step in the replacement of volumes.
+    ///
+    /// # Errors
+    /// The code is `conflict` if no agent has room, or if the replacement has ended.
+    pub fn replace_volume(&self, request: &ReplacementRequest) -> Result<VolumeReplacement, ClientError> {
+        self.ask_scheduler(&Request::post(volumes::REPLACE, request))
+    }
+
+    /// Lists the backups of a volume, the newest first.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn volume_backups(&self, volume: &VolumeAddress) -> Result<Vec<StoredBackup>, ClientError> {
+        let request = Request::get(volumes::BACKUPS).with_query(volume).with_timeout(USAGE_TIMEOUT);
+        Ok(self.send(&request)?.json::<VolumeBackupList>()?.backups)
+    }
+
+    /// Returns a backup as a compressed tar archive. The reader fails if the archive is damaged.
+    ///
+    /// # Errors
+    /// The backup does not exist, or its storage cannot be reached.
+    pub fn read_volume_backup(
+        &self,
+        volume: &VolumeAddress,
+        name: &str,
+    ) -> Result<impl Read + Send + use<>, ClientError> {
+        let endpoint = ContainerEndpoint::through_master(self, &volume.agent_id)?;
+        let files = VolumeFiles { endpoint, volume: volume.clone() };
+        let request =
+            files.request(volumes::READ_BACKUP).with_query(&BackupChoice { backup: name.to_owned() });
+        files.post(&request, "").map(Body::into_reader)
     }
 }
 

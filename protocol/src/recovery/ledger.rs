@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::origin::MAX_SERIAL;
-use super::{TaskOrigin, Work};
-use crate::{Reason, Task, TaskState, UnixTime};
+use super::{DiskOrigin, TaskOrigin, Work};
+use crate::task::StatusCause;
+use crate::{Reason, Source, Task, TaskId, TaskState, TaskStatus, UnixTime};
 
 /// Maximum number of pages of a ledger. All of them fit into one message.
 pub const MAX_LEDGER_PAGES: usize = 4096;
@@ -17,55 +18,76 @@ const OPEN_PAGES: usize = 64;
 /// Number of pages that are dropped together, because choosing them visits all pages.
 const EVICTED_PAGES: usize = 32;
 
-/// The way in which a task has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WorkResult {
-    /// The command has exited with 0.
-    Succeeded,
-    /// The task has failed, with its exit status if it has one.
-    Failed(Option<i32>),
-    /// The scheduler or a user has killed the task.
-    Killed,
-    /// The cluster has ended the task, which a scheduler answers by starting it again.
-    Interrupted,
-}
-
-impl WorkResult {
-    fn of(task: &Task) -> Self {
-        let last = task.statuses.last().filter(|status| status.state == task.state);
-        let was_moved = matches!(
-            last.and_then(|status| status.reason),
-            Some(
-                Reason::AgentDraining
-                    | Reason::ContainerPreempted
-                    | Reason::AgentRestarted
-                    | Reason::AgentRemoved
-            )
-        );
-        let is_unhealthy = last.is_some_and(|status| status.healthy == Some(false));
-        match task.state {
-            TaskState::Finished => Self::Succeeded,
-            _ if was_moved => Self::Interrupted,
-            TaskState::Killed if !is_unhealthy => Self::Killed,
-            TaskState::Killed | TaskState::Failed | TaskState::Error => {
-                Self::Failed(last.and_then(|status| status.exit_status))
-            }
-            _ => Self::Interrupted,
-        }
-    }
-}
-
-/// The end of one task.
+/// The end of one task, with the fields of its last status update by which a scheduler judges it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
     /// As in the task's [`TaskOrigin`].
     pub position: u32,
     /// As in the task's [`TaskOrigin`].
     pub serial: u64,
-    /// The way in which the task has ended.
-    pub result: WorkResult,
+    /// As in the task's [`TaskOrigin`].
+    pub disk: Option<DiskOrigin>,
+    /// The time at which the task was reported as running, by the agent's clock.
+    pub started_at: Option<UnixTime>,
     /// The time of the last status update, by the agent's clock.
     pub at: UnixTime,
+    /// The terminal state.
+    pub state: TaskState,
+    source: Source,
+    reason: Option<Reason>,
+    cause: Option<StatusCause>,
+    healthy: Option<bool>,
+    exit_status: Option<i32>,
+}
+
+impl LedgerEntry {
+    fn of(task: &Task, origin: &TaskOrigin) -> Self {
+        let status_in = |state| task.statuses.iter().rfind(|status| status.state == state);
+        let last = status_in(task.state);
+        let at = task.statuses.last().and_then(|status| status.timestamp).unwrap_or(origin.work.submitted_at);
+        // Each result of a check replaces the update of the running task, so the first update is closer to the start.
+        let first_at = task.statuses.first().and_then(|status| status.timestamp);
+        Self {
+            position: origin.position,
+            serial: origin.serial,
+            disk: origin.grants.disk,
+            started_at: status_in(TaskState::Running).map(|_| first_at.unwrap_or(at)),
+            at,
+            state: task.state,
+            source: last.map_or(Source::Agent, |status| status.source),
+            reason: last.and_then(|status| status.reason),
+            cause: last.and_then(|status| status.cause),
+            healthy: last.and_then(|status| status.healthy),
+            exit_status: last.and_then(|status| status.exit_status),
+        }
+    }
+
+    /// Returns the last status update, without its message and its measurements.
+    pub fn status(&self, task_id: TaskId) -> TaskStatus {
+        TaskStatus {
+            reason: self.reason,
+            cause: self.cause,
+            healthy: self.healthy,
+            exit_status: self.exit_status,
+            timestamp: Some(self.at),
+            ..TaskStatus::new(task_id, self.state, self.source)
+        }
+    }
+
+    /// Reports whether the task was killed for a reason that only its scheduler had.
+    pub fn is_ordered_kill(&self) -> bool {
+        let has_own_reason = matches!(
+            self.reason,
+            Some(
+                Reason::AgentDraining
+                    | Reason::ContainerPreempted
+                    | Reason::AgentRestarted
+                    | Reason::AgentRemoved
+                    | Reason::MaxCompletionTimeReached
+            )
+        );
+        self.state == TaskState::Killed && !has_own_reason && self.healthy != Some(false)
+    }
 }
 
 /// Some ended tasks of one version of a job.
@@ -106,9 +128,9 @@ pub struct LedgerChange {
 impl Ledger {
     /// Adds a task, if it has ended and has a [`TaskOrigin`]. A repetition replaces the earlier entry if that is recent.
     pub fn record(&mut self, task: &Task) -> Option<LedgerChange> {
-        let TaskOrigin { work, position, serial, .. } =
-            TaskOrigin::of(task).filter(|_| task.state.is_terminal())?;
-        let at = task.statuses.last().and_then(|status| status.timestamp).unwrap_or(work.submitted_at);
+        let origin = TaskOrigin::of(task).filter(|_| task.state.is_terminal())?;
+        let ended = LedgerEntry::of(task, &origin);
+        let TaskOrigin { work, serial, .. } = origin;
         let next = self.pages.last_key_value().map_or(0, |(number, _)| number + 1);
         let dropped = if self.pages.len() >= MAX_LEDGER_PAGES { self.evict() } else { Vec::new() };
         let open = self.pages.iter().rev().take(OPEN_PAGES).find(|(_, page)| {
@@ -119,7 +141,7 @@ impl Ledger {
         let written = open.map_or(next, |(number, _)| *number);
         let page = self.pages.entry(written).or_insert(LedgerPage { work, entries: Vec::new() });
         page.entries.retain(|entry| entry.serial != serial);
-        page.entries.push(LedgerEntry { position, serial, result: WorkResult::of(task), at });
+        page.entries.push(ended);
         Some(LedgerChange { written, dropped })
     }
 
@@ -144,7 +166,10 @@ impl Ledger {
                 *number <= MAX_SERIAL
                     && page.work.is_valid()
                     && page.entries.len() <= MAX_PAGE_ENTRIES
-                    && page.entries.iter().all(|entry| entry.serial <= MAX_SERIAL)
+                    && page
+                        .entries
+                        .iter()
+                        .all(|entry| entry.serial <= MAX_SERIAL && entry.state.is_terminal())
             })
     }
 }

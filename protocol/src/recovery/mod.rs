@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use ledger::{Ledger, LedgerChange, LedgerEntry, LedgerPage, MAX_LEDGER_PAGES, WorkResult};
-pub use origin::{TaskOrigin, Work};
+pub use ledger::{Ledger, LedgerChange, LedgerEntry, LedgerPage, MAX_LEDGER_PAGES};
+pub use origin::{DiskOrigin, SignedTokenHash, TaskGrants, TaskOrigin, Work};
 
 use crate::gpus::GpuPlan;
 use crate::{AgentId, FrameworkId, Resources, TaskId, UnixTime};

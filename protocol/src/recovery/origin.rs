@@ -1,5 +1,7 @@
 //! The facts by which a task can be traced to its job without any record of the scheduler.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use super::Epoch;
@@ -29,6 +31,8 @@ pub struct Work {
     pub is_service: bool,
     /// The epoch of the launch.
     pub epoch: Epoch,
+    /// The highest number that the job or a task of its array has in the cluster.
+    pub last_number: u64,
 }
 
 impl Work {
@@ -48,6 +52,43 @@ pub struct TaskOrigin {
     pub serial: u64,
     /// The host port for each port of the job.
     pub ports: Vec<u16>,
+    /// The data and the credentials that the task has got.
+    pub grants: TaskGrants,
+}
+
+/// The parts of a launch that do not follow from the job file. Names appear only as their hashes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskGrants {
+    /// The claims of the named volumes that the task mounts.
+    pub claims: BTreeSet<u64>,
+    /// The network disk.
+    pub disk: Option<DiskOrigin>,
+    /// The time of the value of each secret whose change replaces the task, in milliseconds since 1970.
+    pub secrets: BTreeMap<u64, u64>,
+    /// The token for commands inside the task.
+    pub token: Option<SignedTokenHash>,
+}
+
+/// The facts from which the record of a network disk can be rebuilt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskOrigin {
+    /// The name of the disk is a hash of this number and the instance, so an agent cannot name the disk of another job.
+    pub seed: u64,
+    /// Number of disks that the instance had released before.
+    pub generation: u32,
+    /// The hash of the name of the profile.
+    pub profile: u64,
+    /// The requested size.
+    pub size_bytes: u64,
+}
+
+/// The hash of a task's token, with the proof that the scheduler has issued that token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignedTokenHash {
+    /// The hash of the token's secret.
+    pub hash: [u8; 32],
+    /// An HMAC of the hash, the task and its owner.
+    pub signature: [u8; 32],
 }
 
 impl FrameworkInfo {

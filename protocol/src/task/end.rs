@@ -1,14 +1,55 @@
-//! The facts about the end of a task that Mesos's status updates have no fields for.
+//! The facts about the end of a task that its agent observes.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Reason, Source, TaskStatus};
+use crate::{Carried, Reason, Resources, TaskStatus, wire};
 
 /// The cause of an end for which no [`Reason`] is precise enough. Mesos's clients would reject further reasons.
+///
+/// Only the agent states a cause. The executor of a pod passes it on, and the agent ignores the claims of other executors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StatusCause {
     /// The download of an image or a file has failed, but may succeed later.
     TemporaryError,
+    /// A GPU of the container has failed.
+    GpuFailure,
+}
+
+/// The limit or the fault for which the containerizer kills a container. Source: Mesos `ContainerLimitation`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limitation {
+    /// The reason for Mesos's clients, usually a `REASON_CONTAINER_LIMITATION...` value.
+    pub reason: Reason,
+    /// Refines the reason.
+    pub cause: Option<StatusCause>,
+    /// An explanation for users, with the limit and the usage.
+    pub message: String,
+    /// Amounts of the resources that were exceeded.
+    pub resources: Resources,
+}
+
+impl Limitation {
+    /// Creates a limitation without a cause or resources.
+    pub fn new(reason: Reason, message: String) -> Self {
+        Self { reason, cause: None, message, resources: Resources::new() }
+    }
+
+    /// Returns the resources as Mesos reports them.
+    pub fn to_wire(&self) -> wire::v1::TaskResourceLimitation {
+        let resources = wire::convert::resources_to_wire(&self.resources, None, true);
+        wire::v1::TaskResourceLimitation { resources }
+    }
+}
+
+/// The end of a nested or standalone container, as the agent has observed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerResult {
+    /// As `waitpid` reports it. Absent if it is unknown.
+    pub wait_status: Option<i32>,
+    /// An explanation for users.
+    pub message: Option<String>,
+    /// Present if the containerizer has killed the container.
+    pub limitation: Option<Limitation>,
 }
 
 /// The consumption of all containers of a task. Values that the agent did not measure are absent.
@@ -25,16 +66,11 @@ pub struct TaskUsage {
 }
 
 impl TaskStatus {
-    /// Reports whether an agent has ended the task because of a failed GPU, or of its own restart.
-    pub fn is_host_failure(&self) -> bool {
-        if self.reason == Some(Reason::ContainerLimitation) {
-            let limitation = self.details.as_ref().and_then(|details| details.read().limitation);
-            return limitation.is_some_and(|limit| limit.resources.iter().any(|one| one.name == "gpus"));
-        }
-        self.source == Source::Agent
-            && matches!(
-                self.reason,
-                Some(Reason::ExecutorReregistrationTimeout | Reason::ContainerUpdateFailed)
-            )
+    /// Adds the cause and the resources of a limitation to a terminal update. Source: Mesos, `TaskStatus.limitation`.
+    pub fn add_limitation(&mut self, limitation: &Limitation) {
+        let mut details = self.details.as_ref().map(Carried::read).unwrap_or_default();
+        details.limitation = Some(limitation.to_wire());
+        self.details = Carried::new(&details);
+        self.cause = limitation.cause;
     }
 }

@@ -8,6 +8,7 @@ use crate::check::ReadinessPolicy;
 use crate::container_options::ContainerOptions;
 use crate::directory::ServiceMembership;
 use crate::gpus::GpuPlan;
+use crate::interactive::SessionStart;
 use crate::pod::MemberPolicy;
 use crate::recovery::TaskOrigin;
 use crate::setup::TaskSetup;
@@ -61,9 +62,21 @@ pub struct ContainerNeeds {
     pub uses_any_port: bool,
     /// The part of the whole task in the network `cluster`.
     pub membership: ServiceMembership,
+    /// Whether the container's terminal retains its first output for the client of the job.
+    pub awaits_client: bool,
+    /// Whether the user copies results from the sandbox after the task has ended, so that the agent removes it last.
+    pub has_results: bool,
+    /// The directory and the umask of `meseta exec` and other sessions in the container.
+    pub session_start: SessionStart,
 }
 
 impl ContainerNeeds {
+    /// Reports whether the container needs nothing for which its task must have been authorized.
+    pub fn grants_nothing(&self) -> bool {
+        Self { awaits_client: false, session_start: SessionStart::default(), ..self.clone() }
+            == Self::default()
+    }
+
     /// Returns the needs of a container in a pod, without those that the pod itself fulfills.
     pub fn of_member(&self) -> Box<Self> {
         Box::new(Self { membership: ServiceMembership::default(), ..self.clone() })

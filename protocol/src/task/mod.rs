@@ -13,6 +13,7 @@
 
 mod end;
 mod instructions;
+mod messages;
 mod spec;
 
 use std::time::Duration;
@@ -29,8 +30,9 @@ use crate::{
 };
 
 pub use crate::task_state::TaskState;
-pub use end::{StatusCause, TaskUsage};
+pub use end::{ContainerResult, Limitation, StatusCause, TaskUsage};
 pub use instructions::{ContainerNeeds, DiskAttachment, Execution, OnDrain, Supervision};
+pub use messages::{CommandRequest, ExecutorReport, TaskOrder};
 pub use spec::TaskSpec;
 
 /// One container of a [`TaskSpec`]. Either `executor` or `command` is set. Source: Mesos `TaskInfo`.
@@ -267,9 +269,7 @@ impl Task {
             kill_policy: info.kill_policy,
             supervision: info.supervision.clone(),
             has_disk: info.needs.disk.is_some(),
-            nested_needs: is_in_pod
-                .then(|| info.needs.of_member())
-                .filter(|needs| **needs != ContainerNeeds::default()),
+            nested_needs: is_in_pod.then(|| info.needs.of_member()).filter(|needs| !needs.grants_nothing()),
             details: Carried::new(&details),
         }
     }

@@ -118,7 +118,7 @@ pub struct FilesOrder {
     pub signal: Option<String>,
 }
 
-/// An executor's answer to a [`FilesOrder`], as a framework message in JSON.
+/// An executor's answer to a [`FilesOrder`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesReceipt {
     /// The digest of the order.

@@ -86,7 +86,7 @@ class Job:
     def logs(
         self, *, follow: bool = False, stream: Stream | None = None, index: int | None = None
     ) -> Iterator[LogChunk]:
-        """Yields the output of the tasks, including failed attempts.
+        """Yields the output of the tasks, including failed attempts. The attempt that counts is the last.
 
         Output that cannot be read causes an `IncompleteOutputWarning`.
 
@@ -103,7 +103,7 @@ class Job:
             if update.summary.kind == "scheduled":
                 raise ValueError(f"the scheduled job {self.name} has no output; read that of one of its runs")
             is_last_pass = not follow or update.summary.state in ENDED_STATES
-            for task in sorted(update.tasks, key=lambda task: task.index):
+            for task in sorted(update.tasks, key=lambda task: (task.index, not task.superseded)):
                 if task.id in finished or index not in (None, task.index):
                     continue
                 reader = readers.pop(task.id, None) or OutputReader(self._transport, task, streams)
@@ -130,9 +130,9 @@ class Job:
             warnings.warn(message, IncompleteOutputWarning, stacklevel=2)
 
     def read_file(self, path: str, *, index: int = 0) -> bytes:
-        """Returns a file from the sandbox of the newest task with an index, or raises `NotFoundError`."""
-        for task in reversed(self._snapshot().tasks):
-            if task.index == index:
+        """Returns a file from the sandbox of the attempt that counts for an index, or raises `NotFoundError`."""
+        for task in sorted(reversed(self._snapshot().tasks), key=lambda task: task.rank):
+            if task.index == index and not task.superseded:
                 return self._transport.request(sandbox_target("download", task, path=path))
         raise NotFoundError(
             f"{self.name} has no task with the index {index}", HTTPStatus.NOT_FOUND, "not_found"

@@ -554,6 +554,21 @@ class BackupKeyRequest(ClosedModel):
     """Records that the client has saved this version."""
 
 
+class BackupSpec(ClosedModel):
+    """The schedule of the backups of a volume."""
+
+    archive: str | None = None
+    """A shell command in the task's container that writes a consistent copy of the volume to its standard
+    output, as a tar archive. That archive is stored instead of the files."""
+
+    command: str | None = None
+    """A shell command that runs in the task's container before the files are copied, for example to save a
+    snapshot."""
+
+    every: TextOrNumber
+    """Required. The time between two backups, such as "6h"."""
+
+
 class StoredBackup(Model):
     """A backup in the directory of a master."""
 
@@ -957,6 +972,10 @@ class ClusterEvent(Model):
     """The team of the job or receiver; `default` for an agent."""
 
 
+Silence: TypeAlias = Annotated[Literal["suspected", "presumed_dead", "overdue"], OPEN_ENUM]
+"""The master's opinion about a host that does not respond. The stages follow each other in this order."""
+
+
 class ClusterPage(Model):
     """Changes to the cluster. Resource amounts and role weights are in thousandths, so 1.5 CPUs appears as
     1500."""
@@ -982,6 +1001,9 @@ class ClusterPage(Model):
 
     roles: Mapping[str, Any] | None = None
     """The weights, quotas and priorities of all roles; null if they have not changed."""
+
+    silent_agents: Mapping[str, Silence] | None = None
+    """All agents whose hosts do not respond, and that are not yet unreachable."""
 
     used_by_others: Mapping[str, Any]
     """The resources that other frameworks use in each role that has a quota."""
@@ -1908,6 +1930,10 @@ class TaskReport(Model):
     state: str
     """The task state, such as `TASK_RUNNING`."""
 
+    superseded: bool | None = None
+    """Whether this ended attempt of a batch task does not count, because the task had to run again or another
+    attempt has succeeded. Its files are not the results of the job."""
+
     version: int
     """The version of the job that the task runs."""
 
@@ -2430,6 +2456,9 @@ class VolumeLender(ClosedModel):
 class VolumeSpec(ClosedModel):
     """A volume to mount. Its source is one of `name`, `size`, `local`, `from`, `host_path`, `secret`,
     `shared`, `scratch` and `tmpfs`."""
+
+    backup: BackupSpec | None = None
+    """Back this persistent volume up regularly, to the place where the backups of the cluster go."""
 
     from_: VolumeLender | None = None
     """Batch jobs: mount a persistent volume from another job in the same team, even while that job is
@@ -3263,6 +3292,57 @@ class RenewRequest(ClosedModel):
     """The name of the job."""
 
 
+class VolumeDestinationAgent(Model):
+    """The agent with this ID or host name."""
+
+    agent: str
+    """The agent with this ID or host name."""
+
+
+VolumeDestination: TypeAlias = Annotated[Literal["nearest"], OPEN_ENUM] | Annotated[Literal["elsewhere"], OPEN_ENUM] | VolumeDestinationAgent
+"""The agents that may get new volumes."""
+
+
+ReplacementStep: TypeAlias = Annotated[Literal["plan", "start", "continue", "finish", "cancel"], OPEN_ENUM]
+"""The steps of a replacement."""
+
+
+class VolumeAddress(Model):
+    """Identifies a volume in the cluster."""
+
+    agent_id: str
+    """The agent that has the volume, or `csi` for a network disk."""
+
+    role: str
+    """The role for which the volume is reserved."""
+
+    volume_id: str
+    """The ID of the volume."""
+
+
+class ReplacementRequest(ClosedModel):
+    """A step in the replacement of volumes by new ones, which the client fills."""
+
+    destination: VolumeDestination
+    """The agent of the new volumes."""
+
+    growth_bytes: int | None = None
+    """Further space for each new volume that has a size."""
+
+    id: int
+    """A random number of the client, which is the same in all steps."""
+
+    step: ReplacementStep
+    """The step to take."""
+
+    volume: VolumeAddress
+    """The volume to replace. The volumes that must be on the same agent are replaced with it."""
+
+
+ReplacementStage: TypeAlias = Annotated[Literal["creating", "stopping", "copying"], OPEN_ENUM]
+"""The progress of a replacement."""
+
+
 class RevokeNode(ClosedModel):
     """A request to revoke a node's certificates."""
 
@@ -3628,19 +3708,6 @@ class TicketScopeContainer(Model):
     """Allows running sessions in this container, and attaching to it or its nested containers."""
 
 
-class VolumeAddress(Model):
-    """Identifies a volume in the cluster."""
-
-    agent_id: str
-    """The agent that has the volume, or `csi` for a network disk."""
-
-    role: str
-    """The role for which the volume is reserved."""
-
-    volume_id: str
-    """The ID of the volume."""
-
-
 class TicketScopeVolume(Model):
     """Allows measuring, exporting and importing this volume."""
 
@@ -3828,6 +3895,13 @@ VolumeAction: TypeAlias = VolumeActionGrow | VolumeActionRemove
 """An action to apply to a volume."""
 
 
+class VolumeBackupList(Model):
+    """The backups of a volume."""
+
+    backups: Sequence[StoredBackup]
+    """The backups, the newest first."""
+
+
 VolumeState: TypeAlias = Annotated[Literal["in_use", "idle", "unclaimed", "unreachable", "missing", "removing"], OPEN_ENUM]
 """The current state of a volume."""
 
@@ -3837,6 +3911,9 @@ class VolumeSummary(VolumeAddress):
 
     agent_address: str | None = None
     """The agent as `ip:port`, if it is registered."""
+
+    backed_up_at: int | None = None
+    """The start of the last good backup, in seconds since 1970."""
 
     creator: str | None = None
     """The principal that created the volume; absent for administrators."""
@@ -3881,6 +3958,29 @@ class VolumeList(Model):
 
     volumes: Sequence[VolumeSummary]
     """The volumes, sorted by agent."""
+
+
+class VolumePair(Model):
+    """A volume and its successor."""
+
+    new: VolumeSummary
+    """The volume that the client fills."""
+
+    old: VolumeSummary
+    """The volume that the jobs have now."""
+
+
+class VolumeReplacement(Model):
+    """The state of a replacement."""
+
+    jobs: Sequence[JobId]
+    """The jobs that cannot use their volumes meanwhile."""
+
+    stage: ReplacementStage
+    """The progress."""
+
+    volumes: Sequence[VolumePair]
+    """The volumes, with their successors."""
 
 
 class VolumeRequest(ClosedModel):

@@ -104,14 +104,11 @@ fn kill_largest(parts: &ContainerParts, shortage: Shortage) {
         Shortage::Bytes => format!("it used {} MB", used >> 20),
         Shortage::Inodes => format!("it had {used} files, and the disk had run out of inodes"),
     };
-    let limitation = Limitation {
-        reason: Reason::ContainerLimitationDisk,
-        message: format!(
-            "The disk of the agent was full, and this container exceeded its 'disk' the most: {usage}. Request \
-                 more of the resource 'disk', or write less to the sandbox"
-        ),
-        resources: Default::default(),
-    };
+    let message = format!(
+        "The disk of the agent was full, and this container exceeded its 'disk' the most: {usage}. Request \
+         more of the resource 'disk', or write less to the sandbox"
+    );
+    let limitation = Limitation::new(Reason::ContainerLimitationDisk, message);
     parts.actor.tell(ContainerMessage::Limit { container_id, limitation });
 }
 

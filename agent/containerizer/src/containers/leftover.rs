@@ -44,7 +44,7 @@ async fn kill_and_tear_down(
     requested: bool,
 ) -> ContainerEnd {
     let Some(record) = record else {
-        return tear_down(parts, container_id, MainState::Absent, LoggerProcess::default()).await.into_end();
+        return tear_down(parts, container_id, MainState::Absent, LoggerProcess::default()).await;
     };
     // Another process may have got the ID of the main process.
     let has_its_id = identity::start_time(record.pid).is_none_or(|current| current == record.start_time);
@@ -71,7 +71,7 @@ async fn kill_and_tear_down(
     }
     // A logger that cannot be watched is killed with the remaining processes.
     let logger = LoggerProcess::open(record.logger).unwrap_or_default();
-    tear_down(parts, container_id, main, logger).await.into_end()
+    tear_down(parts, container_id, main, logger).await
 }
 
 pub(super) fn recover_isolation(

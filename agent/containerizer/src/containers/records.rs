@@ -19,12 +19,13 @@ use libactor::sync::lock;
 use linux::if_present;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::signal::Signal;
+use protocol::task::ContainerResult;
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::family::heritage::Heritage;
-use super::family::origin::ContainerResult;
 use super::process_handle::ProcessId;
+use crate::host::os::boot_id;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use crate::isolation::isolators::States;
@@ -223,11 +224,6 @@ pub fn await_containers(runtime_dir: &Path, patience: Duration) -> io::Result<()
     Ok(())
 }
 
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
-}
-
 fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
     let mut records = BTreeMap::new();
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -301,6 +297,8 @@ mod tests {
             has_init: false,
             has_pid_namespace: false,
             terminal: None,
+            awaits_client: false,
+            session_start: Default::default(),
             has_limits: false,
             plan: Default::default(),
             root: RootKind::Host,

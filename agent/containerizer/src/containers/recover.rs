@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{ContainerId, Reason, Resources};
+use protocol::{ContainerId, Reason};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -96,13 +96,10 @@ pub(super) async fn recover(parts: Arc<ContainerParts>, requested: Vec<Container
     parts.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {
         if let Some(error) = failed.get(&process.record.container_id) {
-            control.kill_for(Limitation {
-                reason: Reason::AgentRestarted,
-                message: format!(
-                    "Failed to restore the isolation of the container after a restart of the agent: {error}"
-                ),
-                resources: Resources::new(),
-            });
+            let message = format!(
+                "Failed to restore the isolation of the container after a restart of the agent: {error}"
+            );
+            control.kill_for(Limitation::new(Reason::AgentRestarted, message));
         }
         libactor::task::spawn(supervise(parts.clone(), process, control));
     }

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::os::unix::net::UnixStream as StdStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use libactor::pipe;
-use protocol::{ContainerId, Resources};
+use protocol::ContainerId;
+use protocol::container::TaskRuntime;
+use protocol::interactive::SessionStart;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
@@ -28,7 +30,6 @@ use crate::host::process_tree::{identity, session};
 use crate::host::threads::on_thread;
 use crate::host::{crash_points, os, sandbox_mounts};
 use crate::isolation::isolator::NewContainer;
-use crate::isolation::isolators::States;
 use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
@@ -157,14 +158,8 @@ fn fork(
     lifecycle::take_share(parts, &spec.container_id)?;
     let (plan, states) = parts.isolators.prepare(&container)?;
     crash_points::reached("prepared");
-    let mut environment = vec![("PATH".to_string(), DEFAULT_PATH.to_string())];
-    let path = sandbox.to_string_lossy().into_owned();
-    environment.push(("MESOS_DIRECTORY".to_string(), path.clone()));
-    environment.push(("MESOS_SANDBOX".to_string(), path.clone()));
-    // Programs such as git, and `~` in shells, need a home directory that the task's user can write to.
-    environment.push(("HOME".to_string(), path));
-    environment.extend(spec.environment.iter().cloned());
-    environment.extend(plan.environment.iter().cloned());
+    let environment =
+        [default_variables(&sandbox), spec.environment.clone(), plan.environment.clone()].concat();
     let is_default = spec.executor.is_default();
     let mut launch = LaunchSpec {
         sandbox: sandbox.clone(),
@@ -175,6 +170,8 @@ fn fork(
         pipe: spec.pod().is_none().then_some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
         session_directory: None,
+        session_start: if is_default { SessionStart::default() } else { spec.needs.session_start.clone() },
+        task_runtime: TaskRuntime::Host,
         first_id: 0,
         agent_directory: is_default.then(|| parts.config.work_dir.clone()),
     };
@@ -193,13 +190,31 @@ fn fork(
     let ForkedProcesses { pid, stream, logger } =
         fork_processes(parts, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
-    let mut record =
-        record(parts, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states, heritage);
-    record.logger = logger.as_ref().map(|logger| logger.id);
+    let mut record = ContainerRecord {
+        images: parts.provisioner.images(&spec.container_id),
+        container_id: spec.container_id,
+        boot_id: parts.records.boot_id.clone(),
+        pid,
+        // The process exists even if it has exited: it is a child that has not been reaped.
+        start_time: identity::start_time(pid).unwrap_or_default(),
+        sandbox: launch.sandbox.clone(),
+        resources: spec.resources,
+        states,
+        logger: logger.as_ref().map(|logger| logger.id),
+        heritage,
+        result: None,
+    };
     let registered = lifecycle::instruct_monitor(parts, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(parts, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream, logger })
+}
+
+fn default_variables(sandbox: &Path) -> Vec<(String, String)> {
+    let path = &*sandbox.to_string_lossy();
+    // Programs such as git, and `~` in shells, need a home directory that the task's user can write to.
+    let all = [("PATH", DEFAULT_PATH), ("MESOS_DIRECTORY", path), ("MESOS_SANDBOX", path), ("HOME", path)];
+    all.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
 /// The processes of a new container, which wait for their specifications.
@@ -272,33 +287,6 @@ fn register(parts: &ContainerParts, record: &ContainerRecord) -> Result<(), Star
     parts.records.write(record).map_err(StartError::Record)?;
     crash_points::reached("recorded");
     Ok(parts.isolators.started(&record.container_id, record.first_process() as u32)?)
-}
-
-fn record(
-    parts: &ContainerParts,
-    container_id: ContainerId,
-    pid: i32,
-    sandbox: PathBuf,
-    resources: Resources,
-    states: States,
-    heritage: super::family::heritage::Heritage,
-) -> ContainerRecord {
-    // The process exists even if it has exited: it is a child that has not been reaped.
-    let start_time = identity::start_time(pid).unwrap_or_default();
-    let boot_id = parts.records.boot_id.clone();
-    ContainerRecord {
-        images: parts.provisioner.images(&container_id),
-        container_id,
-        boot_id,
-        pid,
-        start_time,
-        sandbox,
-        resources,
-        states,
-        logger: None,
-        heritage,
-        result: None,
-    }
 }
 
 /// A new process that has received its specification.

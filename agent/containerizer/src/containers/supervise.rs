@@ -71,13 +71,14 @@ pub(super) async fn supervise(parts: Arc<ContainerParts>, mut process: MainProce
         }
         EndCause::KillRequested | EndCause::LoggerFailed(_) => MainState::running(process, &record),
     };
-    let mut teardown = tear_down(&parts, &container_id, main, logger).await;
+    let mut end = tear_down(&parts, &container_id, main, logger).await;
     parts.actor.tell(ContainerMessage::Removed(container_id.clone()));
     if let EndCause::LoggerFailed(status) = cause {
-        teardown.problems.push(format!("the process that stores its output has ended with status {status}"));
+        let earlier = end.message.map(|problems| problems + "; ").unwrap_or_default();
+        end.message =
+            Some(format!("{earlier}the process that stores its output has ended with status {status}"));
     }
-    teardown.limitation = control.take().limitation.or(teardown.limitation);
-    let end = teardown.into_end();
+    end.limitation = control.take().limitation.or(end.limitation);
     lifecycle::finish(&parts, record, &end);
     if kind == ContainerKind::Executor {
         parts.report(ContainerEvent::Exited { container_id, end }).await;
@@ -164,10 +165,7 @@ async fn update(
         })
     });
     if let Err(error) = updated.await.and(in_docker.map_err(IsolationError::from)) {
-        control.kill_for(Limitation {
-            reason: Reason::ContainerUpdateFailed,
-            message: format!("Failed to change the resources of the container to {resources}: {error}"),
-            resources: Resources::new(),
-        });
+        let message = format!("Failed to change the resources of the container to {resources}: {error}");
+        control.kill_for(Limitation::new(Reason::ContainerUpdateFailed, message));
     }
 }

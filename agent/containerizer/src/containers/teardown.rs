@@ -14,7 +14,7 @@ use super::records::ContainerRecord;
 use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use crate::host::descriptors;
-use crate::plan::{ContainerEnd, Limitation};
+use crate::plan::ContainerEnd;
 
 /// Time that a monitor has to end its container, before it is killed too. Not in Mesos.
 const MONITOR_GRACE: Duration = Duration::from_secs(2);
@@ -70,30 +70,13 @@ pub(super) async fn exit_status(container_id: &ContainerId, process: &mut Proces
     })
 }
 
-/// The result of a teardown.
-pub(super) struct TornDown {
-    /// Exit status of the main process, if that is known.
-    status: Option<i32>,
-    /// The limit that the container has exceeded.
-    pub(super) limitation: Option<Limitation>,
-    /// A sentence for each step that has failed.
-    pub(super) problems: Vec<String>,
-}
-
-impl TornDown {
-    pub(super) fn into_end(self) -> ContainerEnd {
-        let message = (!self.problems.is_empty()).then(|| self.problems.join("; "));
-        ContainerEnd { status: self.status, message, limitation: self.limitation, usage: None }
-    }
-}
-
 /// Ends all processes of a container, lets its logger store their last output, and removes everything else.
 pub(super) async fn tear_down(
     parts: &Arc<ContainerParts>,
     container_id: &ContainerId,
     mut main: MainState,
     mut logger: LoggerProcess,
-) -> TornDown {
+) -> ContainerEnd {
     parts.steps.enter(container_id, ContainerStep::KillProcesses);
     // Nested containers may be in the cgroup of this one, and have loggers of their own that must finish first.
     lifecycle::end_children(parts, container_id).await;
@@ -109,11 +92,11 @@ pub(super) async fn tear_down(
     if let Some(status) = status {
         parts.tree.exited(container_id, status);
     }
-    TornDown { status, ..remove(parts, container_id, Some(pid)).await }
+    ContainerEnd { status, ..remove(parts, container_id, Some(pid)).await }
 }
 
 /// Removes the remains of a container whose main process has exited, or never started (`main` is `None`).
-async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: Option<i32>) -> TornDown {
+async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: Option<i32>) -> ContainerEnd {
     let mut problems = Vec::new();
     if main.is_some() {
         descriptors::wait_until_free().await;
@@ -159,5 +142,6 @@ async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: O
     }
     problems.extend(failures);
     parts.steps.finish(container_id);
-    TornDown { status: None, limitation: exceeded, problems }
+    let message = (!problems.is_empty()).then(|| problems.join("; "));
+    ContainerEnd { status: None, message, limitation: exceeded, usage: None }
 }

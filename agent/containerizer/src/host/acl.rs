@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
 use bytes::{Buf, BufMut};
 use linux::task_dir::TaskDir;
+use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 
-use super::{syscalls, walk};
+use super::walk;
 
 /// The attribute with the list of a file itself.
 pub(crate) const ACL_ATTRIBUTE: &CStr = c"system.posix_acl_access";
@@ -90,14 +90,14 @@ impl FileAcl {
     /// Reads a list. A missing one is derived from `mode`.
     fn read(file: &File, attribute: &CStr, mode: u32) -> io::Result<Self> {
         let mut buffer = [0; MAX_BYTES];
-        match syscalls::read_attribute(file.as_fd(), attribute, &mut buffer) {
-            Err(error) if error.raw_os_error() == Some(nix::libc::ENODATA) => Ok(Self::from_mode(mode)),
+        match fgetxattr(file, attribute, &mut buffer[..]) {
+            Err(rustix::io::Errno::NODATA) => Ok(Self::from_mode(mode)),
             length => Ok(Self::decode(&buffer[..length?])),
         }
     }
 
     fn write(&self, file: &File, attribute: &CStr) -> io::Result<()> {
-        syscalls::write_attribute(file.as_fd(), attribute, &self.encode())
+        Ok(fsetxattr(file, attribute, &self.encode(), XattrFlags::empty())?)
     }
 }
 

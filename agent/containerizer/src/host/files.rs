@@ -11,12 +11,18 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use linux::if_present;
 use linux::task_dir::{self, TaskDir, TaskFile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+/// Returns the subdirectories of a directory, or none if it cannot be read.
+pub(crate) fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+}
 
 /// Creates a directory, and those above it, that only the agent can enter.
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {

@@ -37,10 +37,10 @@ pub(crate) fn replace_streams(stdin: impl AsFd, stdout: impl AsFd, stderr: impl 
     Ok(())
 }
 
-/// Redirects the standard input of this process.
-pub(crate) fn replace_input(stdin: impl AsFd) -> io::Result<()> {
-    unistd::dup2_stdin(stdin)?;
-    Ok(())
+/// Returns the ID of the current boot of the host.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+pub(crate) fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 /// Makes this process the subreaper of its descendants: orphans among them become its children.

@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
 use nix::libc;
 use nix::mount::MsFlags;
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
 
 /// The parent of the calling process becomes the parent of the new one.
@@ -174,23 +174,6 @@ pub(super) fn set_project_limit(file: BorrowedFd<'_>, project: u32, hard_limit_k
     let record = QuotaRecord { hard_limit_kib, valid_fields: libc::QIF_BLIMITS, ..QuotaRecord::default() };
     // SAFETY: the command reads one `struct if_dqblk`.
     unsafe { project_command(file, Q_SETQUOTA, project, record) }.map(drop)
-}
-
-/// Reads an extended attribute into a buffer, and returns its length.
-pub(super) fn read_attribute(file: BorrowedFd<'_>, name: &CStr, buffer: &mut [u8]) -> io::Result<usize> {
-    // SAFETY: the name ends with a zero, and the kernel writes no more than the length of the buffer.
-    let length =
-        unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), buffer.as_mut_ptr().cast(), buffer.len()) };
-    usize::try_from(length).map_err(|_| io::Error::last_os_error())
-}
-
-pub(super) fn write_attribute(file: BorrowedFd<'_>, name: &CStr, value: &[u8]) -> io::Result<()> {
-    // SAFETY: the name ends with a zero, and the kernel reads no more than the length of the value.
-    checked(
-        unsafe { libc::fsetxattr(file.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) }
-            .into(),
-    )
-    .map(drop)
 }
 
 /// Forks this process, which must be single-threaded unless the new one makes only system calls.
@@ -567,18 +550,7 @@ pub(crate) fn reset_signals() -> io::Result<()> {
             unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, &raw const default, null, MASK_BYTES) };
         }
     }
-    // SAFETY: an all-zero set is initialized by `sigemptyset` before it is read.
-    let mut none: libc::sigset_t = unsafe { std::mem::zeroed() };
-    let null = std::ptr::null_mut::<libc::sigset_t>();
-    // SAFETY: `none` outlives both calls; the null pointer means that the old mask is not returned.
-    checked(
-        unsafe {
-            libc::sigemptyset(&raw mut none);
-            libc::sigprocmask(libc::SIG_SETMASK, &raw const none, null)
-        }
-        .into(),
-    )
-    .map(drop)
+    Ok(SigSet::empty().thread_set_mask()?)
 }
 
 /// Marks all open descriptors from this number on to be closed on `exec`.
@@ -605,12 +577,4 @@ pub(crate) fn new_session_keyring() -> io::Result<()> {
     // SAFETY: a null name creates an anonymous keyring.
     checked(unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING as c_long, null) })
         .map(drop)
-}
-
-/// Sets an extended attribute of a file.
-pub(crate) fn set_attribute(file: BorrowedFd<'_>, name: &CStr, value: &[u8]) -> io::Result<()> {
-    // SAFETY: `value` has the length that is passed, and outlives the call.
-    let returned =
-        unsafe { libc::fsetxattr(file.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
-    checked(returned.into()).map(drop)
 }

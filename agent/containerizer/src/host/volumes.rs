@@ -24,6 +24,7 @@ use super::acl;
 use super::context::{During, StepError};
 use super::namespace::ID_COUNT;
 use super::volume_watch::{self, VolumeEvent};
+use crate::plan::UserIds;
 
 /// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
 /// read it.
@@ -42,6 +43,8 @@ pub(crate) const ACCOUNT_ATTRIBUTE: &CStr = c"trusted.meseta.account";
 pub(crate) const GROUP_ATTRIBUTE: &CStr = c"trusted.meseta.group";
 /// Extended attribute of a volume with the first ID of the images that have used it last.
 pub(crate) const RANGE_ATTRIBUTE: &CStr = c"trusted.meseta.first_id";
+/// The user and the group of files that were imported before the first use of their volume. Debian reserves this number.
+pub(crate) const UNASSIGNED: u32 = 65533;
 
 /// The directory of a persistent volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,8 +144,18 @@ impl VolumeDirectory {
                     (replace(uid, previous, user.uid), replace(gid, group, user.gid))
                 })?;
             }
-            record_id(directory, GROUP_ATTRIBUTE, user.gid)?;
-            record_id(directory, ACCOUNT_ATTRIBUTE, user.uid)
+            record_account(directory, Some(&user))
+        })
+    }
+
+    /// Records the user of a container for exports and imports. Root does not replace an account, whose files remain.
+    pub(crate) fn note_user(&self, user: Option<&UserIds>) -> Result<(), VolumeError> {
+        self.change(|directory| {
+            let recorded = recorded_id(directory, ACCOUNT_ATTRIBUTE);
+            if recorded.is_some_and(|uid| user.is_none_or(|user| user.uid == uid)) {
+                return Ok(());
+            }
+            record_account(directory, user)
         })
     }
 
@@ -229,6 +242,25 @@ impl VolumeDirectory {
             changed => Ok(changed.during(path.display())?),
         }
     }
+}
+
+/// Gives the files that were imported into an unused volume to the account of its first user. `None` stands for root.
+/// May take long.
+pub(crate) fn assign_import(volume: &TaskDir, account: Option<&UserIds>) -> io::Result<()> {
+    if recorded_id(volume, ACCOUNT_ATTRIBUTE).unwrap_or(volume.status()?.uid) != UNASSIGNED {
+        return Ok(());
+    }
+    let replace = |id, new| if id == UNASSIGNED { new } else { id };
+    let new_uid = account.map_or(0, |account| account.uid);
+    let new_gid = account.map_or(0, |account| account.gid);
+    volume.map_owners(&|uid, gid| (replace(uid, new_uid), replace(gid, new_gid)))?;
+    record_account(volume, account)
+}
+
+/// Records the account that uses a volume. `None` stands for root.
+pub(crate) fn record_account(volume: &TaskDir, account: Option<&UserIds>) -> io::Result<()> {
+    record_id(volume, GROUP_ATTRIBUTE, account.map_or(0, |account| account.gid))?;
+    record_id(volume, ACCOUNT_ATTRIBUTE, account.map_or(0, |account| account.uid))
 }
 
 pub(crate) fn recorded_id(volume: &TaskDir, attribute: &CStr) -> Option<u32> {

@@ -257,7 +257,7 @@ fn exceeded(used: u64, incomplete: bool, limit: u64, place: &str, remedy: &str) 
     let millis = u64::try_from(u128::from(used) * 1000 / (1 << 20)).unwrap_or(u64::MAX);
     let disk = Resource::scalar("disk", protocol::Scalar::from_millis(millis));
     let reason = Reason::ContainerLimitationDisk;
-    Some(Limitation { reason, message, resources: Resources::from_iter([disk]) })
+    Some(Limitation { reason, cause: None, message, resources: Resources::from_iter([disk]) })
 }
 
 /// Returns the disk usage of a directory tree, without pauses.

@@ -73,27 +73,34 @@ impl NewContainer<'_> {
         directory: &VolumeDirectory,
         user: Option<&Account>,
     ) -> Result<(), VolumeError> {
+        let ids = user.map(Account::numbers);
+        let is_named =
+            self.spec.resources.iter().any(|one| one.is_named_volume() && one.volume() == Some(volume));
+        // Root can read the files without owning them.
+        let may_own = !self.borrows(volume) || (is_named && (user.is_some() || !volume.read_only));
+        if may_own && !self.holds_for_task(volume) {
+            directory.change_exclusively(|top| crate::host::volumes::assign_import(top, ids.as_ref()))?;
+        }
         // A borrowed volume keeps its owners, because its own task may be running.
         if self.borrows(volume) {
-            let mut named = self.spec.resources.iter().filter(|one| one.is_named_volume());
             // A named volume has no such task. With an image, the provisioner has chosen its owner.
             if let Some(user) = user
                 && !self.has_image()
                 && !volume.read_only
                 && !self.spec.is_guest_of(&volume.id)
-                && named.any(|one| one.volume() == Some(volume))
+                && is_named
             {
                 directory.pass_on_to(user)?;
                 return directory.prepare_for(true, false, Some(user));
             }
             return directory.change(|_| Ok(()));
         }
-        if let Some(user) = user
-            && !self.spec.team.is_default()
-            && !volume.shared
-            && !self.holds_for_task(volume)
-        {
-            directory.pass_on_to(user)?;
+        if !volume.shared && !self.holds_for_task(volume) {
+            match user {
+                Some(user) if !self.spec.team.is_default() => directory.pass_on_to(user)?,
+                _ if directory.is_whole_disk() => {}
+                _ => directory.note_user(ids.as_ref())?,
+            }
         }
         // Without root, all tasks have the user of the agent.
         if volume.shared && os::is_root() && !rootless::is_active() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use libactor::sync::lock;
 use protocol::wire::v1::network_info::{IpAddress, Protocol};
 use protocol::wire::v1::{ContainerStatus, NetworkInfo};
-use protocol::{ContainerId, Reason, Resources};
+use protocol::{ContainerId, Reason};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -129,8 +129,7 @@ impl WatchPoller {
         for container_id in container_ids {
             let mut report = output.remove(container_id.as_str()).unwrap_or_default();
             if let Some(message) = report.limitation.take() {
-                let limitation =
-                    Limitation { reason: Reason::ContainerLimitation, message, resources: Resources::new() };
+                let limitation = Limitation::new(Reason::ContainerLimitation, message);
                 // Fails only if the agent is shutting down.
                 let _ = self.limitations.blocking_send((container_id.clone(), limitation));
             }

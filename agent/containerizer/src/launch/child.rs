@@ -16,6 +16,8 @@ use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::fchdir;
 use protocol::Command;
+use protocol::container::TaskRuntime;
+use protocol::interactive::SessionStart;
 use serde::de::DeserializeOwned;
 
 use super::confinement::{OpenConfinement, enter_network};
@@ -38,13 +40,14 @@ const MAX_SPEC_BYTES: u32 = 16 << 20;
 pub(super) enum NextStep {
     /// Continue as the command executor.
     CommandExecutor {
+        runtime: TaskRuntime,
         environment: Vec<(String, String)>,
         /// Whether the command executor keeps the socket to the agent.
         pipe: bool,
         listener: Option<UnixListener>,
     },
     /// Run the command of a session.
-    Session { command: Command, environment: Vec<(String, String)> },
+    Session { command: Command, start: SessionStart, environment: Vec<(String, String)> },
     /// Execute the command of a custom executor.
     Execute { command: Command, environment: Vec<(String, String)> },
 }
@@ -205,11 +208,12 @@ impl PreparedContainer {
         Ok(match spec.command {
             // With an OCI runtime, this process is still outside of the container.
             Some(command) if spec.session_directory.is_some() && !has_runtime => {
-                NextStep::Session { command, environment: spec.environment }
+                NextStep::Session { command, start: spec.session_start, environment: spec.environment }
             }
             Some(command) => NextStep::Execute { command, environment: spec.environment },
             None => {
-                NextStep::CommandExecutor { environment: valid_variables(spec.environment), pipe, listener }
+                let environment = valid_variables(spec.environment);
+                NextStep::CommandExecutor { runtime: spec.task_runtime, environment, pipe, listener }
             }
         })
     }

@@ -67,6 +67,7 @@ use child::NextStep;
 use error::LaunchError;
 use monitor::{OutcomeReport, Surroundings};
 use output::PipeEnds;
+use protocol::container::TaskRuntime;
 use server::{ProcessKind, Served};
 
 pub use zygote::Zygote;
@@ -74,6 +75,8 @@ pub use zygote::Zygote;
 /// Arguments of the command executor that [`launch_main`] runs.
 #[derive(Debug)]
 pub struct CommandExecutorArgs {
+    /// The way in which the command runs.
+    pub runtime: TaskRuntime,
     /// Complete environment of the executor. The environment of the process itself is empty.
     pub environment: Vec<(String, String)>,
     /// Socket to the agent, for messages of [`libactor::pipe::VERSION`]. Absent if the agent does not support
@@ -140,10 +143,17 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitSta
     let agent_directory = container.agent_directory.take();
     let pod_link = container.pod_link.take();
     let error = match container.finish(&mut stream) {
-        Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
+        Ok(NextStep::CommandExecutor { runtime, environment, pipe, listener }) => {
             let pipe = pipe.then_some(stream);
-            let arguments =
-                CommandExecutorArgs { environment, pipe, listener, agent_directory, spawner, pod_link };
+            let arguments = CommandExecutorArgs {
+                runtime,
+                environment,
+                pipe,
+                listener,
+                agent_directory,
+                spawner,
+                pod_link,
+            };
             let status = command_executor(arguments).into_raw();
             outcome.set_status(status);
             // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
@@ -151,7 +161,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitSta
         }
         // The socket closes on `exec`, which tells the agent that the executor runs.
         Ok(NextStep::Execute { command, environment }) => child::execute(command, environment),
-        Ok(NextStep::Session { command, environment }) => session::run(command, environment),
+        Ok(NextStep::Session { command, start, environment }) => session::run(command, start, environment),
         Err(error) => error,
     };
     fail(stream, &outcome, error)

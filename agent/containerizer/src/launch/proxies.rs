@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::host::context::{During, StepError};
 
 /// Signals that are passed on to the container. They include all that can warn of a time limit.
+/// `TaskSignal::reaches_docker` lists the same signals for the scheduler.
 pub(crate) const FORWARDED: [Signal; 8] = [
     Signal::SIGTERM,
     Signal::SIGINT,

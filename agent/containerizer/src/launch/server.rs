@@ -77,7 +77,7 @@ pub(super) fn serve() -> io::Result<Served> {
     let null = File::options().read(true).write(true).open("/dev/null")?;
     let mounts = File::open("/proc/self/ns/mnt")?;
     // Processes in containers must not find this socket as their standard input.
-    os::replace_input(&null)?;
+    nix::unistd::dup2_stdin(&null)?;
     inherited::reset();
     // Signals that a terminal sends to the agent's process group must not reach the launcher.
     os::new_session()?;

@@ -5,11 +5,9 @@ use std::path::PathBuf;
 
 use protocol::container_options::ContainerOptions;
 use protocol::gpus::GpuPlan;
-use protocol::task::{ContainerNeeds, TaskUsage};
+use protocol::task::{ContainerNeeds, Limitation, TaskUsage};
 use protocol::wire::v1::{ContainerInfo, NetworkInfo};
-use protocol::{
-    Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
-};
+use protocol::{Carried, ContainerId, ExecutorInfo, FrameworkId, ResourceLimits, Resources, TeamName};
 
 /// Everything needed to start an executor.
 #[derive(Clone, PartialEq, Eq)]
@@ -122,17 +120,6 @@ impl ContainerEnd {
     pub fn with_status(status: i32) -> Self {
         Self { status: Some(status), ..Self::default() }
     }
-}
-
-/// A limit that a container exceeded. Source: Mesos `ContainerLimitation`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Limitation {
-    /// A `REASON_CONTAINER_LIMITATION...` value.
-    pub reason: Reason,
-    /// The limit and the usage, in words.
-    pub message: String,
-    /// Amounts of the resources that were exceeded.
-    pub resources: Resources,
 }
 
 /// State of a container that a restarted agent has recovered.

@@ -6,6 +6,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use protocol::Command;
+use protocol::container::TaskRuntime;
+use protocol::interactive::SessionStart;
 use protocol::wire::v1::r_limit_info::r_limit;
 use serde::{Deserialize, Serialize};
 
@@ -294,6 +296,10 @@ pub(crate) struct LaunchSpec {
     pub(crate) adopts_orphans: bool,
     /// Set for a session, which runs in the mounts of its parent: its working directory there.
     pub(crate) session_directory: Option<PathBuf>,
+    /// Takes effect only in a session, after it has taken on its user.
+    pub(crate) session_start: SessionStart,
+    /// The way in which the command executor runs its task.
+    pub(crate) task_runtime: TaskRuntime,
     /// ID on the host of user 0 of an image.
     pub(crate) first_id: u32,
     /// Set for the default executor: the directory with the agent's socket.

@@ -12,7 +12,7 @@ mod launch;
 pub mod layout;
 mod usage;
 
-pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation, PreparationError};
+pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, PreparationError};
 pub(crate) use launch::{
     CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, RLIMITS, SourceInMemory, hierarchy, outlives_agent,
 };
@@ -20,6 +20,7 @@ pub use launch::{
     Capabilities, Confinement, DeviceFile, DeviceRule, KernelTuning, LaunchPlan, Mount, Namespaces, Overlay,
     RootFilesystem, SeccompProfile, SecretContent, UserIds, UserNamespace,
 };
+pub use protocol::task::Limitation;
 pub use usage::{
     Consumption, DeviceIo, GpuUsage, NetworkTraffic, PacketCounters, Pids, Pressure, Stall, Throttling,
     Usage, VolumeSpace,

@@ -7,13 +7,12 @@ use protocol::container::{ImageCommand, ProxyRequest, TaskRuntime};
 use protocol::container_options::DEFAULT_CAPABILITIES;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
-use serde::Serialize;
 
 use super::admit::{Provision, host_user};
 use super::docker::description::DockerContainer;
 use super::error::ProvisionError;
 use super::state::Provisioner;
-use crate::host::context::{During, StepError};
+use crate::host::context::During;
 use crate::host::rootless;
 use crate::plan::layout::NAME_FILES;
 use crate::plan::{
@@ -117,28 +116,17 @@ impl Provisioner {
         launch.environment.retain(|(_, value)| Path::new(value) != launch.sandbox);
         let launcher = self.config.launcher.iter().map(|part| part.to_string_lossy().into_owned());
         let proxy: Vec<String> = launcher.chain(["docker".to_owned()]).collect();
-        let variable = match launch.command.take() {
-            None => json_variable(
-                TaskRuntime::VARIABLE,
-                &TaskRuntime::Docker { proxy, container, files: Default::default() },
-            )?,
-            Some(command) => {
-                launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
-                let environment = std::mem::take(&mut launch.environment);
-                json_variable(
-                    ProxyRequest::VARIABLE,
-                    &ProxyRequest { container, joins: false, command, environment },
-                )?
-            }
+        let Some(command) = launch.command.take() else {
+            launch.task_runtime = TaskRuntime::Docker { proxy, container, files: Default::default() };
+            return Ok(());
         };
-        launch.environment.push(variable);
+        launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
+        let environment = std::mem::take(&mut launch.environment);
+        let request = ProxyRequest { container, joins: false, command, environment };
+        let request = serde_json::to_string(&request).during("cannot encode the request for the proxy")?;
+        launch.environment.push((ProxyRequest::VARIABLE.to_owned(), request));
         Ok(())
     }
-}
-
-/// Returns an environment variable with a document for the executor.
-fn json_variable(name: &str, value: &impl Serialize) -> Result<(String, String), StepError> {
-    Ok((name.to_owned(), serde_json::to_string(value).during(format_args!("cannot encode {name}"))?))
 }
 
 fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), ProvisionError> {
@@ -183,7 +171,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
         Some(command) => {
             *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?
         }
-        None => launch.environment.push(json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Image(image))?),
+        None => launch.task_runtime = TaskRuntime::Image(image),
     }
     Ok(())
 }

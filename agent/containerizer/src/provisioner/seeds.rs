@@ -18,7 +18,7 @@ use super::state::Provisioner;
 use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::namespace::{self, ID_COUNT};
-use crate::host::volumes::{self, ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, VolumeDirectory, record_id};
+use crate::host::volumes::{self, VolumeDirectory};
 use crate::host::{files, rootless};
 use crate::plan::{ContainerSpec, Overlay, UserIds};
 
@@ -84,6 +84,9 @@ impl Provisioner {
             let is_guest = spec.is_guest_of(&volume.id);
             let owner = directory
                 .change_exclusively(|top| {
+                    if seeder.account.is_some() || !volume.read_only {
+                        volumes::assign_import(top, seeder.account.as_ref())?;
+                    }
                     // Nobody can claim a volume once a part of it exists.
                     if !is_guest || !below.as_os_str().is_empty() {
                         seeder.claim_volume(top)?;
@@ -127,8 +130,7 @@ impl Seeder<'_> {
         if settle(top)? && [0, self.overlay.first_id].contains(&top.status()?.uid) {
             if let Some(account) = &self.account {
                 // Exports and imports would take the volume for one of root.
-                record_id(top, GROUP_ATTRIBUTE, account.gid)?;
-                record_id(top, ACCOUNT_ATTRIBUTE, account.uid)?;
+                volumes::record_account(top, Some(account))?;
             }
             self.give_to_user(top)?;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use libactor::{Clock, Gauge, Node, Time};
 use protocol::ContainerId;
 
-use super::policy::{Millionths, Policy, Removal};
+use super::policy::{COPYING_TIME, Millionths, Policy, Removal};
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
 use crate::host::actor::{Address, Responder, Service, respond};
@@ -40,6 +40,7 @@ pub(super) enum GcMessage {
         container_id: ContainerId,
         sandbox: PathBuf,
     },
+    RetainResults(ContainerId),
     RunEnded {
         container_id: ContainerId,
         at: Time,
@@ -108,6 +109,7 @@ impl Service for GcActor {
             GcMessage::RunStarted { container_id, sandbox } => {
                 self.policy.run_started(container_id, Some(self.work_dir.join(sandbox)));
             }
+            GcMessage::RetainResults(container_id) => self.policy.retain_results(container_id),
             GcMessage::RunEnded { container_id, at } => self.run_ended(container_id, at),
             GcMessage::Collect { goal, done } => {
                 self.collections.push_back(Collection { goal, done, failed: BTreeSet::new() });
@@ -217,7 +219,10 @@ impl GcActor {
         match found {
             Ok(found) => {
                 let now = self.clock.now();
-                for FoundSandbox { container_id, path, modified } in found {
+                for FoundSandbox { container_id, path, modified, has_results } in found {
+                    if has_results {
+                        self.policy.retain_results(container_id.clone());
+                    }
                     self.policy.sandbox_found(container_id, path, modified, now);
                 }
                 self.start_turn();
@@ -261,10 +266,11 @@ impl GcActor {
                 self.max_age.set(self.policy.max_age(usage).as_secs() as f64);
                 self.policy.due(now, usage)
             }
-            Goal::Headroom => {
-                self.policy.oldest(now, READING_TIME).filter(|_| self.policy.lacks_headroom(usage))
-            }
-            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO),
+            Goal::Headroom => self
+                .policy
+                .oldest(now, READING_TIME, COPYING_TIME)
+                .filter(|_| self.policy.lacks_headroom(usage)),
+            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, Duration::ZERO),
         };
         next.filter(|next| !collection.failed.contains(&next.container_id))
     }

@@ -28,6 +28,7 @@ use policy::Millionths;
 
 pub use reclaim::Reclaimer;
 pub use settings::SandboxGcSettings;
+pub(crate) use work_dir::mark_results;
 
 /// The agent's handle to the actor that removes sandboxes. Dropping it stops the actor.
 #[derive(Debug)]
@@ -80,6 +81,11 @@ impl Collector {
     pub fn run_started(&self, container_id: &ContainerId, sandbox: &Path) {
         self.address
             .tell(GcMessage::RunStarted { container_id: container_id.clone(), sandbox: sandbox.to_owned() });
+    }
+
+    /// Lets the sandbox of a started run outlast all sandboxes without results.
+    pub fn retain_results(&self, container_id: &ContainerId) {
+        self.address.tell(GcMessage::RetainResults(container_id.clone()));
     }
 
     /// Marks a run as completed, because all of its processes have exited.

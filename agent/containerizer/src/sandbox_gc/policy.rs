@@ -21,6 +21,8 @@ pub(super) struct Policy {
     completed: BTreeMap<ContainerId, CompletedRun>,
     /// The completed runs in the order of their ends.
     by_end: BTreeSet<(Time, ContainerId)>,
+    /// The running and completed runs whose sandboxes have results.
+    with_results: BTreeSet<ContainerId>,
 }
 
 /// A sandbox that is to be removed.
@@ -43,6 +45,9 @@ struct CompletedRun {
 /// because the clock was set between the end of the run and the start of the agent. Not in Mesos.
 const MIN_RETENTION: Duration = Duration::from_secs(3600);
 
+/// Minimum age of a sandbox with results that is removed only to restore the headroom. Not in Mesos.
+pub(super) const COPYING_TIME: Duration = Duration::from_secs(3600);
+
 impl Policy {
     /// Creates a policy from `--gc_delay` and `--gc_disk_headroom`.
     pub(super) fn new(delay: Duration, headroom: Millionths) -> Self {
@@ -60,6 +65,10 @@ impl Policy {
     pub(super) fn run_started(&mut self, container_id: ContainerId, sandbox: Option<PathBuf>) {
         self.take_completed(&container_id);
         self.running.insert(container_id, sandbox);
+    }
+
+    pub(super) fn retain_results(&mut self, container_id: ContainerId) {
+        self.with_results.insert(container_id);
     }
 
     /// Marks a run as completed. Returns its sandbox, or `None` if the path is unknown and must be found by a scan.
@@ -105,19 +114,30 @@ impl Policy {
         self.completed.len()
     }
 
-    /// Returns the oldest sandbox that exceeds the maximum age.
+    /// Returns the next sandbox that exceeds its maximum age. Results stay for the whole delay while the disk has headroom.
     pub(super) fn due(&self, now: Time, usage: Millionths) -> Option<Removal> {
         let max_age = self.max_age(usage);
-        self.older_than(now, max_age)
+        let of_results = if self.lacks_headroom(usage) { COPYING_TIME.min(self.delay) } else { self.delay };
+        self.removable(now, max_age, of_results)
             .find(|container_id| {
                 now.since(self.completed[*container_id].known_since) >= max_age.min(MIN_RETENTION)
             })
             .map(|container_id| self.removal(container_id))
     }
 
-    /// Returns the oldest sandbox, if it has at least this age.
-    pub(super) fn oldest(&self, now: Time, min_age: Duration) -> Option<Removal> {
-        self.older_than(now, min_age).next().map(|container_id| self.removal(container_id))
+    /// Returns the oldest sandbox without results, or else the oldest one with results. Each kind has a minimum age.
+    pub(super) fn oldest(&self, now: Time, min_age: Duration, of_results: Duration) -> Option<Removal> {
+        self.removable(now, min_age, of_results).next().map(|container_id| self.removal(container_id))
+    }
+
+    fn removable(
+        &self,
+        now: Time,
+        min_age: Duration,
+        of_results: Duration,
+    ) -> impl Iterator<Item = &ContainerId> {
+        let plain = self.older_than(now, min_age).filter(|id| !self.with_results.contains(*id));
+        plain.chain(self.older_than(now, of_results).filter(|id| self.with_results.contains(*id)))
     }
 
     /// Whether less of the disk is free than `--gc_disk_headroom` demands.
@@ -136,6 +156,7 @@ impl Policy {
 
     /// Forgets a sandbox that was removed.
     pub(super) fn removed(&mut self, container_id: &ContainerId) {
+        self.with_results.remove(container_id);
         self.take_completed(container_id);
     }
 
@@ -186,6 +207,20 @@ mod tests {
         assert_eq!(policy.due(start + 12 * HOUR, 1_000_000), removal("a", "x/a"));
         policy.run_started("a".into(), None);
         assert_eq!(policy.due(start + 99 * HOUR, 1_000_000), None, "running sandboxes are never removed");
+    }
+
+    #[test]
+    fn sandbox_with_results_is_removed_last() {
+        let mut policy = Policy::new(10 * HOUR, 100_000);
+        let start = Time::default();
+        policy.retain_results("a".into());
+        policy.sandbox_found("a".into(), "a".into(), start, start);
+        assert_eq!(policy.due(start + 9 * HOUR, 800_000), None);
+        assert_eq!(policy.due(start + 10 * HOUR, 800_000), removal("a", "a"));
+        assert_eq!(policy.due(start + HOUR / 2, 950_000), None);
+        assert_eq!(policy.due(start + HOUR, 950_000), removal("a", "a"));
+        policy.sandbox_found("b".into(), "b".into(), start + HOUR, start + HOUR);
+        assert_eq!(policy.oldest(start + HOUR, Duration::ZERO, Duration::ZERO), removal("b", "b"));
     }
 
     #[test]

@@ -113,6 +113,18 @@ async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
     dir.wait_until(|| fs::metadata(&sandbox).unwrap().modified().unwrap() == ended).await;
 }
 
+#[libactor::test]
+async fn restarted_agent_removes_results_last() {
+    let dir = TestDir::new().await;
+    mark_results(&dir.directory.path().join(dir.run("a", "a"))).unwrap();
+    dir.run("b", "b");
+    let reclaimer = Reclaimer::default();
+    dir.collector.start(&[], &reclaimer);
+    assert!(dir.make_room(&reclaimer, Some("b")).await);
+    assert!(dir.exists("a"));
+    assert!(dir.make_room(&reclaimer, Some("a")).await);
+}
+
 #[test]
 fn directories_of_a_starting_run_are_not_removed() {
     let directory = tempfile::tempdir().unwrap();

@@ -12,7 +12,15 @@ use linux::task_dir::TaskDir;
 use protocol::ContainerId;
 
 use super::policy::Millionths;
+use crate::host::files::directories;
 use crate::host::os::DiskSpace;
+
+/// The file beside a sandbox from which a restarted agent learns that the sandbox has results.
+const RESULTS_MARK: &str = ".has-results";
+
+pub(crate) fn mark_results(sandbox: &Path) -> std::io::Result<()> {
+    fs::write(sandbox.with_file_name(RESULTS_MARK), "")
+}
 
 /// Returns the used share of the disk's bytes or inodes, whichever is larger.
 pub(super) fn usage(work_dir: &Path) -> Millionths {
@@ -20,11 +28,6 @@ pub(super) fn usage(work_dir: &Path) -> Millionths {
         tracing::warn!(%error, "cannot determine the disk usage");
         0
     })
-}
-
-fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }
 
 pub(super) fn record_end(sandbox: &Path, now: Time) {
@@ -40,6 +43,7 @@ pub(super) struct FoundSandbox {
     pub(super) container_id: ContainerId,
     pub(super) path: PathBuf,
     pub(super) modified: Time,
+    pub(super) has_results: bool,
 }
 
 /// Excludes the creation of sandboxes while empty directories above them are removed.
@@ -54,13 +58,19 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
     for executor in executors {
         let runs = executor.join("runs");
         let before = found.len();
+        let has_results = runs.join(RESULTS_MARK).exists();
         for run in directories(&runs) {
             let Some(name) = run.file_name().and_then(|name| name.to_str()) else { continue };
             let modified = fs::symlink_metadata(&run).and_then(|metadata| metadata.modified());
             let since_epoch =
                 modified.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
             let container_id = name.into();
-            found.push(FoundSandbox { container_id, path: run, modified: Time::default() + since_epoch });
+            found.push(FoundSandbox {
+                container_id,
+                path: run,
+                modified: Time::default() + since_epoch,
+                has_results,
+            });
         }
         if found.len() == before {
             prune(work_dir, &runs, parents);
@@ -75,6 +85,7 @@ pub(super) fn prune(work_dir: &Path, runs: &Path, parents: &ParentsLock) {
     let latest = runs.join("latest");
     if latest.is_symlink() && !latest.exists() {
         // If this fails, the directory is not empty and stays too.
+        let _ = fs::remove_file(runs.join(RESULTS_MARK));
         let _ = fs::remove_file(latest);
     }
     let slaves = work_dir.join("slaves");

@@ -8,7 +8,7 @@ use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use linux::task_dir::{Create, TaskDir, TreeUsage};
+use linux::task_dir::{Create, FileKind, TaskDir, TreeUsage};
 use tar::{Archive, Entry, EntryType};
 
 use super::owners::FileOwner;
@@ -16,7 +16,7 @@ use super::{MAX_DEPTH, TransferError, VolumeTransfer, invalid};
 use crate::host::disk_space;
 use crate::host::os::{self, DiskSpace};
 use crate::host::volumes::{
-    ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, IMPORTS, RANGE_ATTRIBUTE, record_id, recorded_id,
+    ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, IMPORTS, RANGE_ATTRIBUTE, UNASSIGNED, record_id, recorded_id,
 };
 use crate::provisioner::image::layer::{MAX_HEADER_BYTES, Rationed, decompress};
 
@@ -112,8 +112,10 @@ impl VolumeTransfer {
             }
         }
         let old = self.directory.status()?;
+        let is_unused = self.owners.account.uid == UNASSIGNED;
+        let top = directory.try_clone()?;
         let properties = FileProperties {
-            owner: FileOwner { uid: old.uid, gid: old.gid },
+            owner: if is_unused { self.owners.account } else { FileOwner { uid: old.uid, gid: old.gid } },
             mode: old.mode,
             modified: None,
         };
@@ -141,6 +143,10 @@ impl VolumeTransfer {
             return Err(invalid("the archive has data after its end").into());
         }
         importer.leave(0)?;
+        if is_unused && self.owners.includes(top.status()?.uid) {
+            record_id(&top, GROUP_ATTRIBUTE, UNASSIGNED)?;
+            record_id(&top, ACCOUNT_ATTRIBUTE, UNASSIGNED)?;
+        }
         Ok(importer.usage)
     }
 }
@@ -174,6 +180,17 @@ impl Importer<'_> {
         self.enter(parents, parents.len())?;
         let parent = &self.entered[parents.len()].directory;
         let target = entry.link_name()?.unwrap_or_default().into_owned();
+        // An archive lists a file twice if that file was replaced or named twice. The later entry counts, as with tar.
+        if kind.is_hard_link() && plain_names(&target)? == names {
+            return Ok(());
+        }
+        if parent
+            .locate(Path::new(name))
+            .and_then(|file| file.status())
+            .is_ok_and(|earlier| earlier.kind == FileKind::RegularFile || kind.is_symlink())
+        {
+            parent.remove_file(name)?;
+        }
         match kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let mut file = BufWriter::with_capacity(WRITE_BYTES, parent.create_file(name, 0o600)?);
@@ -231,7 +248,9 @@ impl Importer<'_> {
                         self.charge(0)?;
                     }
                     properties = Some(FileProperties {
-                        owner: self.volume.owners.account,
+                        owner: self.entered[depth]
+                            .properties
+                            .map_or(self.volume.owners.account, |parent| parent.owner),
                         mode: 0o755,
                         modified: None,
                     });

@@ -21,7 +21,7 @@ use protocol::Resource;
 
 use crate::host::os;
 use crate::host::volume_watch::{VolumeEvent, VolumeWatch};
-use crate::host::volumes::VolumeDirectory;
+use crate::host::volumes::{UNASSIGNED, VolumeDirectory};
 pub use export::ExportTerms;
 use owners::VolumeOwners;
 
@@ -49,7 +49,9 @@ pub enum TransferError {
     #[error("the volume is not empty; add --replace to delete its files")]
     NotEmpty,
     /// The files of the archive exceed the size of the volume.
-    #[error("the files of the archive are larger than the volume; use 'meseta volume grow' first")]
+    #[error(
+        "the files of the archive are larger than the volume; use 'meseta volume grow' first, or --grow for a move or a restore"
+    )]
     TooLarge,
     /// The directory of the volume cannot be exchanged.
     #[error("a volume on a MOUNT disk cannot be replaced in one step; unpack the archive in a task")]
@@ -83,6 +85,12 @@ impl VolumeTransfer {
     /// Reports whether the volume belongs to root, so that a transfer needs the right to run tasks as root.
     pub fn belongs_to_root(&self) -> bool {
         os::is_root() && self.owners.account.uid == 0
+    }
+
+    /// Lets an import into an unused volume retain the owners that are users of the host. The client must have the right to
+    /// run tasks as root.
+    pub fn trust_owners(&mut self) {
+        self.owners.keeps_host_ids |= self.owners.account.uid == UNASSIGNED;
     }
 
     /// Measures the files. `should_continue` is called regularly.

@@ -201,3 +201,25 @@ fn sparse_file_with_too_many_holes_is_not_imported() {
     scene.assert_rejects(&crate::sparse::archive_with_holes(200), "too many holes");
     scene.open().import(&crate::sparse::archive_with_holes(100)[..], SIZE).unwrap();
 }
+
+#[test]
+fn archive_may_list_a_file_twice() {
+    let scene = VolumeScene::new();
+    let entries = [entry(Regular, "a", "", 0), entry(Symlink, "a", "b", 0), entry(Link, "a", "./a", 0)];
+    scene.open().import(archive(&entries).as_slice(), SIZE).unwrap();
+    assert_eq!(fs::read_link(scene.path("a")).unwrap(), PathBuf::from("b"));
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn files_that_are_imported_into_an_unused_volume_go_to_its_first_user_only() {
+    let scene = VolumeScene::new();
+    fs::remove_file(scene.path("old")).unwrap();
+    assert!(!scene.open().belongs_to_root());
+    scene.open().import(archive(&[entry(Regular, "a/b", "", 0)]).as_slice(), SIZE).unwrap();
+    for uid in [1234, 4321] {
+        let account = crate::plan::UserIds { uid, gid: uid, groups: Vec::new() };
+        volumes::assign_import(&scene.open().directory, Some(&account)).unwrap();
+        assert_eq!(["", "a", "a/b"].map(|path| scene.path(path).metadata().unwrap().uid()), [1234; 3]);
+    }
+}

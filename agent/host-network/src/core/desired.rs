@@ -39,6 +39,12 @@ impl NetworkView {
             private_key: own.identity.wireguard.then_some(private_key),
             mtu,
             peers: self.catalog.peers().filter_map(peer).collect(),
+            lost_subnets: self
+                .catalog
+                .peers()
+                .filter(|host| self.is_lost(host))
+                .filter_map(kernel_subnet)
+                .collect(),
             members: self.containers.values().map(|one| (one.address, self.member(one))).collect(),
             virtual_addresses: self.virtual_addresses(),
             team_ports: self.team_ports(),
@@ -50,6 +56,12 @@ impl NetworkView {
     pub(crate) fn relays_ports(&self) -> bool {
         let mut backends = self.service_ports().into_iter().flat_map(|port| port.targets.backends);
         backends.any(|backend| !self.catalog.own.subnet.contains(backend.ip()))
+    }
+
+    /// Reports whether the scheduler and this host agree that the containers of a peer are gone.
+    fn is_lost(&self, peer: &ListedHost) -> bool {
+        self.catalog.directory.lost_subnets.contains(&peer.subnet)
+            && self.containers.range(peer.subnet.network()..=peer.subnet.broadcast()).next().is_none()
     }
 
     fn services(&self) -> impl Iterator<Item = &ListedService> {

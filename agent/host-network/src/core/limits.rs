@@ -38,3 +38,5 @@ pub(crate) const MAX_PAGES: usize = 256;
 pub(crate) const TTL_SECONDS: u32 = 1;
 /// Maximum number of addresses in an answer.
 pub(crate) const MAX_ADDRESSES: usize = 1024;
+/// Time without a sign of life after which a host agrees with the scheduler that another host has died.
+pub(super) const DEADLY_SILENCE: Duration = Duration::from_secs(10);

@@ -113,7 +113,10 @@ impl NetworkMachine {
 
     /// Returns the current view.
     pub(crate) fn view(&self) -> Arc<NetworkView> {
-        let containers = self.peers.values().flat_map(PeerExchange::containers).chain(self.local.describe());
+        let given_up = &self.catalog.directory.lost_subnets;
+        let peers =
+            self.peers.values().filter(|peer| !(peer.is_dead() && given_up.contains(&peer.listed.subnet)));
+        let containers = peers.flat_map(PeerExchange::containers).chain(self.local.describe());
         Arc::new(NetworkView::new(self.catalog.clone(), self.serial.filter(|_| self.is_settled), containers))
     }
 

@@ -9,13 +9,16 @@ use protocol::serving::Serving;
 use super::Output;
 use super::announcement::{AnnouncedContainer, ClockReading, ContainerPage, HostAnnouncement};
 use super::limits::{
-    HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_PAGES, MAX_SILENCE, PROBE_INTERVAL, RETRY_PERIOD, SUSPICION, TICK,
+    DEADLY_SILENCE, HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_PAGES, MAX_SILENCE, PROBE_INTERVAL, RETRY_PERIOD,
+    SUSPICION, TICK,
 };
 use super::local::LocalHost;
 
 /// How far the last list of a peer can be trusted. Better states compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum PeerStanding {
+    /// The host has been lost for longer than an idle host pauses between announcements.
+    Dead,
     /// The host is dead, or cut off.
     Lost,
     /// The host's kernel responds, but its network process does not.
@@ -72,6 +75,10 @@ impl PeerExchange {
         }
     }
 
+    pub(super) fn is_dead(&self) -> bool {
+        self.standing == PeerStanding::Dead
+    }
+
     pub(super) fn has_reported(&self) -> bool {
         self.confirmed_at.is_some()
     }
@@ -84,7 +91,7 @@ impl PeerExchange {
                 AnnouncedContainer { serving: container.serving.min(Serving::Unconfirmed), ..container }
             }
             // They retain their team, because they may still be the clients of others.
-            PeerStanding::Lost => AnnouncedContainer { service: None, ..container },
+            PeerStanding::Lost | PeerStanding::Dead => AnnouncedContainer { service: None, ..container },
         })
     }
 
@@ -138,7 +145,7 @@ impl PeerExchange {
         }
     }
 
-    /// Updates the standing, and returns whether that affects an instance.
+    /// Updates the standing, and returns whether that affects the view.
     pub(super) fn judge(&mut self, now: Time, may_demote: bool) -> bool {
         let standing = match self.confirmed_at.map(|at| now.since(at)) {
             Some(age) if age < LEASE => PeerStanding::Current,
@@ -146,13 +153,14 @@ impl PeerExchange {
                 // A host that was lost may have rebooted, so only an announcement brings it back.
                 self.standing.min(PeerStanding::Silent)
             }
+            Some(age) if age >= DEADLY_SILENCE => PeerStanding::Dead,
             Some(_) | None => PeerStanding::Lost,
         };
         if standing == self.standing || (standing < self.standing && !may_demote) {
             return false;
         }
+        let matters = self.has_instances() || self.is_dead() || standing == PeerStanding::Dead;
         self.standing = standing;
-        let matters = self.has_instances();
         if matters {
             tracing::info!(host = %self.listed.address, ?standing, "standing of a host changed");
         }
@@ -167,7 +175,7 @@ impl PeerExchange {
     pub(super) fn contact(&mut self, now: Time, local: &LocalHost, out: &mut Vec<Output>) {
         let is_suspect =
             self.confirmed_at.is_none_or(|at| now.since(at) >= SUSPICION && self.has_instances());
-        if is_suspect && self.standing != PeerStanding::Lost && now.since(self.probed_at) >= PROBE_INTERVAL {
+        if is_suspect && self.standing > PeerStanding::Lost && now.since(self.probed_at) >= PROBE_INTERVAL {
             self.probed_at = now;
             out.push(Output::Probe { host: self.listed.subnet, address: self.listed.address, at: now });
         }

@@ -73,7 +73,7 @@ fn task(id: &str, bytes: usize) -> Record {
     let mut task = Task::new("F1".into(), &info, TaskState::Running);
     task.statuses.push(status(id, 1));
     task.details = Carried::new(&protocol::wire::v1::Task { name: "n".into(), ..Default::default() });
-    Record::Task(TaskRecord { task, info: Some(info), group_position: Some(1), order: 9 })
+    Record::Task(TaskRecord { task, info: Some(info), group_position: Some(1), order: 9, held_end: None })
 }
 
 fn status(task: &str, number: u64) -> TaskStatus {

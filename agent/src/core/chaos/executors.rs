@@ -166,10 +166,7 @@ impl Simulation {
             .filter(|(_, state)| repeats_terminal || !state.is_terminal())
             .map(|(id, _)| id.clone())
             .collect();
-        if tasks.is_empty() {
-            return;
-        }
-        let task_id = tasks[self.random.below(tasks.len() as u64) as usize].clone();
+        let Some(task_id) = self.random.pick(&tasks) else { return };
         let state = [Starting, Running, Killing, Finished, Killed, Unknown][self.random.below(6) as usize];
         let mut status = TaskStatus::new(task_id.clone(), state, Source::Executor);
         // Updates over HTTP are rejected without a uuid.

@@ -156,6 +156,8 @@ pub struct TaskRecord {
     pub group_position: Option<u32>,
     /// Tasks are delivered to executors in this order.
     pub order: u64,
+    /// The terminal update, while it waits until the network disk is unmounted.
+    pub held_end: Option<Box<TaskStatus>>,
 }
 
 /// A status update in the stream of its task.

@@ -65,7 +65,13 @@ impl Agent {
             let group_position = is_group.then_some(position);
             let mut info = info.clone();
             info.remove_secret_values();
-            self.checkpoint.put(Record::Task(TaskRecord { task, info: Some(info), group_position, order }));
+            self.checkpoint.put(Record::Task(TaskRecord {
+                task,
+                info: Some(info),
+                group_position,
+                order,
+                held_end: None,
+            }));
         }
         self.witness.record_work(&mut self.checkpoint);
     }
@@ -75,11 +81,14 @@ impl Agent {
         let Some(framework) = self.workloads.frameworks().get(framework_id) else { return };
         if let (true, Some(task)) = (framework.info.checkpoint, framework.tasks.get(task_id)) {
             let task = task.clone();
+            let executor = framework.executors.get(&task.executor_id);
+            let held_end = executor.and_then(|executor| self.update_streams.held_end(&executor.container_id));
             self.checkpoint.put(Record::Task(TaskRecord {
                 task,
                 info: None,
                 group_position: None,
                 order: 0,
+                held_end: held_end.cloned().map(Box::new),
             }));
         }
     }

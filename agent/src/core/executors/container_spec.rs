@@ -13,10 +13,10 @@ use protocol::{
 use wire::v1::NetworkInfo;
 use wire::v1::network_info::{IpAddress, Protocol};
 
+use crate::core::ContainerSpec;
 use crate::core::limits::{COMMAND_EXECUTOR_CPUS_MILLIS, COMMAND_EXECUTOR_MEM_MB};
 use crate::core::parts::Executor;
 use crate::core::state::Agent;
-use crate::core::{ContainerSpec, Limitation};
 
 /// Longest command that is shown in full in the name of its executor, in characters. Source: Mesos.
 const MAX_COMMAND_CHARS: usize = 15;
@@ -184,14 +184,6 @@ pub(in crate::core) fn add_container_status(
     container.executor_pid = container.executor_pid.or(executor.os_pid);
     status.details = Carried::new(&carried);
     status.images.clone_from(&executor.images);
-}
-
-/// Adds the exceeded limit to a terminal update. Source: Mesos, `TaskStatus.limitation`.
-pub(in crate::core) fn add_limitation(status: &mut TaskStatus, limitation: &Limitation) {
-    let mut carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
-    let resources = wire::convert::resources_to_wire(&limitation.resources, None, true);
-    carried.limitation = Some(wire::v1::TaskResourceLimitation { resources });
-    status.details = Carried::new(&carried);
 }
 
 /// Returns the role that the task's resources are allocated to, if it is known.

@@ -8,7 +8,7 @@ use containerizer::plan::PreparationError;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
-use protocol::task::StatusCause;
+use protocol::task::{ExecutorReport, StatusCause};
 use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
 use crate::core::checkpoint::RecordKey;
@@ -17,7 +17,7 @@ use crate::core::state::Agent;
 use crate::core::termination::{NEVER_STARTED_STATUS, TaskTermination};
 use crate::core::{ContainerEnd, Output};
 
-pub(super) use container_spec::{add_container_status, add_limitation, command_executor_info};
+pub(super) use container_spec::{add_container_status, command_executor_info};
 pub(super) use subscription::Caller;
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries if the real one is
@@ -76,11 +76,11 @@ impl Agent {
     pub(super) fn report_measurement(
         &mut self,
         container_id: &ContainerId,
-        report: &impl std::fmt::Display,
+        report: &ExecutorReport,
         out: &mut Vec<Output>,
     ) {
         if let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id).cloned() {
-            self.message_to_framework(framework_id, executor_id, report.to_string().into(), out);
+            self.message_to_framework(framework_id, executor_id, report.to_message(), out);
         }
     }
 

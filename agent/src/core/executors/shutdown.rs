@@ -105,8 +105,8 @@ impl Agent {
     ) {
         let grace = self.config.executor_shutdown_grace_period;
         let task = self.workloads.command_task(container_id);
-        let has_ended =
-            task.is_none_or(|task| task.state.is_terminal()) || self.update_streams.holds_end(container_id);
+        let has_ended = task.is_none_or(|task| task.state.is_terminal())
+            || self.update_streams.held_end(container_id).is_some();
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let finished = executor.command_executor && has_ended;
         if finished && matches!(executor.state, ExecutorState::Running(_) | ExecutorState::Disconnected) {

@@ -35,11 +35,8 @@ pub(super) fn command(runner: &mut ScriptRunner, line: &str) {
             runner.feed(Input::VolumesChanged { operation: operation_id(name), outcome });
         }
         ["limited", container, reason, resources, rest @ ..] => {
-            let limitation = Limitation {
-                reason: Reason::from_name(reason).unwrap(),
-                message: rest.join(" "),
-                resources: resources.parse().unwrap(),
-            };
+            let mut limitation = Limitation::new(Reason::from_name(reason).unwrap(), rest.join(" "));
+            limitation.resources = resources.parse().unwrap();
             let container_id = container_id(runner, container);
             let end = ContainerEnd { limitation: Some(limitation), ..ContainerEnd::with_status(137) };
             runner.feed(Input::ContainerExited { container_id, end });

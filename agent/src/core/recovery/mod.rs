@@ -19,6 +19,8 @@
 mod restore;
 #[cfg(test)]
 mod secrets;
+#[cfg(test)]
+mod unmounts;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -77,7 +77,7 @@ impl Agent {
         updates: Vec<UpdateRecord>,
         last_group: &mut Option<u64>,
     ) {
-        let TaskRecord { mut task, info, group_position, order } = record;
+        let TaskRecord { mut task, info, group_position, order, held_end } = record;
         let framework_id = task.framework_id.clone();
         let task_id = task.task_id.clone();
         for update in &updates {
@@ -110,6 +110,9 @@ impl Agent {
             return;
         }
         let executor = framework.executors.get_mut(&executor_id);
+        if let (Some(executor), Some(status)) = (&executor, held_end) {
+            return self.update_streams.hold_end(&executor.container_id, *status);
+        }
         match (executor, info, state) {
             (Some(executor), Some(info), TaskState::Staging) => {
                 let group = group_position.map(|_| order);

@@ -13,7 +13,7 @@ use crate::core::{Agent, AgentConfig, Input, Output};
 
 const SECRET: &str = "hunter2";
 
-fn config() -> AgentConfig {
+pub(super) fn config() -> AgentConfig {
     let resources = "cpus:4".parse().unwrap();
     let info = AgentInfo {
         domain: None,
@@ -27,7 +27,7 @@ fn config() -> AgentConfig {
 }
 
 /// Handles inputs, and stores the records. Returns the other outputs.
-fn feed(agent: &mut Agent, records: &mut Records, inputs: Vec<Input>) -> Vec<Output> {
+pub(super) fn feed(agent: &mut Agent, records: &mut Records, inputs: Vec<Input>) -> Vec<Output> {
     let mut outputs = Vec::new();
     for input in inputs {
         let mut out = Vec::new();

@@ -518,6 +518,25 @@ mod tests {
     }
 
     #[test]
+    fn only_the_executor_of_a_pod_can_report_a_cause() {
+        let cause = Some(protocol::task::StatusCause::GpuFailure);
+        for is_pod in [true, false] {
+            let mut agent = agent_with_pod();
+            let container_id = agent.workloads.containers().keys().next().unwrap().clone();
+            let executor = agent.workloads.executor_mut(&container_id).unwrap();
+            executor.queued.clear();
+            if !is_pod {
+                executor.info = ExecutorInfo::new("E", CommandInfo::shell("true"));
+            }
+            let status =
+                TaskStatus { cause, ..TaskStatus::new("t".into(), TaskState::Failed, Source::Executor) };
+            agent.handle_status_update(Time::default(), &container_id, status, &mut Vec::new());
+            let task = agent.workloads.task(&"F".into(), &"t".into()).unwrap();
+            assert_eq!(task.statuses[0].cause, cause.filter(|_| is_pod));
+        }
+    }
+
+    #[test]
     fn later_group_can_borrow_only_the_volumes_of_its_pod() {
         let agent = agent_with_pod();
         let executor = agent.workloads.executor(&"F".into(), &"E".into()).unwrap();

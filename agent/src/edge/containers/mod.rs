@@ -16,12 +16,13 @@ pub(crate) mod socket;
 
 use std::sync::Arc;
 
-use containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
+use containerizer::{ContainerApi, ContainerCallError, ContainerKind};
 use libactor::http::{HttpResponse, StatusCode};
+use protocol::task::ContainerResult;
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::call::Type;
 use protocol::wire::v1::agent::{Response, response};
-use protocol::wire::{self, convert, v1};
+use protocol::wire::{self, v1};
 
 use super::api::Api;
 use super::error_response::ErrorResponse;
@@ -113,12 +114,9 @@ async fn remove(containers: &ContainerApi, id: &protocol::ContainerId) -> Result
 /// Returns the response to WAIT_CONTAINER or WAIT_NESTED_CONTAINER.
 fn waited(kind: Type, result: ContainerResult) -> Response {
     let ContainerResult { wait_status: exit_status, message, limitation } = result;
-    let (reason, resources) = limitation.unzip();
-    let (state, reason) =
-        reason.map(|reason| (v1::TaskState::TaskFailed.into(), reason.number().into())).unzip();
-    let limitation = resources.map(|exceeded| v1::TaskResourceLimitation {
-        resources: convert::resources_to_wire(&exceeded, None, true),
-    });
+    let state = limitation.as_ref().map(|_| v1::TaskState::TaskFailed.into());
+    let reason = limitation.as_ref().map(|limitation| limitation.reason.number().into());
+    let limitation = limitation.map(|limitation| limitation.to_wire());
     let mut response = Response::default();
     if kind == Type::WaitContainer {
         response.set_type(response::Type::WaitContainer);

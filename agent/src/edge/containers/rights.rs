@@ -255,7 +255,7 @@ pub(super) async fn check_needs(
 ) -> Result<Resources, ErrorResponse> {
     let mut borrowed = Resources::new();
     // The default grants nothing, and most launches need not wait for a snapshot.
-    if *launch.needs == ContainerNeeds::default() {
+    if launch.needs.grants_nothing() {
         return Ok(borrowed);
     }
     let snapshot = api.snapshot().await?;

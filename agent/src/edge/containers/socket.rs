@@ -107,9 +107,24 @@ async fn execute(
         _ => return Err(ErrorResponse::not_implemented()),
     }
     let client = ContainerClient::Executor(executor.id.clone());
-    let response = respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await;
+    let response = if matches!(call.verb, Verb::Wait) {
+        wait(api, &client, &call).await
+    } else {
+        respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await
+    };
     // If the whole container is being destroyed, the agent reports the tasks, because only it has the reason.
     executor.pid().map_or_else(|| Err(ErrorResponse::unavailable()), |_| response)
+}
+
+/// Responds with the whole result of a container. The response of Mesos has no field for a cause.
+async fn wait(
+    api: &Arc<Api>,
+    client: &ContainerClient,
+    call: &ContainerCall,
+) -> Result<HttpResponse, ErrorResponse> {
+    rights::check(api, client, call).await?;
+    let containers = api.containers.as_ref().ok_or_else(ErrorResponse::not_implemented)?;
+    Ok(HttpResponse::json(&containers.find(&call.id)?.ended().await))
 }
 
 async fn send(mut writer: WriteHalf<'_>, response: HttpResponse) -> io::Result<()> {

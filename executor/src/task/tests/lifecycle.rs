@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use libactor::{Machine, Time};
+use protocol::task::CommandRequest;
+use protocol::task_files::FilesReceipt;
 use protocol::time_limit::NewTimeLimit;
 use protocol::volumes::BorrowedVolume;
 use protocol::wire::convert::member_policy;
@@ -56,8 +58,8 @@ fn input(words: &[&str]) -> Input {
         }
         ["launched", _] => CommandEvent::Started { networks: None },
         ["exiting", _] => CommandEvent::Exited { wait_status: Ok(0) },
-        ["replied", _] => CommandEvent::Reply(Default::default()),
-        ["message"] => return Input::Message(Default::default()),
+        ["replied", _] => CommandEvent::Reply(FilesReceipt { files_digest: 1, failure: None }),
+        ["message"] => return Input::Message(CommandRequest::Notice(String::new())),
         ["rejected", _] => CommandEvent::NotStarted { message: "no".to_owned(), cause: None },
         ["checked", _, code] => {
             CommandEvent::Checked(CheckReport::Check(CheckStatus::Command(code.parse().ok())))

@@ -65,8 +65,8 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
             line = orders.next_line() => {
                 let line = line.and_then(|line| line.ok_or(io::ErrorKind::UnexpectedEof.into()));
                 let line = line.map_err(StepError::system("read the executor's orders"))?;
-                if let Some(order) = ServerOrder::from_message(line.as_bytes()) {
-                    server.obey(order, &job).await;
+                if let Ok(order) = serde_json::from_str(&line) {
+                    server.obey(&order, &job).await;
                 }
             }
             _ = exits.recv() => {}
@@ -133,15 +133,15 @@ impl StepServer {
         }
     }
 
-    async fn obey(&mut self, order: ServerOrder<'_>, job: &Allocation) {
+    async fn obey(&mut self, order: &ServerOrder, job: &Allocation) {
         match order {
             ServerOrder::SignalScript(name) => self.signal_script(name),
             ServerOrder::Warn(name) if job.steps.signal_script => self.signal_script(name),
             ServerOrder::Warn(name) | ServerOrder::SignalSteps(name) => {
-                self.connections.broadcast(&Order::Signal(name.to_owned()));
+                self.connections.broadcast(&Order::Signal(name.clone()));
             }
             ServerOrder::SignalAll(name) => {
-                self.connections.broadcast(&Order::Signal(name.to_owned()));
+                self.connections.broadcast(&Order::Signal(name.clone()));
                 // A client would pass the signal on, so that its tasks would get it twice.
                 let is_skipped = |pid| self.connections.is_supervisor(pid) || self.connections.is_client(pid);
                 process::send_named(process::descendants(is_skipped), name);

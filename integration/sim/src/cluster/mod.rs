@@ -12,7 +12,6 @@ use libactor::sim::{Fault, Simulation};
 use libactor::{Pid, Time};
 use protocol::{FrameworkId, TaskId};
 use registry::State;
-use registry::replication::Recovered;
 
 use super::Message;
 use super::agent::{AgentHost, TerminatedProcesses};
@@ -152,29 +151,6 @@ impl SimulatedCluster {
     pub fn inject(&mut self, fault: Fault) {
         self.history.borrow_mut().faults.plan(&[(self.sim.now(), fault.clone())]);
         self.sim.inject(fault);
-    }
-
-    fn with_stopped_masters<T>(&mut self, action: impl FnOnce(&mut MasterGroup) -> T) -> T {
-        let masters = self.master_group.masters();
-        for master in &masters {
-            self.inject(Fault::Crash { process: master.address() });
-        }
-        let result = action(&mut self.master_group);
-        for master in &masters {
-            self.inject(Fault::Restart { process: master.address() });
-        }
-        result
-    }
-
-    /// Kills the masters, copies their disks, and starts them again.
-    pub fn copy_master_disks(&mut self) -> Vec<Recovered> {
-        self.with_stopped_masters(MasterGroup::copy_disks)
-    }
-
-    /// Restarts the masters with copies of their disks. Terms then repeat, so only the limits of resources remain checked.
-    pub fn replace_master_disks(&mut self, copies: Vec<Recovered>) {
-        *self.invariants.borrow_mut() = vec![Box::new(super::invariants::ResourceLimits)];
-        self.with_stopped_masters(|group| group.replace_disks(copies));
     }
 
     /// Ends the launch of new tasks, and waits until the cluster has converged.

@@ -207,7 +207,7 @@ impl AgentDrill {
         match self.random.below(100) {
             0..70 if active.len() < MAX_ACTIVE_TASKS => self.launch(cx),
             70..90 if !active.is_empty() => {
-                let (task_id, agent) = active[self.random.below(active.len() as u64) as usize].clone();
+                let (task_id, agent) = self.random.pick(&active).expect("a task must be active");
                 cx.send(&agent, kill(task_id));
             }
             90..95 => {

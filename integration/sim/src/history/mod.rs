@@ -39,6 +39,8 @@ pub struct History {
     pub faults: FaultLog,
     /// Whether frameworks and operators change reservations, volumes and quotas.
     pub stateful: bool,
+    /// Present if tasks run the programs of the comparison. Nothing then fails at random.
+    pub programs: Option<super::testbed::SharedWorld>,
     /// The teams, unless all schedulers are administrators.
     pub teams: Option<Rc<RefCell<super::teams::TeamsWorld>>>,
     /// Subscriptions by master and scheduler.

@@ -160,7 +160,7 @@ impl Invariant for ServiceKinds {
         );
         let ended = jobs.tables().ended.iter().filter(|(key, _)| key.job == CRASHING);
         let own = ended.filter(|(_, task)| {
-            task.end.is_some_and(|end| end.cause != EndCause::Task(TaskEnd::UnexcusedFault))
+            task.end().is_some_and(|end| end.cause != EndCause::Task(TaskEnd::UnexcusedFault))
         });
         let failures = own.filter(|(_, task)| task.has_failed()).count();
         ensure!(failures <= RESTARTS + 1, "{CRASHING} has failed {failures} times");

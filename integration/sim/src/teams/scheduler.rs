@@ -12,7 +12,7 @@ use protocol::messages::{Call, Event, SchedulerCall};
 use protocol::team::{SUBMITTER_LABEL, TEAM_LABEL};
 use protocol::{
     Capability, CommandInfo, Filters, FrameworkId, FrameworkInfo, Label, Offer, Operation, Resource,
-    ResourceChange, Resources, TaskInfo, TaskStatus,
+    ResourceChange, Resources, TaskInfo,
 };
 
 use super::{AUTHOR, Attack, TeamsWorld, one_of};
@@ -247,8 +247,10 @@ impl TeamScheduler {
                     self.use_offer(offer, cx);
                 }
             }
-            Event::Update(TaskStatus { task_id, agent_id: Some(agent_id), uuid: Some(uuid), .. }) => {
-                self.call(self.subscribed.clone(), Call::Acknowledge { agent_id, task_id, uuid }, cx);
+            Event::Update(status) => {
+                if let Some(call) = status.acknowledgement() {
+                    self.call(self.subscribed.clone(), call, cx);
+                }
             }
             _ => {}
         }

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
 
 mod agent_drill;
+mod comparison;
 mod planted_faults;
-mod restores;
 mod rivals;
 mod scenarios;
 mod scheduler_drill;

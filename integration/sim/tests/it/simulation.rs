@@ -20,11 +20,11 @@ const STATEFUL_EVERY: u64 = 3;
 /// Number of trace lines that are printed for a failure; `MESETA_SIM_LINES` overrides it.
 const LINES: usize = 80;
 
-fn number(name: &str) -> Option<u64> {
+pub(crate) fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
-fn seeds(default: Range<u64>) -> Range<u64> {
+pub(crate) fn seeds(default: Range<u64>) -> Range<u64> {
     let Ok(text) = std::env::var("MESETA_SIM_SEEDS") else { return default };
     let parsed = match text.split_once("..") {
         Some((from, to)) => from.parse().and_then(|from| Ok(from..to.parse()?)),

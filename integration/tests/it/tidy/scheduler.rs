@@ -3,9 +3,10 @@
 use super::{Source, assert_no_problems, sources};
 
 /// The modules of `jobs/src/core`. Each one may import those before it.
-const LAYERS: [&str; 18] = [
+const LAYERS: [&str; 19] = [
     "store",
     "answers",
+    "clock",
     "alarms",
     "focus",
     "panics",
@@ -46,7 +47,7 @@ fn upward_imports(sources: &[Source]) -> Vec<String> {
         };
         for path in text.split("use crate::core::").skip(1) {
             let target = path.split([':', ';']).next().unwrap_or_default();
-            if !LAYERS[..=level].contains(&target) {
+            if !LAYERS[..=level].contains(&target) && !path.starts_with("tests::sample::") {
                 problems.push(format!("{} imports {target}", source.path));
             }
         }

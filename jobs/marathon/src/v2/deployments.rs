@@ -232,7 +232,10 @@ impl ApiCall<'_> {
         });
         for name in &change.delete {
             self.caller.jobs.stop(name);
-            self.caller.jobs.release_volumes(name);
+            // An app that an update or a rollback of its group merely omits retains its data.
+            if self.request.method == libactor::http::Method::DELETE {
+                self.caller.jobs.release_volumes(name);
+            }
         }
         for (name, group) in change.groups {
             self.caller.jobs.set_group(self.key(&name), group);

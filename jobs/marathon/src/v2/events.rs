@@ -231,7 +231,7 @@ fn of_task(version: &JobVersion, task: &Attempt) -> Vec<Named> {
     });
     let mut events =
         vec![("status_update_event", merged(common.clone(), status)), ("instance_changed_event", instance)];
-    if task.end.is_some_and(|end| end.cause == EndCause::Task(TaskEnd::FailedCheck)) {
+    if task.end().is_some_and(|end| end.cause == EndCause::Task(TaskEnd::FailedCheck)) {
         events.push((
             "unhealthy_instance_kill_event",
             merged(common, json!({ "instanceId": task.id, "reason": task.message })),

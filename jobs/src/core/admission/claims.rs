@@ -129,11 +129,8 @@ fn requested_claims(version: &JobVersion) -> BTreeSet<TrafficClaim> {
 
 /// Returns the words of marathon-lb's labels. All of them are claims, because another load balancer may serve them.
 fn label_values<'a>(spec: &'a JobSpec, suffix: &'a str) -> impl Iterator<Item = &'a str> {
-    let labels = spec
-        .task
-        .labels
-        .iter()
-        .filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
+    let all = spec.task.labels.iter();
+    let labels = all.filter(move |(name, _)| name.starts_with("HAPROXY_") && name.ends_with(suffix));
     labels.flat_map(|(_, list)| list.split(',')).flat_map(str::split_whitespace)
 }
 

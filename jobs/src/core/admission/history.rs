@@ -58,9 +58,19 @@ pub(in crate::core) struct HistoryIndex {
     /// The jobs that may have older versions.
     revised: JobsByTeam,
     prerequisites: BTreeSet<Prerequisite>,
+    /// Teams that have got further records since the last tick.
+    grown: BTreeSet<TeamName>,
 }
 
 impl HistoryIndex {
+    pub(crate) fn note_growth(&mut self, team: TeamName) {
+        self.grown.insert(team);
+    }
+
+    pub(crate) fn take_grown_teams(&mut self) -> BTreeSet<TeamName> {
+        std::mem::take(&mut self.grown)
+    }
+
     /// Returns the jobs that name a job in `after`, or as a parent.
     pub(crate) fn followers(&self, name: &JobId) -> impl Iterator<Item = &JobId> {
         let first = Prerequisite { job: name.clone(), follower: JobId::default() };

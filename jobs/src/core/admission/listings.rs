@@ -39,10 +39,8 @@ impl Admission<'_> {
         if specs.is_empty() {
             return Ok(());
         }
-        let active = self
-            .catalog
-            .services_in(team, "")
-            .filter(|name| self.tables.is_active(name) && !self.leaving.contains(*name));
+        let services = self.catalog.services_in(team, "");
+        let active = services.filter(|name| self.tables.is_active(name) && !self.leaving.contains(*name));
         let mut all: BTreeMap<&JobId, &JobSpec> =
             active.map(|name| (name, &self.tables.current(name).spec)).collect();
         all.retain(|_, spec| is_listed(spec));

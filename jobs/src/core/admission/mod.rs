@@ -44,9 +44,8 @@ pub(super) use applications::ApplicationUpdate;
 pub(super) use catalog::CatalogEntry;
 pub use catalog::JobCatalog;
 pub(crate) use catalog::merge;
-pub(super) use claims::ClaimIndex;
 pub use environments::EnvironmentParts;
-pub(super) use history::{HistoryIndex, HistoryKey, Retention};
+pub(super) use history::{HistoryKey, Retention};
 pub use numbers::JobPart;
 pub use submissions::Submission;
 
@@ -56,6 +55,16 @@ use super::reconcile::StateSnapshot;
 use super::recovery::RecoveryView;
 use super::routing::IngressView;
 use super::store::{JobVersion, Tables};
+use claims::ClaimIndex;
+use history::HistoryIndex;
+
+/// The state of this part. A new leader derives it from the records.
+#[derive(Debug, Default)]
+pub(super) struct JobIndexes {
+    pub(super) catalog: JobCatalog,
+    pub(super) claims: ClaimIndex,
+    pub(super) history: HistoryIndex,
+}
 
 /// Checks one request against the present state.
 pub struct Admission<'v> {

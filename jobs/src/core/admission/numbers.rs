@@ -5,9 +5,9 @@
 use api::job_file::{JobId, JobKind, JobSpec};
 use api::jobs::JobSelector;
 use protocol::Ranges;
-use protocol::recovery::Epoch;
 
 use super::catalog::JobCatalog;
+use crate::core::recovery::RecoveryMemory;
 use crate::core::store::{JobVersion, NumberCounter, Tables, only};
 use crate::limits::SKIPPED_NUMBERS;
 
@@ -59,14 +59,23 @@ impl JobCatalog {
     }
 
     /// Gives a version the next numbers, unless it has one.
-    pub(in crate::core) fn assign_number(&self, tables: &mut Tables, version: &mut JobVersion, epoch: Epoch) {
+    pub(in crate::core) fn assign_number(
+        &self,
+        tables: &mut Tables,
+        version: &mut JobVersion,
+        recovery: &RecoveryMemory,
+    ) {
         if version.job_number != 0 {
             return;
         }
         let previous = tables.numbers.get(&COUNTER).copied().unwrap_or_default();
-        let skipped = if epoch > previous.epoch { SKIPPED_NUMBERS } else { 0 };
-        version.job_number = self.last_number(tables).saturating_add(skipped + 1);
-        let epoch = previous.epoch.max(epoch);
+        let epoch = previous.epoch.max(recovery.epoch());
+        let mut last = self.last_number(tables);
+        if epoch > previous.epoch || recovery.last_number() > last {
+            // A lost state may have given further numbers to jobs that have not started.
+            last = last.max(recovery.last_number()).saturating_add(SKIPPED_NUMBERS);
+        }
+        version.job_number = last.saturating_add(1);
         tables.numbers.insert(COUNTER, NumberCounter { last: version.last_number(), epoch });
     }
 

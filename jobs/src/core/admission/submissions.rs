@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
-use api::job_file::{JobId, JobKind, JobSpec, Scale, ServiceSpec, Sparse, Workload};
+use api::job_file::{Dependency, JobId, JobKind, JobSpec, Scale, ServiceSpec, Sparse, Workload};
 use api::jobs::{MAX_LEASE, MIN_LEASE};
 use libactor::Time;
 use protocol::notation::Span;
@@ -53,6 +53,10 @@ impl From<&JobVersion> for Submission {
 pub(super) fn prerequisites(spec: &JobSpec) -> impl Iterator<Item = &JobId> {
     let parents = spec.schedule().into_iter().flat_map(|schedule| &schedule.parents);
     spec.lifecycle.after.iter().chain(parents).map(|dependency| &dependency.job)
+}
+
+fn conditions_on<'a>(spec: &'a JobSpec, other: &JobId) -> impl Iterator<Item = &'a Dependency> {
+    spec.lifecycle.after.iter().map(|written| &**written).filter(move |dependency| dependency.job == *other)
 }
 
 /// Reports whether two descriptions differ at most in their number of instances.
@@ -233,7 +237,7 @@ impl Admission<'_> {
                 "an array can follow the indices of at most {MAX_LIST_ITEMS} jobs"
             )));
         }
-        for dependency in of_tasks {
+        for dependency in of_tasks.filter(|one| self.tables.settled(&spec.name, &one.job).is_none()) {
             if let Some(problem) =
                 find(&dependency.job).and_then(|other| problem_with_tasks(dependency, spec, other))
             {
@@ -423,7 +427,12 @@ impl JobRecord {
         let has_new_tasks = running.is_none_or(|running| running.template != version.template);
         if has_new_tasks {
             self.released = false;
+            self.settled.clear();
             self.clear_delays();
+        } else if let Some(running) = running {
+            self.unsettle(|other| {
+                conditions_on(&running.spec, other).ne(conditions_on(&version.spec, other))
+            });
         }
         if version.spec.kind() != JobKind::Service {
             return;

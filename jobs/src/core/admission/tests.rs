@@ -2,10 +2,10 @@
 
 use super::{Admission, Retention, Submission};
 use crate::core::answers::Refusal;
-use crate::core::reconcile::tests::SampleState;
 use crate::core::recovery::{RecoveryMemory, RecoveryView};
 use crate::core::routing::IngressMemory;
 use crate::core::store::JobVersion;
+use crate::core::tests::sample::SampleState;
 use crate::limits::MAX_STORED_BYTES;
 
 /// Submits a new description of a service with two instances, to a store of some size.

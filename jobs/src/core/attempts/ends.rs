@@ -7,7 +7,7 @@ use api::jobs::RowState;
 use api::usage::MeasuredUse;
 use libactor::Time;
 use protocol::task::StatusCause;
-use protocol::{Reason, TaskState, TaskStatus};
+use protocol::{Reason, Source, TaskState, TaskStatus};
 
 use super::pods::DecidingEnd;
 use super::status::{has_ended, has_exited, is_repeated_later};
@@ -46,6 +46,21 @@ fn proven_fault(verdict: &DecidingEnd) -> Option<ClusterFault> {
     }
 }
 
+/// Returns the fault that the agent states in a terminal update.
+fn stated_fault(status: &TaskStatus) -> Option<ClusterFault> {
+    use Reason::{ContainerLaunchFailed, ContainerUpdateFailed, ExecutorReregistrationTimeout};
+    match (status.cause, status.reason?) {
+        (Some(StatusCause::TemporaryError), reason) => {
+            (reason == ContainerLaunchFailed).then_some(ClusterFault::Download)
+        }
+        (Some(StatusCause::GpuFailure), _) => Some(ClusterFault::Host),
+        (None, ExecutorReregistrationTimeout | ContainerUpdateFailed) => {
+            (status.source == Source::Agent).then_some(ClusterFault::Host)
+        }
+        (None, _) => None,
+    }
+}
+
 impl Attempt {
     /// Retains the time, the measurements and the signs of a fault from the terminal update of a container.
     pub(in crate::core) fn note_end(&mut self, status: &TaskStatus) {
@@ -57,27 +72,19 @@ impl Attempt {
         if let Some(used) = MeasuredUse::of(status).filter(|used| used.cpu_ms >= report.used.cpu_ms) {
             report.used = used;
         }
-        let fault = match status.cause {
-            Some(StatusCause::TemporaryError) => {
-                (status.reason == Some(Reason::ContainerLaunchFailed)).then_some(ClusterFault::Download)
-            }
-            None => status.is_host_failure().then_some(ClusterFault::Host),
-        };
-        report.fault = fault.or(report.fault);
+        report.fault = stated_fault(status).or(report.fault);
     }
 
     /// Records the end of the attempt, unless it has one, and returns that end.
     pub(in crate::core) fn close(&mut self, end: AttemptEnd) -> AttemptEnd {
-        let end = self.end.unwrap_or(end);
         if self.is_preempted() && self.state == TaskState::Killed {
             self.reason = Some(Reason::ContainerPreempted);
             self.message = "preempted by a more important job".to_owned();
         }
-        self.end = Some(end);
         self.ready_since = None;
         self.token_hash = None;
         self.end_sidecars();
-        end
+        self.end_once(end)
     }
 
     /// Decides why an attempt has ended.
@@ -90,10 +97,18 @@ impl Attempt {
         let is_overtaken = match reported {
             // The fault may be the reason why the other rank has ended.
             EndCause::Cluster(_) => stop.cause == StopCause::OtherRank,
-            EndCause::Task(end) => {
-                end == TaskEnd::Succeeded && self.may_succeed_despite(stop.cause, &circumstances.current.spec)
+            EndCause::Task(TaskEnd::Succeeded) => {
+                self.may_succeed_despite(stop.cause, &circumstances.current.spec)
             }
-            EndCause::Stopped(_) => false,
+            // A step server never fails because of a stop, so this node may have lost a step of the script.
+            EndCause::Task(
+                TaskEnd::Failed
+                | TaskEnd::FailedCheck
+                | TaskEnd::TimeLimit
+                | TaskEnd::MemoryLimit
+                | TaskEnd::UnexcusedFault,
+            ) => circumstances.spec.steps().is_some() && self.element.has_pending_success(),
+            EndCause::Task(_) | EndCause::Stopped(_) => false,
         };
         let cause = if is_overtaken { reported } else { EndCause::Stopped(stop.cause) };
         AttemptEnd { at, cause, is_failed_launch: is_overtaken && self.is_failed_launch(cause, at) }
@@ -103,8 +118,7 @@ impl Attempt {
     fn may_succeed_despite(&self, cause: StopCause, spec: &JobSpec) -> bool {
         let restarts_anyway =
             spec.kind() == JobKind::Service || (spec.gang().is_some() && !spec.placement.queue.no_requeue);
-        (cause == StopCause::Preemption && !restarts_anyway)
-            || self.element.result.as_ref().is_some_and(|result| result.state == RowState::Completed)
+        (cause == StopCause::Preemption && !restarts_anyway) || self.element.follows_success()
     }
 
     /// Returns the cause according to the status updates alone.
@@ -132,7 +146,7 @@ impl Attempt {
             _ if verdict.state == TaskState::Finished => TaskEnd::Exited,
             _ if is_killed && self.healthy == Some(false) => TaskEnd::FailedCheck,
             // An agent that shuts down gives no reason for its kills. An executor also kills after a failed sidecar.
-            _ if is_killed && spec.task.sidecars.is_empty() => TaskEnd::Killed,
+            _ if is_killed && !self.blames_sidecar(spec) => TaskEnd::Killed,
             _ => TaskEnd::Failed,
         })
     }
@@ -144,7 +158,7 @@ impl Attempt {
         circumstances: EndCircumstances<'_>,
     ) -> Option<ClusterFault> {
         let EndCircumstances { spec, current, excused, may_launch_again, .. } = circumstances;
-        let of_host = noted.filter(|fault| *fault == ClusterFault::Host);
+        let of_host = noted.filter(|fault| *fault != ClusterFault::Download);
         // A service has no retries to use up, and its user must see why it does not start.
         if spec.kind() == JobKind::Service {
             return of_host;
@@ -224,6 +238,15 @@ impl AttemptEnd {
 }
 
 impl MemberEnd {
+    pub(crate) fn is_success(&self) -> bool {
+        self.end.effect() == EndEffect::Success
+    }
+
+    /// Reports whether the later end of another member decides in place of this one, which it may have caused.
+    pub(crate) fn yields_to(&self, later: AttemptEnd) -> bool {
+        matches!(later.cause, EndCause::Cluster(_)) || (self.is_success() && later.is_failure())
+    }
+
     /// Describes the end of a task whose element had been started `restarts` times before.
     pub(crate) fn new(task: &Attempt, end: AttemptEnd, verdict: &DecidingEnd, restarts: u32) -> Self {
         let state = match end.effect() {

@@ -3,7 +3,7 @@
 //! Each container reports its states in a stream of its own, so the kill of the job's own container can
 //! arrive before the failure that has caused it. A batch task therefore ends only when all its containers
 //! have, and then counts with the state of the container that has failed. A service needs neither, and
-//! ignores its sidecars.
+//! notes only whether a sidecar has failed.
 
 use api::job_file::JobSpec;
 use api::jobs::exit_status;
@@ -71,6 +71,29 @@ impl Attempt {
                 message: self.message.clone(),
             },
         }
+    }
+
+    /// Notes an update of a sidecar that ends the whole task. Returns whether it was such an update.
+    pub(in crate::core) fn note_sidecar_failure(
+        &mut self,
+        spec: &JobSpec,
+        name: &str,
+        status: &TaskStatus,
+    ) -> bool {
+        let is_needed = spec.task.sidecars.iter().any(|sidecar| sidecar.name == name && !sidecar.may_fail);
+        let is_unhealthy = status.state == TaskState::Killed && status.healthy == Some(false);
+        let has_failed = is_needed && (is_fault(status.state) || is_unhealthy);
+        if has_failed {
+            self.final_report.get_or_insert_default().has_failed_sidecar = true;
+        }
+        has_failed
+    }
+
+    /// Reports whether a sidecar explains the kill of the job's own container.
+    pub(super) fn blames_sidecar(&self, spec: &JobSpec) -> bool {
+        // A container that has not started has fewer updates, so its kill overtakes the failure of a service's sidecar.
+        let is_overtaken = self.started_at.is_none() && self.sidecars.len() < spec.task.sidecars.len();
+        is_overtaken || self.final_report.as_ref().is_some_and(|report| report.has_failed_sidecar)
     }
 
     /// Gives the sidecars of a task that was lost or never launched the state of that task.

@@ -48,6 +48,7 @@ impl JobRecord {
     pub(in crate::core) fn clear_delays(&mut self) {
         self.retries.clear();
         self.pause = None;
+        self.has_lost_patience = false;
     }
 
     /// Delays all launches of a batch job after one has failed.
@@ -76,12 +77,21 @@ impl JobRecord {
         }
         let retry = retries.entry(key).or_default();
         retry.excused = retry.excused.saturating_add((end.effect() == EndEffect::Excused).into());
-        let has_run = task.started_at.is_some() || task.element.pending_failure.is_some();
+        let has_run = task.started_at.is_some() || task.element.pending_end.is_some();
         retry.restarts = retry.restarts.saturating_add((has_run && !end.is_failure()).into());
         if has_room && end.is_trouble() {
             retry.agents.retain(|id| *id != task.agent_id);
             retry.agents.insert(0, task.agent_id.clone());
             retry.agents.truncate(MAX_AVOIDED_AGENTS);
+        }
+    }
+
+    /// Lets retries use the agent of a successful task again, if that task was launched after their failures.
+    pub(in crate::core) fn trust_agent_of(&mut self, task: &Attempt) {
+        for retry in self.retries.values_mut() {
+            if retry.failures > 0 && retry.at < task.launched_at + retry.delay {
+                retry.agents.retain(|id| *id != task.agent_id);
+            }
         }
     }
 

@@ -1,13 +1,13 @@
 //! The results of the elements of a batch job.
 
-use api::job_file::{Array, JobId, JobSpec, Progression};
+use api::job_file::{Array, JobSpec, Progression};
 use api::jobs::RowState;
 use api::usage::MeasuredUse;
 use protocol::{Ranges, TaskState};
 
 use super::pods::DecidingEnd;
 use crate::core::store::{
-    Attempt, ElementNotes, ElementResult, JobRecord, Tables, Tally, only, positions_of,
+    Attempt, ElementNotes, ElementResult, JobRecord, LateRanks, MemberEnd, Tables, Tally, only, positions_of,
 };
 use crate::limits::{MAX_ENDED_TASKS, MAX_FOLLOWED_TASKS};
 
@@ -48,10 +48,10 @@ impl JobRecord {
 }
 
 impl Tally {
-    /// Reports whether the success at a position is the last one that its element needs.
-    pub(in crate::core) fn completes_element(&self, spec: &JobSpec, position: u32) -> bool {
-        (spec.ends_with_rank_0() && spec.rank(position) == 0)
-            || self.done.contains(&positions_of(spec, &only(spec.element(position))))
+    pub(in crate::core) fn add_late_ranks(&mut self, late: &LateRanks) {
+        self.succeeded += late.succeeded;
+        self.cut_short.stopped_ranks.add(&late.stopped);
+        self.cut_short.failed_ranks.add(&late.failed);
     }
 
     pub(in crate::core) fn add_success(&mut self, position: u32) {
@@ -63,12 +63,24 @@ impl Tally {
         self.done.contains(&only(position))
     }
 
-    pub(in crate::core) fn add_failure(&mut self, spec: &JobSpec, position: u32, exit_status: i32) {
+    /// Counts a success, or a `failure` with its exit status. Returns whether that result ends the element.
+    pub(in crate::core) fn add_result(
+        &mut self,
+        spec: &JobSpec,
+        position: u32,
+        failure: Option<i32>,
+    ) -> bool {
+        let Some(exit_status) = failure else {
+            self.add_success(position);
+            return (spec.ends_with_rank_0() && spec.rank(position) == 0)
+                || self.done.contains(&positions_of(spec, &only(spec.element(position))));
+        };
         self.failed += 1;
         self.exit_status = self.exit_status.max(exit_status);
         let index =
             Progression { offset: spec.element(position), first: spec.index(position), step: 1, length: 1 };
         self.add_failed_indices(spec, &[index]);
+        true
     }
 
     /// Adds all indices of an array that other jobs can follow, and the first ones of a larger array.
@@ -91,6 +103,19 @@ impl ElementResult {
 }
 
 impl ElementNotes {
+    pub(crate) fn is_completed(&self) -> bool {
+        self.result.as_ref().is_some_and(|result| result.state == RowState::Completed)
+    }
+
+    /// Reports whether the success of rank 0 waits for the end of this member.
+    pub(crate) fn has_pending_success(&self) -> bool {
+        self.pending_end.as_ref().is_some_and(MemberEnd::is_success)
+    }
+
+    pub(super) fn follows_success(&self) -> bool {
+        self.is_completed() || self.has_pending_success()
+    }
+
     pub(crate) fn add_use(&mut self, other: MeasuredUse) {
         let own = &mut self.used;
         own.cpu_ms = own.cpu_ms.into_iter().chain(other.cpu_ms).reduce(u64::saturating_add);
@@ -100,7 +125,31 @@ impl ElementNotes {
     }
 }
 
+impl LateRanks {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.succeeded += other.succeeded;
+        self.stopped.add(&other.stopped);
+        self.failed.add(&other.failed);
+    }
+}
+
 impl Attempt {
+    /// Notes the end of a member whose rank 0 has succeeded before, for the job's final message.
+    pub(in crate::core) fn note_late_end(&mut self, spec: &JobSpec, verdict: &DecidingEnd) {
+        if !self.element.follows_success() {
+            return;
+        }
+        let rank = only(spec.rank(self.position));
+        let late = &mut self.element.late;
+        if verdict.state == TaskState::Finished || spec.steps().is_some() {
+            late.succeeded += 1;
+        } else if verdict.state == TaskState::Killed {
+            late.stopped.add(&rank);
+        } else {
+            late.failed.add(&rank);
+        }
+    }
+
     /// Returns the partition in which the task has started.
     pub fn partition(&self) -> &str {
         self.element.partition.as_deref().unwrap_or(api::job_file::ALL_AGENTS)
@@ -108,26 +157,9 @@ impl Attempt {
 }
 
 impl Tables {
-    /// Counts the end of a member whose gang had succeeded with rank 0, for the job's final message.
-    pub(in crate::core) fn count_late_member(&mut self, name: &JobId, task: &Attempt, verdict: &DecidingEnd) {
-        if task.element.result.as_ref().is_none_or(|result| result.state != RowState::Completed) {
-            return;
-        }
-        let version = self.current(name).clone();
-        let rank = only(version.spec.rank(task.position));
-        let tally = &mut self.jobs.edit(name).tally;
-        if verdict.state == TaskState::Finished || version.spec.steps().is_some() {
-            tally.succeeded += 1;
-        } else if verdict.state == TaskState::Killed {
-            tally.cut_short.stopped_ranks.add(&rank);
-        } else {
-            tally.cut_short.failed_ranks.add(&rank);
-        }
-    }
-
     pub(in crate::core) fn check_elements(&self) {
         for (key, task) in self.tasks.iter().filter(|(key, _)| !self.is_frozen(&key.job)) {
-            let must_stop = task.element.result.is_some() || task.element.pending_failure.is_some();
+            let must_stop = task.element.result.is_some() || task.element.pending_end.is_some();
             assert!(!must_stop || task.is_stopping(), "{key} continues after the end of its element");
         }
     }

@@ -40,7 +40,10 @@ fn cause_follows_from_the_stop_and_the_last_update_and_is_written_once() {
     ] {
         let version = JobVersion::sample(&format!("type='{kind}'"));
         let stop = stop.map(|cause| StopRequest { cause, kill_at: Time::default() });
-        let mut task = Attempt { stop, state, reason, ..Attempt::sample(&version) };
+        let mut task = Attempt::sample(&version);
+        task.stop = stop;
+        task.state = state;
+        task.reason = reason;
         assert_eq!(close(&mut task, &version).cause, cause);
         task.state = TaskState::Gone;
         assert_eq!(close(&mut task, &version).cause, cause);
@@ -52,7 +55,8 @@ fn only_failures_use_retries() {
     let version = JobVersion::sample("type='batch';retries=1");
     let mut job = JobRecord::default();
     let reruns = [TaskState::Failed, TaskState::Gone, TaskState::Failed].map(|state| {
-        let mut task = Attempt { state, ..Attempt::sample(&version) };
+        let mut task = Attempt::sample(&version);
+        task.state = state;
         let end = close(&mut task, &version);
         job.plan_rerun(&version, &MemberEnd::new(&task, end, &task.verdict(&version.spec), 0), end.at)
     });
@@ -62,7 +66,8 @@ fn only_failures_use_retries() {
 #[test]
 fn task_that_the_master_rejects_has_a_launch_error() {
     let version = JobVersion::sample("type='batch'");
-    let mut task = Attempt { state: TaskState::Error, ..Attempt::sample(&version) };
+    let mut task = Attempt::sample(&version);
+    task.state = TaskState::Error;
     assert_eq!(close(&mut task, &version).cause, Task(TaskEnd::LaunchError));
 }
 
@@ -71,7 +76,10 @@ fn limit_that_a_stopped_task_exceeds_decides_its_row() {
     let version = JobVersion::sample("type='batch'");
     let stop = Some(StopRequest { cause: StopCause::Kill, kill_at: Time::default() });
     let reason = Some(Reason::ContainerLimitationMemory);
-    let mut task = Attempt { stop, state: TaskState::Failed, reason, ..Attempt::sample(&version) };
+    let mut task = Attempt::sample(&version);
+    task.stop = stop;
+    task.state = TaskState::Failed;
+    task.reason = reason;
     let end = close(&mut task, &version);
     assert_eq!(
         MemberEnd::new(&task, end, &task.verdict(&version.spec), 0).result.state,
@@ -82,7 +90,8 @@ fn limit_that_a_stopped_task_exceeds_decides_its_row() {
 #[test]
 fn delay_of_a_retry_ignores_the_clock_that_has_recorded_the_failure() {
     let version = JobVersion::sample("type='batch';retries=1");
-    let mut task = Attempt { state: TaskState::Failed, ..Attempt::sample(&version) };
+    let mut task = Attempt::sample(&version);
+    task.state = TaskState::Failed;
     let end = AttemptEnd { at: Time::from_nanos(1 << 60), ..close(&mut task, &version) };
     let mut job = JobRecord::default();
     assert!(job.plan_rerun(

@@ -72,12 +72,6 @@ impl DeliveryQueue {
         !self.stages.contains_key(key)
     }
 
-    pub(crate) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
-        for key in self.mailboxes.release(mailbox) {
-            self.push(&key);
-        }
-    }
-
     fn push(&mut self, key: &ReceiverKey) {
         self.stages.insert(key.clone(), DeliveryStage::Ready);
         let own = self.ready.entry(key.team.clone()).or_default();
@@ -108,7 +102,15 @@ impl DeliveryQueue {
 }
 
 impl EventLog {
-    pub(super) fn check_deliveries(&self, tables: &Tables) {
+    pub(crate) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
+        for key in self.deliveries.mailboxes.release(mailbox) {
+            self.deliveries.push(&key);
+        }
+    }
+
+    pub(crate) fn check_events(&self, tables: &Tables) {
+        let indexed: usize = self.activity.values().map(|own| own.events.len()).sum();
+        assert_eq!(indexed, tables.events.len(), "each event must be indexed");
         assert!(self.deliveries.sending.len() <= MAX_DELIVERIES, "too many deliveries are under way");
         for key in tables.receivers.keys().filter(|key| self.deliveries.is_idle(key)) {
             assert!(
@@ -226,7 +228,7 @@ impl EventWriter<'_> {
             if result.is_ok() {
                 self.timers.set(Alarm::Mailbox(mailbox), self.conditions.now + MAIL_PAUSE);
             } else {
-                self.log.deliveries.release_mailbox(&mailbox);
+                self.log.release_mailbox(&mailbox);
             }
         }
         self.log.deliveries.has_changed = true;

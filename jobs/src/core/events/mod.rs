@@ -33,8 +33,7 @@ pub use receivers::DeliveryAbilities;
 
 use super::alarms::Alarm;
 use super::store::{
-    EventId, JobVersion, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Table, Tables, TeamMailbox,
-    responsible_team,
+    EventId, JobVersion, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Table, Tables, responsible_team,
 };
 use crate::limits::{EVENTS_PER_TRIM, MAX_LOGGED_EVENTS, MAX_MESSAGE_CHARS};
 use deliveries::DeliveryQueue;
@@ -99,10 +98,6 @@ impl EventLog {
         own.waited += waited;
     }
 
-    pub(super) fn release_mailbox(&mut self, mailbox: &TeamMailbox) {
-        self.deliveries.release_mailbox(mailbox);
-    }
-
     pub(super) fn teams_with_gap<'a>(
         &self,
         tables: &'a Tables,
@@ -110,12 +105,6 @@ impl EventLog {
     ) -> impl Iterator<Item = &'a TeamName> {
         let oldest = self.activity.values().filter_map(|team| tables.events.get(team.events.front()?));
         oldest.filter(move |event| event.previous > after).map(|event| &event.team)
-    }
-
-    pub(super) fn check_events(&self, tables: &Tables) {
-        let indexed: usize = self.activity.values().map(|own| own.events.len()).sum();
-        assert_eq!(indexed, tables.events.len(), "each event must be indexed");
-        self.check_deliveries(tables);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 use protocol::{AgentId, Resources};
 
@@ -37,6 +37,28 @@ impl BookingKey {
     }
 }
 
+/// The way in which a task shares its agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::core) enum Tenancy {
+    Shared,
+    /// The task serves its host, as a part of a service on every agent.
+    Resident,
+    /// Only residents may run beside the task.
+    Exclusive,
+}
+
+impl Tenancy {
+    pub(crate) fn of(spec: &JobSpec) -> Self {
+        if spec.placement.queue.exclusive {
+            Self::Exclusive
+        } else if spec.is_on_every_agent() {
+            Self::Resident
+        } else {
+            Self::Shared
+        }
+    }
+}
+
 /// Resources of an agent that no other task can get.
 #[derive(Debug)]
 pub(in crate::core) struct Booking {
@@ -49,6 +71,7 @@ pub(in crate::core) struct Booking {
     pub(crate) load: Load,
     pub(crate) standing: Arc<Standing>,
     pub(crate) is_batch: bool,
+    pub(crate) tenancy: Tenancy,
     pub(crate) start: Time,
     /// The latest end: [`UNKNOWN`] without a time limit, and [`NEVER`] for a service.
     pub(crate) end: Time,

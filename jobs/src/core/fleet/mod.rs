@@ -4,7 +4,7 @@
 //! resources of each [`Host`]: its total, minus its bookings and the use by other frameworks.
 //!
 //! # State
-//! `Fleet` has the registered agents, the bookings on absent agents, and the excluded agents. Its indexes order the agents
+//! `Fleet` has the registered agents, the bookings on absent agents, and the excluded and silent agents. Its indexes order the agents
 //! by free resources, size, next end of a task, lowest tier, and each field that a constraint can name. Nothing is stored.
 //!
 //! # Invariants
@@ -32,12 +32,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use api::cluster::AgentCapacity;
+use api::cluster::{AgentCapacity, Silence};
 use api::job_file::{Constraint, Rule};
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, Resources};
 
-pub(super) use bookings::{Booking, BookingKey, NEVER, UNKNOWN};
+pub(super) use bookings::{Booking, BookingKey, NEVER, Tenancy, UNKNOWN};
 pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices};
 pub(super) use load::Load;
 pub(super) use obstacles::GpuShortage;
@@ -63,6 +63,7 @@ pub(super) struct Host {
     pub(super) total_load: Load,
     /// Whether a port is free, and no resource is reserved or special. A [`Load`] then decides about simple tasks.
     pub(super) is_plain: bool,
+    pub(super) has_exclusive_task: bool,
     /// Whether new tasks may start here. Only such agents are in the indexes.
     pub(super) is_usable: bool,
 }
@@ -70,6 +71,16 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn info(&self) -> &AgentInfo {
         &self.capacity.info
+    }
+
+    /// Returns the bookings of the services on every agent.
+    pub(super) fn residents(&self) -> impl Iterator<Item = &Arc<Booking>> {
+        self.bookings.iter().filter(|booking| booking.tenancy == Tenancy::Resident)
+    }
+
+    /// Returns the resources that the services on every agent leave to other tasks.
+    pub(super) fn beside_residents(&self) -> Resources {
+        self.info().resources.clone() - self.residents().map(|booking| &booking.resources).sum()
     }
 
     fn count_free(&mut self) {
@@ -83,6 +94,7 @@ impl Host {
         self.free -= &self.capacity.used_by_others;
         self.free -= &self.booked;
         self.free_load = Load::of(&self.free);
+        self.has_exclusive_task = self.bookings.iter().any(|booking| booking.tenancy == Tenancy::Exclusive);
         self.is_plain = !self.free.named("ports").is_empty()
             && total.iter().all(|one| one.reservations.is_empty() && one.disk.is_none() && !one.revocable);
     }
@@ -197,6 +209,8 @@ pub(super) struct Fleet {
     /// The bookings on agents that are not registered.
     away: BTreeMap<AgentId, Vec<Arc<Booking>>>,
     excluded: BTreeSet<AgentId>,
+    /// The master's opinion about the hosts that do not respond.
+    silences: BTreeMap<AgentId, Silence>,
     /// The agents without GPUs, and those with GPUs.
     partitions: [Partition; 2],
     /// The agents by the value of each field that a constraint can name.
@@ -311,6 +325,7 @@ impl Fleet {
             free_load: Load::default(),
             total_load: Load::of(&capacity.info.resources),
             is_plain: false,
+            has_exclusive_task: false,
             is_usable: is_active && !self.excluded.contains(id),
             capacity,
         };
@@ -420,11 +435,6 @@ impl Fleet {
         self.get(id).map(|host| &host.capacity)
     }
 
-    /// Returns the IDs of the registered agents.
-    pub(super) fn agent_ids(&self) -> impl Iterator<Item = &AgentId> {
-        self.all().map(|host| &host.id)
-    }
-
     /// Returns the resources of a registered agent that no task uses.
     pub(super) fn free_on(&self, id: &AgentId) -> Option<&Resources> {
         self.get(id).map(|host| &host.free)
@@ -450,6 +460,17 @@ impl Fleet {
     /// Returns the number of agents that can get tasks.
     pub(super) fn usable_agents(&self) -> usize {
         self.usable
+    }
+
+    pub(super) fn silence(&self, id: &AgentId) -> Option<Silence> {
+        self.silences.get(id).copied()
+    }
+
+    /// Replaces the list of silent hosts. Returns the agents whose entries have changed.
+    pub(super) fn replace_silences(&mut self, silences: BTreeMap<AgentId, Silence>) -> BTreeSet<AgentId> {
+        let old = std::mem::replace(&mut self.silences, silences);
+        let all = old.keys().chain(self.silences.keys());
+        all.filter(|id| old.get(*id) != self.silences.get(*id)).cloned().collect()
     }
 
     pub(super) fn is_connected(&self, id: &AgentId) -> bool {

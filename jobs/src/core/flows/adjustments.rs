@@ -5,6 +5,7 @@
 
 use api::job_file::{JobId, JobKind};
 use api::jobs::JobAdjustment;
+use protocol::task::TaskOrder;
 use protocol::time_limit::NewTimeLimit;
 use protocol::{ExecutorId, TaskState};
 
@@ -63,7 +64,7 @@ impl Jobs {
         }
         let job = self.tables.jobs.edit(name);
         job.hold = None;
-        job.queued_at = Some(self.now);
+        job.queued_at = Some(self.clock.now());
         self.record_event(name, "released".to_owned());
         self.stale.insert(name.clone());
         Ok(())
@@ -76,8 +77,9 @@ impl Jobs {
             && old.spec.time_limit() != Some(limit)
             && let Some((last, _)) = self.tables.tasks.of(name).next_back()
         {
+            let repeat_at = self.clock.now();
             let delivery =
-                LimitDelivery { version: version.number, limit, last_task: last.serial, repeat_at: self.now };
+                LimitDelivery { version: version.number, limit, last_task: last.serial, repeat_at };
             self.tables.jobs.edit(name).limit_delivery = Some(Box::new(delivery));
         }
     }
@@ -98,22 +100,21 @@ impl Jobs {
             return;
         }
         // A time beyond the interval is from before the clock was set back.
-        if delivery.repeat_at > self.now && delivery.repeat_at <= self.now + RETRY_INTERVAL {
+        if delivery.repeat_at > self.clock.now() && delivery.repeat_at <= self.clock.now() + RETRY_INTERVAL {
             return;
         }
-        delivery.repeat_at = self.now + RETRY_INTERVAL;
+        delivery.repeat_at = self.clock.now() + RETRY_INTERVAL;
         let has_executor = |state| matches!(state, TaskState::Starting | TaskState::Running);
         let reachable = open.filter(|task| {
             self.subscription.reaches(task) && (has_executor(task.state) || task.awaits_sidecars())
         });
         for task in reachable.take(TASKS_PER_TURN) {
-            self.held.push(Output::Call(task.message_to_executor(change.to_string())));
+            self.held.push(Output::Call(task.message_to_executor(&TaskOrder::TimeLimit(change))));
         }
     }
 
     /// Handles the message with which an executor confirms a time limit.
-    pub(super) fn confirm_limit(&mut self, executor_id: &ExecutorId, message: &[u8]) {
-        let Some(change) = NewTimeLimit::from_message(message) else { return };
+    pub(super) fn confirm_limit(&mut self, executor_id: &ExecutorId, change: NewTimeLimit) {
         let Some(key) = self.tables.task_of_executor(executor_id) else {
             return;
         };

@@ -5,6 +5,7 @@ use api::events::EventKind;
 use api::job_file::JobId;
 use api::jobs::{SignalScope, TaskSignal};
 use protocol::steps::ServerOrder;
+use protocol::task::{CommandRequest, TaskOrder};
 use protocol::{TaskId, TaskState};
 
 use crate::core::admission::JobPart;
@@ -18,7 +19,7 @@ impl Jobs {
     /// # Errors
     /// The job is neither a service nor an active array, or the number is not allowed.
     pub fn scale(&mut self, name: &JobId, instances: u32) -> Result<(), Refusal> {
-        self.submit(vec![self.admission().scaled(name, instances)?])
+        self.submit_derived(vec![self.admission().scaled(name, instances)?])
     }
 
     /// Replaces all instances of a service, or starts an ended job again. That job is no longer attached.
@@ -72,7 +73,8 @@ impl Jobs {
         if job.is_overdue() {
             job.preparing_run = None;
         }
-        job.rollout = Some(Rollout { ready: 0, progress_at: self.now, promoted: true, failure: None });
+        job.rollout =
+            Some(Rollout { ready: 0, progress_at: self.clock.now(), promoted: true, failure: None });
         job.update_failure = None;
         self.record_event(name, "promoted".to_owned());
         self.reset_backoff(name);
@@ -112,24 +114,25 @@ impl Jobs {
     /// Asks the executors of a job's tasks to send a signal to their commands. Delivery is not confirmed.
     ///
     /// # Errors
-    /// The job's executors do not forward signals.
+    /// The job's executors do not forward this signal.
     pub fn signal(&mut self, part: &JobPart, signal: TaskSignal, scope: SignalScope) -> Result<(), Refusal> {
         let name = &part.name;
         let spec = &self.tables.current(name).spec;
-        if spec.task.docker.is_some() {
+        if spec.task.docker.is_some() && !signal.reaches_docker() {
             return Err(Refusal::Conflict(format!(
                 "{signal} is not forwarded to tasks in Docker; use 'meseta exec' to signal a task"
             )));
         }
         let signal = signal.to_string();
         let order = match scope {
-            SignalScope::Steps if spec.steps().is_some() => ServerOrder::SignalSteps(&signal),
-            SignalScope::Script if spec.steps().is_some() => ServerOrder::SignalScript(&signal),
-            SignalScope::Steps | SignalScope::Script | SignalScope::All => ServerOrder::SignalAll(&signal),
+            SignalScope::Steps if spec.steps().is_some() => ServerOrder::SignalSteps(signal),
+            SignalScope::Script if spec.steps().is_some() => ServerOrder::SignalScript(signal),
+            SignalScope::Steps | SignalScope::Script | SignalScope::All => ServerOrder::SignalAll(signal),
         };
+        let order = TaskOrder::Command(CommandRequest::Signal(order));
         for task in self.tables.tasks(name) {
             if task.state != TaskState::Unreachable && part.contains(spec, task.position) {
-                self.held.push(Output::Call(task.message_to_executor(order.to_string())));
+                self.held.push(Output::Call(task.message_to_executor(&order)));
             }
         }
         Ok(())

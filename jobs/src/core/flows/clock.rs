@@ -23,22 +23,12 @@ fn is_too_late(schedule: &Schedule, next: Time, origin: Time, now: Time, toleran
 impl Jobs {
     /// Advances the time of the machine to a reading of the clock.
     pub(in crate::core) fn read_clock(&mut self, reading: Time) {
-        if reading < self.reading {
-            return;
-        }
-        let previous = std::mem::replace(&mut self.reading, reading);
-        if !reading.was_set_since(previous) {
-            self.now = self.now.max(reading.time_of_day());
-            return;
-        }
-        self.now = reading.time_of_day();
+        let Some(unchanged) = self.clock.advance(reading) else { return };
+        let now = self.clock.now();
         tracing::warn!(
-            now = format_time(self.now),
+            now = format_time(now),
             "the clock of this host was set; checking the times of all jobs"
         );
-        let now = self.now;
-        // The time of day that the clock would show if it had not been set.
-        let unchanged = (previous + reading.since(previous)).time_of_day();
         let convert = |time: Time| now + time.since(unchanged) - unchanged.since(time);
         self.tables.move_delays(convert);
         self.queue.move_times(convert);
@@ -48,7 +38,7 @@ impl Jobs {
         let never = Time::from_nanos(u64::MAX);
         let alarms: Vec<_> = std::iter::from_fn(|| self.timers.pop(never)).collect();
         for alarm in alarms {
-            self.timers.set(alarm, self.now);
+            self.timers.set(alarm, self.clock.now());
         }
         self.stale.extend(self.tables.jobs.keys_where(|job| job.ended_at.is_none()));
     }
@@ -56,20 +46,14 @@ impl Jobs {
     /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock
     /// was set.
     pub(in crate::core) fn wake_time(&self, alarm: Time) -> Time {
-        self.reading.locate(alarm).min(self.reading + CLOCK_CHECK_INTERVAL)
-    }
-
-    /// Returns whether old history may be removed. A clock that is far ahead would remove all of it.
-    pub(super) fn trusts_clock(&self) -> bool {
-        self.now >= self.clock_trusted_from
+        self.clock.reading().locate(alarm).min(self.clock.reading() + CLOCK_CHECK_INTERVAL)
     }
 
     /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most
     /// `tolerance` waits instead, because a correction repeats its runs.
     pub(in crate::core) fn check_stored_times(&mut self, tolerance: Duration) {
-        let now = self.now;
-        self.clock_trusted_from = now + self.history.min(CLOCK_PROBATION);
-        self.tables.correct_future_times(now);
+        self.clock.distrust_for(self.settings.history.min(CLOCK_PROBATION));
+        self.tables.correct_future_times(self.clock.now());
         for name in self.tables.jobs.keys_where(|job| job.timetable.next.is_some()) {
             self.work_on(&name, |jobs| jobs.check_timetable(&name, tolerance));
         }
@@ -82,17 +66,17 @@ impl Jobs {
         let Some(next) = timetable.next else { return };
         let mut origin = timetable.origin;
         let planned = format_time(next);
-        if origin > self.now + tolerance {
-            origin = self.now;
-        } else if !is_too_late(schedule, next, origin, self.now, tolerance) {
-            if is_too_late(schedule, next, origin, self.now, CLOCK_TOLERANCE) {
+        if origin > self.clock.now() + tolerance {
+            origin = self.clock.now();
+        } else if !is_too_late(schedule, next, origin, self.clock.now(), tolerance) {
+            if is_too_late(schedule, next, origin, self.clock.now(), CLOCK_TOLERANCE) {
                 let cause = "the clock of the previous leader was ahead of this one's";
                 let event = format!("waits until {planned}, so that no run is repeated: {cause}");
                 self.record_event(name, event);
             }
             return;
         }
-        let corrected = next_run(schedule, self.now, origin);
+        let corrected = next_run(schedule, self.clock.now(), origin);
         let timetable = &mut self.tables.jobs.edit(name).timetable;
         timetable.origin = origin;
         timetable.next = corrected;

@@ -24,7 +24,7 @@ impl Jobs {
     /// Creates or changes a group, or removes it for `None`.
     pub fn set_group(&mut self, name: JobId, group: Option<AppGroup>) {
         if let Some(group) = group {
-            self.grown.insert(name.team());
+            self.indexes.history.note_growth(name.team());
             self.tables.groups.insert(name, group);
         } else {
             self.tables.groups.remove(&name);
@@ -41,7 +41,7 @@ impl Jobs {
             }
             self.deployment_ids.insert(name.clone(), id.clone());
         }
-        let at = jobs.keys().map(|name| self.current(name).at).fold(self.now, Time::max);
+        let at = jobs.keys().map(|name| self.current(name).at).fold(self.clock.now(), Time::max);
         let deployment = Deployment { at, jobs };
         self.tables.deployments.insert(id.clone(), deployment.clone());
         let stage = DeploymentStage::Started;

@@ -15,7 +15,7 @@ use crate::core::store::{
     Attempt, ElementNotes, ElementResult, JobResult, StopCause, TaskKey, each_position, elements_of, only,
     positions_of,
 };
-use crate::limits::{MAX_CANCELLED_RANGES, RANK_PATIENCE};
+use crate::limits::MAX_CANCELLED_RANGES;
 
 /// The exit status of a cancelled task: that after SIGTERM.
 const CANCELLED_STATUS: i32 = SIGNALED + 15;
@@ -26,14 +26,10 @@ impl Jobs {
         let version = self.current(&key.job).clone();
         let spec = &version.spec;
         self.tables.jobs.edit(&key.job).close_elements(spec, &only(spec.element(task.position)));
-        let lingers = result.state == RowState::Completed && spec.steps().is_none();
+
         for member in self.tables.members_beside(key, task.position) {
             self.tables.tasks.edit(&member).element.result = Some(result.clone());
-            if lingers {
-                self.stop_task_after(&member, StopCause::OtherRank, RANK_PATIENCE);
-            } else {
-                self.stop_task(&member, StopCause::OtherRank);
-            }
+            self.stop_task(&member, StopCause::OtherRank);
         }
         task.element.result = Some(result);
     }
@@ -51,9 +47,13 @@ impl Jobs {
             let inherited = &mut self.tables.tasks.edit(&heir).element;
             inherited.hosts.append(&mut notes.hosts);
             inherited.add_use(notes.used);
+            inherited.late.add(&notes.late);
         } else {
+            if notes.is_completed() {
+                self.tables.jobs.edit(&key.job).tally.add_late_ranks(&notes.late);
+            }
             self.archive_rows(&key.job, self.job(&key.job).ended_row(task, notes));
-            self.stale.extend(self.dependents.take_task_followers(&key.job));
+            self.stale.extend(self.reviews.take_task_followers(&key.job));
         }
     }
 
@@ -80,7 +80,7 @@ impl Jobs {
             self.tables.tasks.edit(&key).element.result = Some(own);
             self.stop_task(&key, cause);
         }
-        self.stale.extend(self.dependents.take_task_followers(name));
+        self.stale.extend(self.reviews.take_task_followers(name));
     }
 
     /// Ends the open elements of a job that is getting its result.
@@ -172,7 +172,7 @@ impl Jobs {
         let version = self.current(name).clone();
         let spec = &version.spec;
         // A preemption, or an earlier request, has counted the restart of the other tasks that are stopping.
-        let is_uncounted = |task: &Attempt| !task.is_stopping() || task.element.pending_failure.is_some();
+        let is_uncounted = |task: &Attempt| !task.is_stopping() || task.element.pending_end.is_some();
         let is_affected = |task: &Attempt| {
             part.contains(spec, task.position)
                 && task.element.result.is_none()
@@ -183,7 +183,7 @@ impl Jobs {
         for key in self.tables.tasks.keys_of_where(name, is_affected) {
             let task = self.tables.tasks.edit(&key);
             let cause = StopCause::Requeue { is_preempted: task.is_preempted() };
-            task.element.pending_failure = None;
+            task.element.pending_end = None;
             match &mut task.stop {
                 Some(stop) => stop.cause = cause,
                 None => self.stop_task(&key, cause),
@@ -194,7 +194,7 @@ impl Jobs {
         }
         if !restarted.is_empty() {
             // Otherwise a job could avoid its time limit, and stay ahead of all others by its age.
-            self.tables.jobs.edit(name).queued_at = Some(self.now);
+            self.tables.jobs.edit(name).queued_at = Some(self.clock.now());
             let event = if spec.array().is_some() {
                 format!("requeued {} of its array tasks", restarted.count())
             } else {

@@ -29,7 +29,7 @@ impl Jobs {
         let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
         // Most jobs have only one or two events.
         events.reserve_exact(1);
-        events.push_back(RecordedEvent { at: self.now, message });
+        events.push_back(RecordedEvent { at: self.clock.now(), message });
     }
 
     pub(crate) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {
@@ -86,7 +86,7 @@ impl Jobs {
     /// # Errors
     /// The name is invalid, the recipient is not permitted, or the team has too many rules.
     pub fn set_notify_rule(&mut self, name: &str, rule: NotifyRule, owner: Owner) -> Result<(), Refusal> {
-        self.delivery_abilities.check(&rule.to, &owner)?;
+        self.settings.delivery_abilities.check(&rule.to, &owner)?;
         self.event_writer().set_notify_rule(name, rule, owner)
     }
 }

@@ -26,11 +26,11 @@ impl Jobs {
         }
         let quarantine = self.tables.quarantines.edit_in_memory(id);
         // The clock that has set the time may have been ahead.
-        quarantine.until = quarantine.until.min(self.now + quarantine.length);
+        quarantine.until = quarantine.until.min(self.clock.now() + quarantine.length);
         let until = quarantine.until;
-        quarantine.is_probation = until <= self.now;
-        self.exclude_agent(id, until > self.now);
-        if until > self.now {
+        quarantine.is_probation = until <= self.clock.now();
+        self.exclude_agent(id, until > self.clock.now());
+        if until > self.clock.now() {
             self.timers.set(Alarm::Quarantine(id.clone()), until);
         } else {
             self.stale.extend(self.faults.unbar_agent(id));
@@ -39,10 +39,9 @@ impl Jobs {
 
     /// Removes old observations, and repeats the decisions that depend on the set of agents.
     pub(super) fn sweep_faults(&mut self) {
-        self.stale
-            .extend(self.faults.troubled_jobs().chain(self.replacements.jobs_with_lost_tasks()).cloned());
-        self.faults.expire_troubles(self.now);
-        self.faults.expire_suspicions(&mut self.tables.quarantines, self.now);
+        self.stale.extend(self.faults.troubled_jobs().chain(self.reviews.jobs_with_lost_tasks()).cloned());
+        self.faults.expire_troubles(self.clock.now());
+        self.faults.expire_suspicions(&mut self.tables.quarantines, self.clock.now());
         self.edit_volumes(|volumes| volumes.sweep_absent_agents());
     }
 
@@ -57,7 +56,8 @@ impl Jobs {
         }
         for (id, failed) in self.faults.take_evidence(name, task) {
             let version = self.tables.version(name, task.version);
-            let quarantine = self.faults.suspect(&self.tables.quarantines, self.now, &id, version, failed);
+            let quarantine =
+                self.faults.suspect(&self.tables.quarantines, self.clock.now(), &id, version, failed);
             let excluded = self.tables.quarantines().filter(|(id, _)| self.agent(id).is_some()).count();
             // If most agents seem broken, the cause is more likely in the jobs.
             if let Some(quarantine) = quarantine

@@ -1,9 +1,7 @@
 //! Passes the events of the driver to the parts, and the needs of the parts to the subscription.
 
-use std::collections::BTreeSet;
-
 use api::events::EventKind;
-use protocol::idle::{IdleReport, LoadSample};
+use protocol::task::ExecutorReport;
 use protocol::{FrameworkId, Owner, Role, TaskState};
 use scheduler_driver::core::Callback;
 
@@ -77,24 +75,23 @@ impl Jobs {
             Callback::Disconnected => self.disconnected(),
             Callback::Offers(offers) => {
                 for offer in &offers {
-                    self.subscription.note_offer(&offer.role, self.now);
+                    self.subscription.note_offer(&offer.role, self.clock.now());
                 }
-                self.queue.receive_offers(self.now, offers);
+                self.queue.receive_offers(self.clock.now(), offers);
             }
             Callback::Update(status) => self.status_update(status, out),
             Callback::Message { executor_id, agent_id, data } => {
                 let _focus =
                     self.tables.task(&executor_id.as_str().into()).map(|(name, _)| self.focus.on(name));
                 if executor_id.as_str() == protocol::directory::DIRECTORY_EXECUTOR {
-                    self.network.record_receipt(&agent_id, &data);
-                } else if let Ok(receipt) = serde_json::from_slice(&data) {
-                    self.files_reported(&executor_id, receipt);
-                } else if let Some(report) = IdleReport::from_message(&data) {
-                    self.idleness_reported(&agent_id, &executor_id, report);
-                } else if let Some(sample) = LoadSample::from_message(&data) {
-                    self.load_reported(&agent_id, &executor_id, sample);
-                } else {
-                    self.confirm_limit(&executor_id, &data);
+                    self.routing.network.record_receipt(&agent_id, &data);
+                } else if let Ok(report) = serde_json::from_slice(&data) {
+                    match report {
+                        ExecutorReport::TimeLimit(change) => self.confirm_limit(&executor_id, change),
+                        ExecutorReport::Files(receipt) => self.files_reported(&executor_id, receipt),
+                        ExecutorReport::Idle(idle) => self.idleness_reported(&agent_id, &executor_id, idle),
+                        ExecutorReport::Load(load) => self.load_reported(&agent_id, &executor_id, load),
+                    }
                 }
             }
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
@@ -102,7 +99,7 @@ impl Jobs {
             Callback::Error(message) => {
                 self.subscription.note_rejection(message);
                 self.disconnected();
-                self.timers.set(Alarm::Subscribe, self.now + RETRY_INTERVAL);
+                self.timers.set(Alarm::Subscribe, self.clock.now() + RETRY_INTERVAL);
             }
             // Status updates report the effects of these on tasks.
             Callback::Rescinded(_)
@@ -154,11 +151,11 @@ impl Jobs {
         {
             self.remove_framework();
         }
-        if self.trusts_clock() {
+        if self.clock.is_trusted() {
             self.queue_editor().forget_old_shares();
         }
-        self.queue.sweep_queue(self.now);
-        self.stale.extend(self.configuration.take_all_followers());
+        self.queue.sweep_queue(self.clock.now());
+        self.stale.extend(self.inputs.configuration.take_all_followers());
         self.subscription.reconsider_roles();
         if self.queue.queue_len() > 0 {
             self.subscription.repeat_description();
@@ -177,18 +174,15 @@ impl Jobs {
     }
 
     fn role_uses(&self) -> Vec<RoleUse> {
-        let new = |role: &Role, owner, is_idle| self.subscription.role_use(role, owner, is_idle);
-        let mut uses = BTreeSet::new();
-        for one in self.queue.roles_of_owners() {
-            uses.insert(new(one.role, one.owner.clone(), !one.is_waiting));
-        }
+        let new = |role: &Role, owner| self.subscription.role_use(role, owner, false);
+        let mut uses = self.queue.role_uses(&self.subscription);
         for (_, claim) in self.tables.released_volumes() {
             let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
-            uses.insert(new(&claim.reserver.role, owner, false));
+            uses.insert(new(&claim.reserver.role, owner));
         }
         for volume in self.volumes.ordered() {
             let team = self.policy.directory.team_of_role(&volume.role);
-            uses.insert(new(&volume.role, Owner { team, submitter: None }, false));
+            uses.insert(new(&volume.role, Owner { team, submitter: None }));
         }
         uses.into_iter().filter(|one| self.queue_view().is_permitted(&one.role)).collect()
     }
@@ -210,7 +204,7 @@ impl Jobs {
     pub(in crate::core) fn reconcile(&mut self) {
         if let Some(call) = self.subscription.next_reconciliation(&self.tables) {
             self.held.push(Output::Call(call));
-            self.timers.set(Alarm::Reconcile, self.now + RETRY_INTERVAL);
+            self.timers.set(Alarm::Reconcile, self.clock.now() + RETRY_INTERVAL);
         }
     }
 

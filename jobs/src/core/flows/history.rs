@@ -7,7 +7,7 @@ use protocol::TeamName;
 use crate::core::Jobs;
 use crate::core::admission::HistoryKey;
 use crate::core::alarms::Alarm;
-use crate::core::store::{Attempt, JobVersion};
+use crate::core::store::{Attempt, JobRecord, JobVersion};
 use crate::limits::{HISTORY_BYTES, RETRY_INTERVAL, SWEEP_INTERVAL};
 
 impl Jobs {
@@ -17,18 +17,44 @@ impl Jobs {
         for run in self.tables.runs(name) {
             self.forget(&run);
         }
-        self.work_on(name, |jobs| jobs.history_index.unindex_job(&jobs.tables, name));
+        self.settle_followers(name, None);
+        self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
         self.discard_unreadable(name);
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
-        self.catalog.remove(name);
-        self.claims.release(name);
-        self.stale.extend(self.dependents.take_all(name));
+        self.indexes.catalog.remove(name);
+        self.indexes.claims.release(name);
+        self.stale.extend(self.reviews.take_followers(name));
+    }
+
+    /// Stores the result of an ended job in the jobs that wait for it, before it is removed or its name is reused. The
+    /// members of `application` are started together, so they wait for the next job with that name instead.
+    pub(super) fn settle_followers(&mut self, name: &JobId, application: Option<&str>) {
+        if self.tables.jobs.get(name).is_none_or(JobRecord::is_active) {
+            return;
+        }
+        let followers: Vec<JobId> = self.indexes.history.followers(name).cloned().collect();
+        for follower in followers {
+            let Some(spec) = self.tables.active_spec(&follower) else { continue };
+            if application.is_some()
+                && spec.application.as_deref() == application
+                && follower.team() == name.team()
+            {
+                continue;
+            }
+            if let Some(settled) =
+                self.work_on(name, |jobs| jobs.tables.settlement(&follower, name)).flatten()
+            {
+                self.tables.jobs.edit(&follower).settled.insert(name.clone(), settled);
+                self.stale.insert(follower);
+            }
+        }
     }
 
     pub(in crate::core) fn schedule_sweep(&mut self) {
-        self.timers.set(Alarm::Sweep, self.now + self.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL));
+        let interval = self.settings.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL);
+        self.timers.set(Alarm::Sweep, self.clock.now() + interval);
     }
 
     pub(in crate::core) fn sweep(&mut self) {
@@ -36,7 +62,8 @@ impl Jobs {
         if self.recovery().hold().is_some() {
             return self.sweep_framework();
         }
-        let horizon = if self.trusts_clock() { self.now - self.history } else { Time::default() };
+        let horizon =
+            if self.clock.is_trusted() { self.clock.now() - self.settings.history } else { Time::default() };
         let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
         let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
         for team in &teams {
@@ -89,7 +116,7 @@ impl Jobs {
     }
 
     pub(in crate::core) fn trim_grown_teams(&mut self) {
-        for team in std::mem::take(&mut self.grown) {
+        for team in self.indexes.history.take_grown_teams() {
             self.remove_history(self.retention().beyond_limit(&team));
         }
     }

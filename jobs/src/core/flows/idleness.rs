@@ -3,7 +3,8 @@
 use access::IdleLimits;
 use api::job_file::JobKind;
 use api::jobs::RowState;
-use protocol::idle::{IdleReport, NOTICE_PREFIX};
+use protocol::idle::IdleReport;
+use protocol::task::{CommandRequest, TaskOrder};
 use protocol::{AgentId, ExecutorId};
 
 use crate::core::store::{
@@ -13,7 +14,7 @@ use crate::core::{Jobs, Output};
 
 impl Jobs {
     /// Handles the measurement of an agent. Services wait for requests by design, so they are never stopped.
-    pub(in crate::core) fn idleness_reported(
+    pub(super) fn idleness_reported(
         &mut self,
         agent_id: &AgentId,
         executor_id: &ExecutorId,
@@ -32,12 +33,10 @@ impl Jobs {
             return;
         }
         let members = self.tables.members_beside(&key, task.position);
-        let warning = task
-            .idleness
-            .as_deref()
-            .filter(|state| self.job(&key.job).is_recent(state))
-            .and_then(|state| state.warning);
-        let state = TaskIdleness { report, reported_at: self.now, warning };
+        let idleness = task.idleness.as_deref();
+        let warning =
+            idleness.filter(|state| self.job(&key.job).is_recent(state)).and_then(|state| state.warning);
+        let state = TaskIdleness { report, reported_at: self.clock.now(), warning };
         self.tables.tasks.edit_in_memory(&key).idleness = Some(Box::new(state));
         if members.first() == Some(&key) {
             self.review_idleness(&key, self.job(&key.job).common_idleness(&members), warning);
@@ -51,12 +50,12 @@ impl Jobs {
         let rules = limits.gpus.map(IdleRule::Gpus).into_iter().chain(of_session);
         let near: Vec<IdleRule> = rules.filter(|rule| rule.remaining(idle) <= rule.notice()).collect();
         if let Some(IdleWarning { rule, at }) = warning.filter(|warning| near.contains(&warning.rule)) {
-            if rule.remaining(idle).is_zero() && self.now >= at + rule.notice() {
+            if rule.remaining(idle).is_zero() && self.clock.now() >= at + rule.notice() {
                 self.stop_idle(key, rule.reason());
             }
             return;
         }
-        let new = near.first().map(|rule| IdleWarning { rule: *rule, at: self.now });
+        let new = near.first().map(|rule| IdleWarning { rule: *rule, at: self.clock.now() });
         self.tables.tasks.edit_in_memory(key).idleness.get_or_insert_default().warning = new;
         if let Some(IdleWarning { rule, .. }) = new {
             self.record_task_event(key, rule.warning());
@@ -101,6 +100,7 @@ impl Jobs {
             return;
         }
         let task = &self.tables.tasks[key];
-        self.held.push(Output::Call(task.message_to_executor(format!("{NOTICE_PREFIX}this job {event}\n"))));
+        let order = TaskOrder::Command(CommandRequest::Notice(format!("this job {event}")));
+        self.held.push(Output::Call(task.message_to_executor(&order)));
     }
 }

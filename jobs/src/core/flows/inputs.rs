@@ -33,8 +33,8 @@ impl Jobs {
     /// Begins to observe a service, after a failover or with a new version.
     pub(in crate::core) fn start_autoscaler(&mut self, name: &JobId) {
         let Some(size) = self.tables.scaled_size(name) else { return };
-        self.autoscalers.entry(name.clone()).or_default().observe_from(size, self.reading);
-        self.timers.set(Alarm::Autoscale(name.clone()), self.now + SCALING_INTERVAL);
+        self.inputs.autoscalers.entry(name.clone()).or_default().observe_from(size, self.clock.reading());
+        self.timers.set(Alarm::Autoscale(name.clone()), self.clock.now() + SCALING_INTERVAL);
     }
 
     /// Handles the measurement of an agent. One that covers the start of an instance says nothing about its load.
@@ -42,10 +42,10 @@ impl Jobs {
         let Some(key) = self.tables.task_of_executor(executor_id) else { return };
         let task = &self.tables.tasks[&key];
         if task.agent_id == *agent_id
-            && task.ready_since.is_some_and(|since| since + WARM_UP <= self.now)
-            && let Some(scaler) = self.autoscalers.get_mut(&key.job)
+            && task.ready_since.is_some_and(|since| since + WARM_UP <= self.clock.now())
+            && let Some(scaler) = self.inputs.autoscalers.get_mut(&key.job)
         {
-            scaler.record_sample(task.id.clone(), load, self.reading);
+            scaler.record_sample(task.id.clone(), load, self.clock.reading());
         }
     }
 
@@ -53,8 +53,8 @@ impl Jobs {
     pub fn traffic_reported(&mut self, copy: &str, services: &[ServiceTraffic]) {
         for traffic in services {
             let name = &traffic.job;
-            let Some(scaler) = self.autoscalers.get_mut(name) else { continue };
-            scaler.record_traffic(copy, traffic, self.reading);
+            let Some(scaler) = self.inputs.autoscalers.get_mut(name) else { continue };
+            scaler.record_traffic(copy, traffic, self.clock.reading());
             if is_used(traffic) && self.tables.is_asleep(name) && self.scaling(name).may_scale {
                 self.resize(name, 1, "a request has arrived");
                 self.start_autoscaler(name);
@@ -65,21 +65,21 @@ impl Jobs {
     /// Compares the load of a service with its targets, and schedules the next comparison.
     pub(in crate::core) fn autoscale(&mut self, name: &JobId) {
         let _focus = self.focus.on(name);
-        let Some(mut scaler) = self.autoscalers.remove(name) else { return };
+        let Some(mut scaler) = self.inputs.autoscalers.remove(name) else { return };
         let Some(size) = self.tables.scaled_size(name) else { return };
         let version = self.current(name).clone();
         let Some(rules) = version.spec.autoscale() else { return };
         if let Some(Resize { size, reason }) = scaler.next_size(&self.scaling(name), rules, size) {
             self.resize(name, size, &reason);
         }
-        self.autoscalers.insert(name.clone(), scaler);
-        self.timers.set(Alarm::Autoscale(name.clone()), self.now + SCALING_INTERVAL);
+        self.inputs.autoscalers.insert(name.clone(), scaler);
+        self.timers.set(Alarm::Autoscale(name.clone()), self.clock.now() + SCALING_INTERVAL);
     }
 
     fn resize(&mut self, name: &JobId, size: u32, reason: &str) {
         let job = self.tables.jobs.edit(name);
         let previous = job.scaled_to.replace(size).unwrap_or_default();
-        job.restart_deadline(self.now);
+        job.restart_deadline(self.clock.now());
         self.record_event(name, format!("scaled from {previous} to {size}: {reason}"));
         self.stale.insert(name.clone());
     }
@@ -91,21 +91,21 @@ impl Jobs {
             let Some(rules) = self.current(name).spec.autoscale() else { continue };
             let is_bounded = job.scaled_to.is_some_and(|size| (rules.min..=rules.max).contains(&size));
             assert!(is_bounded, "{name} must stay within its bounds");
-            assert!(self.autoscalers.contains_key(name), "{name} must be observed");
+            assert!(self.inputs.autoscalers.contains_key(name), "{name} must be observed");
         }
     }
 
     /// Returns the state of the autoscaler, unless the job is no active service with one.
     pub(crate) fn scaling_status(&self, name: &JobId) -> Option<ScalingStatus> {
         let size = self.tables.scaled_size(name)?;
-        self.scaling(name).describe_scaling(self.autoscalers.get(name)?, size)
+        self.scaling(name).describe_scaling(self.inputs.autoscalers.get(name)?, size)
     }
 
     /// Starts an update of a service, or sends new files to its tasks, if its inputs have changed.
     pub(super) fn review_inputs(&mut self, name: &JobId) {
         let version = self.current(name).clone();
         let spec = &version.spec;
-        let Some(needs) = self.configuration.watch_inputs(&mut self.tables, &version) else { return };
+        let Some(needs) = self.inputs.configuration.watch_inputs(&mut self.tables, &version) else { return };
         if spec.rewrites_files() {
             self.compare_inputs(&version, &TemplateNeeds::default());
             self.send_files(name, &needs);
@@ -117,14 +117,15 @@ impl Jobs {
     fn compare_inputs(&mut self, version: &JobVersion, needs: &TemplateNeeds) {
         let name = &version.spec.name;
         let old = self.tables.jobs[name].inputs.as_deref().cloned().unwrap_or_default();
-        let mut new = self.configuration.present_inputs(&self.templates(), version, needs, &old);
+        let mut new = self.inputs.configuration.present_inputs(&self.templates(), version, needs, &old);
+        let replaced = self.without_repaired_secrets(name, &old.secrets, &new.secrets);
         let mut cause =
-            first_change(&old.secrets, &new.secrets).map(|secret| format!("the secret '{secret}' changed"));
+            first_change(&replaced, &new.secrets).map(|secret| format!("the secret '{secret}' changed"));
         let has_tasks = self.tasks(name).any(|task| task.template == version.template && !task.is_stopping());
         if cause.is_none()
             && let Some(service) = first_change(&old.addresses, &new.addresses)
         {
-            if has_tasks && (version.at..version.at + INPUTS_INTERVAL).contains(&self.now) {
+            if has_tasks && (version.at..version.at + INPUTS_INTERVAL).contains(&self.clock.now()) {
                 self.timers.set(Alarm::Inputs(name.clone()), version.at + INPUTS_INTERVAL);
                 return;
             }
@@ -144,6 +145,39 @@ impl Jobs {
         }
         if new != old {
             self.tables.jobs.edit(name).inputs = Some(Box::new(new));
+        }
+    }
+
+    /// Omits the secrets whose newer values were lost in a restore, and are now set again. The tasks have these values.
+    fn without_repaired_secrets(
+        &mut self,
+        name: &JobId,
+        old: &BTreeMap<String, u64>,
+        new: &BTreeMap<String, u64>,
+    ) -> BTreeMap<String, u64> {
+        let mut others = old.clone();
+        for (secret, stamp) in old {
+            if new.get(secret) > Some(stamp) && self.recovery().has_newer_secret(name, secret, *stamp) {
+                others.remove(secret);
+                let event =
+                    format!("keeps its value of the secret '{secret}'; restart it if the new value differs");
+                self.record_event(name, event);
+            }
+        }
+        others
+    }
+
+    /// Lets the tasks of a service get new files again, because a user has submitted its current description.
+    pub(super) fn resume_rewrites(&mut self, name: &JobId) {
+        let keys = self.tables.tasks.keys_of_where(name, |task| task.keeps_files);
+        for key in &keys {
+            self.tables.tasks.edit(key).keeps_files = false;
+        }
+        if !keys.is_empty() {
+            self.record_adoption(
+                name,
+                "gets new files again, with the secrets that are stored now".to_owned(),
+            );
         }
     }
 
@@ -173,16 +207,16 @@ impl Jobs {
         let running = self.tasks(name).filter(|task| {
             task.state == TaskState::Running && task.template == version.template && !task.is_stopping()
         });
-        let reachable = running.filter(|task| {
+        let reachable = running.filter(|task| !task.keeps_files).filter(|task| {
             task.confirmed && self.subscription.reaches(task) && self.fleet.is_connected(&task.agent_id)
         });
         let tasks: BTreeMap<TaskId, AgentId> =
             reachable.map(|task| (task.id.clone(), task.agent_id.clone())).collect();
-        match self.configuration.order_files(&version, needs, &files, tasks) {
+        match self.inputs.configuration.order_files(&version, needs, &files, tasks) {
             Ok(orders) if orders.is_empty() => {}
             Ok(orders) => {
                 self.held.extend(orders.into_iter().map(Output::Call));
-                self.timers.set(Alarm::Inputs(name.clone()), self.now + INPUTS_INTERVAL);
+                self.timers.set(Alarm::Inputs(name.clone()), self.clock.now() + INPUTS_INTERVAL);
             }
             Err(failure) => self.report_failed_rewrite(name, &failure.to_string()),
         }
@@ -199,7 +233,7 @@ impl Jobs {
     pub(super) fn files_reported(&mut self, executor_id: &ExecutorId, receipt: FilesReceipt) {
         let task_id = TaskId::from(executor_id.as_str());
         let Some(name) = self.tables.task_of_executor(executor_id).map(|key| key.job) else { return };
-        let answer = self.configuration.record_answer(&name, task_id, &receipt);
+        let answer = self.inputs.configuration.record_answer(&name, task_id, &receipt);
         if answer == RewriteAnswer::Unexpected {
             return;
         }
@@ -218,13 +252,13 @@ impl Jobs {
 
     /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
     pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
-        self.stale.extend(self.configuration.replace_secrets(&secrets));
+        self.stale.extend(self.inputs.configuration.replace_secrets(&secrets));
         self.is_due = true;
     }
 
     /// Returns the active jobs that need a secret, also for the rollback of an unfinished update.
     pub fn secret_users(&self, team: &TeamName, secret: &str) -> impl Iterator<Item = SecretUse> {
-        self.configuration.uses_of_secret(&self.tables, team, secret)
+        self.inputs.configuration.uses_of_secret(&self.tables, team, secret)
     }
 
     /// Records the digests that a task or one of its sidecars reports. Returns whether a record has changed.

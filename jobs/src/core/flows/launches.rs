@@ -1,10 +1,10 @@
 //! Direct launches, and the conflicts with which the master refuses them.
 
 use api::allocation::AllocatedNode;
-use api::job_file::{ALL_AGENTS, JobKind};
+use api::job_file::{ALL_AGENTS, JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::{DirectOffer, LaunchConflict};
-use protocol::recovery::{TaskOrigin, Work};
+use protocol::recovery::{TaskGrants, TaskOrigin, Work};
 use protocol::{Filters, Operation, Resources, TaskState};
 
 use crate::core::fleet::{BookingKey, Standing, ip_of};
@@ -16,7 +16,7 @@ use crate::core::store::{
 };
 use crate::core::volumes::named_keys;
 use crate::core::{Jobs, Output};
-use crate::launch::{TaskContext, whole_units};
+use crate::launch::{TaskContext, stable_hash, whole_units};
 
 impl Jobs {
     /// Describes a member of a gang for the other members.
@@ -41,6 +41,7 @@ impl Jobs {
             .spec
             .gang()
             .map(|_| placements.iter().map(|member| self.allocated_node(version, member)).collect());
+        self.note_retry(&version.spec.name, &placements);
         let mut offer_ids = Vec::new();
         let mut operations = Vec::new();
         for placement in placements {
@@ -53,16 +54,24 @@ impl Jobs {
         }
         let files = operations.iter().flat_map(Operation::tasks).filter_map(|task| task.files.as_deref());
         let bytes: usize = files.map(address_bytes).sum();
-        self.issuer.issue_credentials(&mut self.tables, version, &mut operations);
+        self.inputs.issuer.issue_credentials(&mut self.tables, version, &mut operations);
         if version.spec.task.disk().is_some() {
             self.edit_volumes(|volumes| volumes.defer_launch(&version.spec.name, offer_ids, operations));
         } else {
             self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters: Filters::default() }));
         }
         self.publish_start(version);
-        self.stale.extend(self.dependents.take_task_followers(&version.spec.name));
+        self.stale.extend(self.reviews.take_task_followers(&version.spec.name));
         self.stale.insert(version.spec.name.clone());
         bytes as u64
+    }
+
+    /// Records whether a retry returns to an agent of its failures after its wait for another one.
+    fn note_retry(&mut self, name: &JobId, placements: &[Placement]) {
+        let retry = placements.first().and_then(|first| self.tables.retry_of(name, first.position));
+        let Some(retry) = retry.filter(|retry| retry.failures > 0) else { return };
+        let returns = placements.iter().any(|member| retry.agents.contains(&member.agent_id));
+        self.tables.jobs.edit(name).has_lost_patience = returns && self.queue_view().has_lost_patience(name);
     }
 
     /// Records and books a new task. Returns its operations.
@@ -88,6 +97,8 @@ impl Jobs {
                     reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
                     created: false,
                     released_at: None,
+                    backups: Default::default(),
+                    is_being_replaced: false,
                 };
                 self.tables.volumes.insert(key, claim);
             }
@@ -95,27 +106,19 @@ impl Jobs {
         let job = self.tables.jobs.edit(name);
         job.launched += 1;
         let key = TaskKey { job: name.clone(), serial: job.launched };
-        let task_id = format!(
-            "{}.{}.{}-{}",
-            version.task_id_prefix(),
-            version.spec.index(position),
-            job.tag,
-            key.serial
-        );
+        let task_id = version.task_id(position, &job.tag, key.serial);
         let framework_id = self.subscription.id().cloned().expect("only a subscribed scheduler launches");
         let is_special = version.spec.placement.queue.exclusive
             || parts.iter().flatten().any(|resource| !resource.reservations.is_empty());
-        let mut task = Attempt {
-            host: agent.info.hostname.clone(),
-            ip: ip_of(&agent.address),
-            agent_address: agent.address.clone(),
-            ports,
-            position,
-            launched_at: self.now,
-            gpus,
-            special_resources: is_special.then(|| parts.iter().sum::<Resources>()),
-            ..Attempt::new(task_id.into(), framework_id, agent_id, version)
-        };
+        let mut task = Attempt::new(task_id, framework_id, agent_id, version);
+        task.host.clone_from(&agent.info.hostname);
+        task.ip = ip_of(&agent.address);
+        task.agent_address.clone_from(&agent.address);
+        task.ports = ports;
+        task.position = position;
+        task.launched_at = self.clock.now();
+        task.gpus = gpus;
+        task.special_resources = is_special.then(|| parts.iter().sum::<Resources>());
         if let Some(partition) =
             self.sites().partition_on(&version.spec, &agent.info).filter(|name| *name != ALL_AGENTS)
         {
@@ -177,18 +180,27 @@ impl Jobs {
             submitted_at: protocol::UnixTime(job.submitted_at.as_nanos()),
             is_service: version.spec.kind() == JobKind::Service,
             epoch: self.recovery.epoch(),
+            last_number: version.last_number(),
         };
         if work != self.last_work {
             work.fingerprint = self.tables.submitted_fingerprint(&version.spec);
             self.last_work = work.clone();
         }
-        TaskOrigin { work, position: task.position, serial: key.serial, ports: task.ports.clone() }
+        let claims =
+            named_keys(&version.spec).into_iter().filter_map(|volume| self.tables.volumes.get(&volume));
+        let secrets = job.inputs.iter().flat_map(|inputs| &inputs.secrets);
+        let grants = TaskGrants {
+            claims: claims.map(|claim| stable_hash(&claim.id)).collect(),
+            secrets: secrets.map(|(name, stamp)| (stable_hash(name), *stamp)).collect(),
+            ..TaskGrants::default()
+        };
+        TaskOrigin { work, position: task.position, serial: key.serial, ports: task.ports.clone(), grants }
     }
 
     /// Returns a task to the queue after the master has refused it. That is no failure, and only an attached job
     /// retains the attempt.
     pub(super) fn undo_launch(&mut self, key: &TaskKey, conflict: LaunchConflict, message: String) {
-        let Some(task) = self.tables.remove_task(key) else { return };
+        let Some(mut task) = self.tables.remove_task(key) else { return };
         let name = &key.job;
         let version = self.tables.version(name, task.version).clone();
         self.queue_editor().unbook(&BookingKey::Task(key.clone()));
@@ -203,10 +215,11 @@ impl Jobs {
         self.queue_editor().pause_launches(&version, &task.agent_id, conflict, message.clone());
         if version.lease.is_some() {
             // The client may have seen the task, and would wait for its output.
-            let mut task = Attempt { state: TaskState::Dropped, message, ..task };
+            task.state = TaskState::Dropped;
+            task.message = message;
             task.final_report.get_or_insert_default().fault = Some(ClusterFault::Refusal);
             self.close_attempt(name, &mut task);
-            self.tables.archive(self.now, key, task);
+            self.tables.archive(self.clock.now(), key, task);
         }
     }
 

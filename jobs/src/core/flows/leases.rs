@@ -26,6 +26,6 @@ impl Jobs {
     pub(in crate::core) fn grant_lease(&mut self, name: &JobId) {
         let lease = self.current(name).lease;
         let job = self.tables.jobs.edit_in_memory(name);
-        job.lease_ends_at = lease.filter(|_| job.is_active()).map(|lease| self.now + lease);
+        job.lease_ends_at = lease.filter(|_| job.is_active()).map(|lease| self.clock.now() + lease);
     }
 }

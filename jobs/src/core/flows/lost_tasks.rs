@@ -14,17 +14,18 @@ impl Jobs {
         for key in self.tables.tasks.keys_of_where(name, |task| task.unreachable_since.is_some()) {
             let is_back = self.fleet.is_connected(&self.tables.tasks[&key].agent_id);
             let task = self.tables.tasks.edit_in_memory(&key);
-            task.agent_returned_at =
-                is_back.then(|| task.agent_returned_at.map_or(self.now, |at| at.min(self.now)));
+            task.agent_returned_at = is_back
+                .then(|| task.agent_returned_at.map_or(self.clock.now(), |at| at.min(self.clock.now())));
         }
         for key in self.job(name).replaced_tasks(|| self.queue_view().fits_without(name, Vec::new())) {
-            let task = Attempt { record_key: Some(key.to_string()), ..self.tables.tasks[&key].clone() };
+            let mut task = self.tables.tasks[&key].clone();
+            task.record_key = Some(key.to_string());
             self.tables.abandoned.insert(task.id.clone(), task);
             self.end_task(&key);
         }
         let job = self.job(name);
         let lost = job.attempts().filter(|task| job.is_lost(task)).map(|task| task.position).collect();
-        if self.replacements.replace_lost(name, lost) {
+        if self.reviews.replace_lost(name, lost) {
             self.rebook_job(name);
         }
     }
@@ -52,6 +53,7 @@ impl Jobs {
         for replacement in self.tables.tasks.keys_of_where(name, |other| other.position == task.position) {
             self.stop_task(&replacement, StopCause::Duplicate);
         }
+        task.note_end(status);
         task.end_sidecars();
         task.state = status.state;
         task.reason = None;
@@ -62,7 +64,7 @@ impl Jobs {
         self.tables.jobs.edit(name).tally.add_success(task.position);
         self.conclude_element(&key, &mut task, ElementResult::new(RowState::Completed, ""));
         self.retire_member(&key, &task);
-        self.tables.archive(self.now, &key, task);
+        self.tables.archive(self.clock.now(), &key, task);
         self.conclude_if_complete(name);
         self.stale.insert(key.job);
     }

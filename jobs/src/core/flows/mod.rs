@@ -2,12 +2,12 @@
 //!
 //! | trigger | modules |
 //! |---|---|
-//! | a request of a user | `submissions`, `changes`, `adjustments`, `elements`, `leases`, `deployments`, `teams` |
+//! | a request of a user | `submissions`, `changes`, `adjustments`, `elements`, `leases`, `deployments`, `teams`, `volume_copies` |
 //! | a job needs a review | `review`, then `rollouts`, `runs`, `stops`, `lost_tasks`, `shortages` |
 //! | a pass of the queue | `queue`, `launches`, `volumes` |
-//! | a message of the master or an agent | `framework`, `updates`, `results`, `faults`, `idleness`, `inputs`, `routing` |
+//! | a message of the master or an agent | `framework`, `updates`, `results`, `faults`, `silent_hosts`, `idleness`, `inputs`, `routing` |
 //! | the time | `clock`, `history` |
-//! | a restore or a panic | `recovery`, `settlement`, `panics` |
+//! | a restore or a panic | `recovery`, `settlement`, `replay`, `panics` |
 //!
 //! All of them use `views` to reach a part, `records` to count revisions, and `events` to inform users.
 
@@ -29,6 +29,7 @@ mod panics;
 mod queue;
 mod records;
 mod recovery;
+mod replay;
 mod results;
 mod review;
 mod rollouts;
@@ -36,11 +37,13 @@ mod routing;
 mod runs;
 mod settlement;
 mod shortages;
+mod silent_hosts;
 mod stops;
 mod submissions;
 mod teams;
 mod updates;
 mod views;
+mod volume_copies;
 mod volumes;
 
 pub use deployments::DeploymentStage;

@@ -47,7 +47,9 @@ impl Jobs {
 
     /// Requests the states of all tasks while a thawed job may have some left, so that those are killed.
     pub(super) fn search_thawed_tasks(&mut self) {
-        if self.subscription.is_connected() && self.recovery().thawed_jobs().any(|job| self.now < job.until) {
+        if self.subscription.is_connected()
+            && self.recovery().thawed_jobs().any(|job| self.clock.now() < job.until)
+        {
             self.held.push(Output::Call(Call::Reconcile { tasks: Vec::new() }));
         }
     }
@@ -58,7 +60,7 @@ impl Jobs {
         }
         if job.has_unknown_tasks {
             if let Some(framework) = self.own_framework().cloned() {
-                self.tables.record_thaw(self.now, name, &framework, self.recovery.epoch());
+                self.tables.record_thaw(self.clock.now(), name, &framework, self.recovery.epoch());
             }
             // The master reports all tasks, and those without a record are killed.
             self.held.push(Output::Call(Call::Reconcile { tasks: Vec::new() }));
@@ -97,7 +99,7 @@ impl Jobs {
 
     /// Returns a number that changes when a request edits a record, or causes an output or an order.
     pub(crate) fn edits(&self) -> u64 {
-        self.tables.edits() + (self.held.outputs().len() + self.volumes.ordered().len()) as u64
+        self.tables.edits() + (self.held.outputs().len() + self.volumes.ordered().count()) as u64
     }
 
     pub(super) fn review_marked(&mut self, name: &JobId) {
@@ -107,11 +109,11 @@ impl Jobs {
             self.kill_marked_tasks(name);
             self.work_on(name, |jobs| jobs.wind_down(name));
         }
-        self.work_on(name, |jobs| jobs.disks.wake_disks(&jobs.tables, name));
+        self.work_on(name, |jobs| jobs.volumes.disks.wake_disks(&jobs.tables, name));
+        self.work_on(name, |jobs| jobs.update_listing(name));
         self.work_on(name, |jobs| {
-            jobs.network.update_listing(&mut jobs.tables, &jobs.issuer.contact.masters, name)
+            jobs.stale.extend(jobs.inputs.configuration.take_followers(&jobs.tables, name))
         });
-        self.work_on(name, |jobs| jobs.stale.extend(jobs.configuration.take_followers(&jobs.tables, name)));
         self.work_on(name, |jobs| jobs.track_shortage(name));
         self.work_on(name, |jobs| jobs.update_catalog(name));
         self.touch_job(name);
@@ -125,16 +127,16 @@ impl Jobs {
         // A panic may have interrupted the ordinary requests.
         for key in self.tables.tasks.keys_of_where(name, |task| !task.is_stopping()) {
             self.tables.tasks.edit(&key).stop =
-                Some(StopRequest { cause: StopCause::JobStopped, kill_at: self.now });
+                Some(StopRequest { cause: StopCause::JobStopped, kill_at: self.clock.now() });
         }
         self.send_kills(name);
         if self.tables.tasks.has_any(name) {
             let next = self
                 .tasks(name)
                 .filter_map(|task| Some(task.stop?.kill_at))
-                .filter(|at| *at > self.now)
+                .filter(|at| *at > self.clock.now())
                 .min();
-            self.timers.set(Alarm::Review(name.clone()), next.unwrap_or(self.now + KILL_INTERVAL));
+            self.timers.set(Alarm::Review(name.clone()), next.unwrap_or(self.clock.now() + KILL_INTERVAL));
         }
     }
 
@@ -146,10 +148,7 @@ impl Jobs {
         self.tables.tasks.edit_in_memory(key).confirmed = true;
         self.work_on(name, |jobs| jobs.tables.tasks.edit_in_memory(key).note_end(status));
         if has_ended(status.state) && self.tables.is_frozen(name) {
-            if status.uuid.is_some() {
-                let ends = self.deferred_ends.entry(name.clone()).or_default();
-                ends.insert(status.task_id.clone(), status.clone());
-            }
+            self.panics.defer_end(name, status);
             if sidecar.is_none() {
                 self.tables.tasks.edit_in_memory(key).ready_since = None;
             }
@@ -164,7 +163,7 @@ impl Jobs {
         let name = &key.job;
         if !has_ended(status.state) {
             let version = self.tables.version(name, self.tables.tasks[key].version).clone();
-            let now = self.now;
+            let now = self.clock.now();
             self.work_on(name, |jobs| {
                 jobs.tables.tasks.edit_in_memory(key).update(&version.spec, status, now)
             });
@@ -184,12 +183,8 @@ impl Jobs {
 
     /// Applies the deferred ends of thawed jobs. Their agents may not repeat them for ten minutes.
     pub(in crate::core) fn apply_deferred_ends(&mut self, out: &mut Vec<Output>) {
-        for (name, ends) in std::mem::take(&mut self.deferred_ends) {
-            if self.tables.is_frozen(&name) {
-                self.deferred_ends.insert(name, ends);
-                continue;
-            }
-            for status in ends.into_values() {
+        while let Some(ends) = self.panics.take_thawed_ends(&self.tables) {
+            for status in ends {
                 self.status_update(status, out);
             }
         }
@@ -201,7 +196,7 @@ impl Jobs {
         for key in self.tables.tasks.keys_of(name) {
             self.tables.tasks.edit_in_memory(&key).confirmed = false;
         }
-        self.timers.set(Alarm::Reconcile, self.now);
+        self.timers.set(Alarm::Reconcile, self.clock.now());
     }
 
     /// Runs a step for one job. A panic sets the job aside. If the job is marked already, a restart would change nothing,

@@ -1,5 +1,6 @@
 //! Passes demands, tasks and agents to the queue.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,9 +103,18 @@ impl Jobs {
                 update.agents.entry(host.id.clone()).or_default();
             }
         }
+        let mut returned = BTreeSet::new();
         for (id, capacity) in update.agents {
+            if capacity.is_none() {
+                self.routing.network.give_up_host(&mut self.tables, &id);
+            }
+            let was_connected = self.fleet.is_connected(&id);
             self.update_agent(&id, capacity);
+            if !was_connected && self.fleet.is_connected(&id) {
+                returned.insert(id);
+            }
         }
+        self.reconcile_returned(&returned);
         self.queue.note_rivals(update.used_by_others, update.has_rivals);
         if update.roles.is_some_and(|roles| self.queue.replace_roles(roles)) {
             self.subscription.reconsider_roles();
@@ -112,10 +122,11 @@ impl Jobs {
         }
         self.subscription.retry_omitted_roles();
         if self.recovery().hold().is_none() {
-            let retention = self.trusts_clock().then_some(self.history);
+            let retention = self.clock.is_trusted().then_some(self.settings.history);
             self.edit_volumes(|volumes| volumes.destroy_released_volumes(retention));
         }
         self.edit_volumes(|volumes| volumes.send_volume_orders());
+        self.edit_volumes(|volumes| volumes.advance_replacements());
     }
 
     /// Books the tasks of a job again, after its class or its time limit may have changed.
@@ -131,7 +142,7 @@ impl Jobs {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
             return;
         }
-        if !self.queue.postpone_pass(self.now) {
+        if !self.queue.postpone_pass(self.clock.now()) {
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
             let request = self.queue_editor().publish_reservations();
@@ -180,13 +191,13 @@ impl Jobs {
         let change = self.queue_editor().replace_agent(id, capacity);
         self.stale.extend(change.affected);
         if change.has_new_state {
-            self.network.reconsider_agents();
+            self.routing.network.reconsider_agents();
         }
     }
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.now) || self.recovery().hold().is_some() {
+        if self.queue.awaits_agents(self.clock.now()) || self.recovery().hold().is_some() {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
         self.queue_view().demand_for_agents()
@@ -194,7 +205,7 @@ impl Jobs {
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
     pub fn next_pass(&self) -> Option<Time> {
-        self.queue.pass_due().filter(|time| *time > self.now)
+        self.queue.pass_due().filter(|time| *time > self.clock.now())
     }
 
     /// Sets the partition of the batch jobs that name none. Call it before the first input.

@@ -30,10 +30,14 @@ impl Jobs {
             self.enter_epoch();
         }
         let mut named: BTreeSet<JobId> = BTreeSet::new();
+        let mut arrived = Vec::new();
         for (id, capacity) in &mut update.agents {
             if let Some((capacity, inventory)) = capacity.as_mut().zip(found.inventories.remove(id)) {
                 named.extend(inventory.tasks.iter().map(|task| task.origin.work.job.as_str().into()));
                 named.extend(self.tasks_on(id).map(|key| key.job.clone()));
+                if !self.recovery.has_reported(id) {
+                    arrived.push(id.clone());
+                }
                 self.recovery.insert(id, capacity.clone(), inventory);
                 *capacity = self.recovery().capacity_with_strays(id);
             } else {
@@ -45,6 +49,10 @@ impl Jobs {
         if self.recovery().hold().is_some() {
             for name in named {
                 self.adopt_early(&name);
+            }
+        } else if self.recovery.last_recovery().is_some() {
+            for name in self.recovery().owners_of_volumes_on(&arrived) {
+                self.settle(&name, None);
             }
         }
     }
@@ -127,6 +135,8 @@ impl Jobs {
         }
         if is_fresh || was_blocked || self.current(name).spec.kind() == JobKind::Service {
             self.settle(name, None);
+        } else if let Some(problem) = self.adopt_volumes(name, &[], false) {
+            self.block(name, problem);
         }
         self.tables.jobs.edit(name).recovery.take_if(|own| own.blocker.is_none());
     }

@@ -1,14 +1,15 @@
 //! Counts the ends of batch tasks.
 
-use api::job_file::JobId;
-use api::jobs::RowState;
+use std::time::Duration;
+
+use api::job_file::{JobId, JobKind};
 
 use crate::core::Jobs;
 use crate::core::admission::JobPart;
 use crate::core::store::{
-    Attempt, ElementResult, EndCause, EndEffect, JobResult, MemberEnd, Outcome, StopCause, TaskKey, only,
-    positions_of,
+    Attempt, AttemptEnd, EndEffect, JobResult, MemberEnd, Outcome, StopCause, TaskKey, only, positions_of,
 };
+use crate::limits::RANK_PATIENCE;
 
 impl Jobs {
     /// Decides the result of a job that needs no further task. This cannot wait for the next review, because a stop
@@ -22,8 +23,9 @@ impl Jobs {
         }
     }
 
-    /// Counts the end of a task. The failure of a gang's member waits for the ends of the others, because a rank often
-    /// fails before the cluster reports that it has ended another one.
+    /// Counts the end of a task. An end that decides for a whole gang waits for the ends of the other members,
+    /// because a rank often notices the loss of another one before the cluster does. It then fails, or its script goes on
+    /// to the last line and succeeds.
     pub(super) fn count_batch_task(&mut self, key: &TaskKey, task: &mut Attempt, own: MemberEnd) {
         let name = &key.job;
         let version = self.current(name).clone();
@@ -32,29 +34,39 @@ impl Jobs {
             return;
         }
         if spec.gang().is_none() {
-            if !self.tables.jobs.edit(name).plan_rerun(&version, &own, self.now) {
+            if !self.tables.jobs.edit(name).plan_rerun(&version, &own, self.clock.now())
+                && !task.element.is_repeated
+            {
                 self.count_result(key, task, own);
             }
             return;
         }
-        let pending = task.element.pending_failure.take();
+        let pending = task.element.pending_end.take();
         let is_last_run = task.is_preempted() && spec.placement.queue.no_requeue;
         if pending.is_none() && task.is_stopping() && !is_last_run {
             return self.abort_gang(key, task.position);
         }
         let deciding = match pending {
-            Some(failure) if !matches!(own.end.cause, EndCause::Cluster(_)) => failure,
-            Some(failure) => MemberEnd { may_have_run: own.may_have_run || failure.may_have_run, ..own },
+            Some(earlier) if !earlier.yields_to(own.end) => earlier,
+            Some(earlier) => MemberEnd { may_have_run: own.may_have_run || earlier.may_have_run, ..own },
             None => own,
         };
         let others = self.tables.members_beside(key, task.position);
+        let succeeds = deciding.is_success() && spec.ends_with_rank_0() && spec.rank(deciding.position) == 0;
+        let is_killed =
+            |member| self.tables.tasks[member].stop.is_some_and(|stop| stop.cause == StopCause::Kill);
+        if succeeds && others.iter().any(is_killed) {
+            return self.abort_gang(key, task.position);
+        }
         // No other rank can have caused the failure of a command that has never run.
         let has_run = !deciding.end.is_failed_launch || deciding.exit_status.is_some();
-        let must_wait = deciding.end.is_failure() && has_run && !others.is_empty();
+        let must_wait = (succeeds || (deciding.end.is_failure() && has_run)) && !others.is_empty();
+        let pending = must_wait.then_some(&deciding);
+        let delay = if succeeds && spec.steps().is_none() { RANK_PATIENCE } else { Duration::ZERO };
         for member in &others {
-            if self.tables.tasks[member].element.pending_failure.is_some() != must_wait {
-                self.tables.tasks.edit(member).element.pending_failure = must_wait.then(|| deciding.clone());
-                self.stop_task(member, StopCause::OtherRank);
+            if self.tables.tasks[member].element.pending_end.as_ref() != pending {
+                self.tables.tasks.edit(member).element.pending_end = pending.cloned();
+                self.stop_task_after(member, StopCause::OtherRank, delay);
             }
         }
         if !must_wait {
@@ -62,10 +74,37 @@ impl Jobs {
         }
     }
 
+    /// Marks the attempts that were launched together, if the last of them has ended and they have produced no result.
+    /// Their order cannot show that: an earlier attempt can succeed late, and failures stay longer in the history.
+    pub(super) fn void_run_without_result(&mut self, key: &TaskKey, last: &Attempt, end: AttemptEnd) {
+        let version = self.current(&key.job).clone();
+        let spec = &version.spec;
+        let has_other_succeeded =
+            spec.members() == 1 && last.element.is_completed() && end.effect() != EndEffect::Success;
+        let counts = last.element.result.is_some() && !has_other_succeeded;
+        if counts
+            || spec.kind() != JobKind::Batch
+            || !self.tables.members_beside(key, last.position).is_empty()
+        {
+            return;
+        }
+        let first = key.serial.saturating_sub(spec.rank(last.position).into());
+        for serial in first..first + u64::from(spec.members()) {
+            let member = TaskKey { job: key.job.clone(), serial };
+            if self.tables.ended.contains_key(&member) {
+                let attempt = self.tables.ended.edit(&member);
+                attempt.is_void = true;
+                attempt.revision = self.revisions.advance();
+            }
+        }
+    }
+
     /// Lets a gang start again, or gives it its result.
     fn judge_gang(&mut self, key: &TaskKey, task: &mut Attempt, deciding: MemberEnd) {
         let version = self.current(&key.job).clone();
-        if self.tables.jobs.edit(&key.job).plan_rerun(&version, &deciding, self.now) {
+        if self.tables.jobs.edit(&key.job).plan_rerun(&version, &deciding, self.clock.now())
+            || task.element.is_repeated
+        {
             self.abort_gang(key, task.position);
         } else {
             self.count_result(key, task, deciding);
@@ -76,15 +115,15 @@ impl Jobs {
     pub(super) fn count_pending_failures(&mut self, part: &JobPart) {
         let spec = &self.current(&part.name).spec;
         let is_pending = |task: &Attempt| {
-            task.element.pending_failure.is_some()
+            task.element.pending_end.as_ref().is_some_and(|pending| !pending.is_success())
                 && task.element.result.is_none()
                 && part.contains(spec, task.position)
         };
         for key in self.tables.tasks.keys_of_where(&part.name, is_pending) {
             let mut task = self.tables.tasks[&key].clone();
-            let Some(failure) = task.element.pending_failure.take() else { continue };
+            let Some(failure) = task.element.pending_end.take() else { continue };
             for member in self.tables.members_beside(&key, task.position) {
-                self.tables.tasks.edit(&member).element.pending_failure = None;
+                self.tables.tasks.edit(&member).element.pending_end = None;
             }
             self.judge_gang(&key, &mut task, failure);
         }
@@ -98,47 +137,14 @@ impl Jobs {
         let MemberEnd { position, end, result, .. } = deciding;
         let succeeded = end.effect() == EndEffect::Success;
         let tally = &mut self.tables.jobs.edit(name).tally;
-        if succeeded {
-            tally.add_success(position);
-            if !tally.completes_element(spec, position) {
-                return;
-            }
-        } else {
-            tally.add_failure(spec, position, result.exit_status);
+        if !tally.add_result(spec, position, (!succeeded).then_some(result.exit_status)) {
+            return;
         }
         self.conclude_element(key, task, result.clone());
         if spec.gang().is_some() && spec.array().is_none() && !succeeded {
             self.decide(name, JobResult::Failed, format!("rank {position}: {}", result.message));
         }
         self.conclude_if_complete(name);
-    }
-
-    /// Counts a result for which no task has a record, unless the position has one. The exit status 0 is a success.
-    pub(super) fn add_unrecorded_result(&mut self, name: &JobId, position: u32, exit_status: i32) {
-        let version = self.current(name).clone();
-        let spec = &version.spec;
-        let tally = &mut self.tables.jobs.edit(name).tally;
-        if tally.has_result(position) {
-            return;
-        }
-        let state = if exit_status == 0 {
-            tally.add_success(position);
-            if !tally.completes_element(spec, position) {
-                return;
-            }
-            RowState::Completed
-        } else {
-            tally.add_failure(spec, position, exit_status);
-            RowState::Failed
-        };
-        let element = only(spec.element(position));
-        self.end_elements(
-            name,
-            &element,
-            &ElementResult { state, exit_status, ..ElementResult::default() },
-            StopCause::OtherRank,
-        );
-        self.tables.jobs.edit(name).close_elements(spec, &element);
     }
 
     /// Stops the remaining members of a gang, so that all start again.

@@ -22,11 +22,11 @@ impl Jobs {
                 self.review_marked(&name);
                 continue;
             }
-            self.disks.wake_disks(&self.tables, &name);
+            self.volumes.disks.wake_disks(&self.tables, &name);
             if self.tables.is_frozen(&name) || self.recovery().suspends(&name) {
                 self.rosters.remove(&name);
                 self.set_demand(&name, None);
-                self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, &name);
+                self.update_listing(&name);
                 self.track_shortage(&name);
                 self.update_catalog(&name);
                 self.touch_job(&name);
@@ -38,8 +38,8 @@ impl Jobs {
             self.queue_editor().keep_places(&name, places);
             self.send_kills(&name);
             self.deliver_limit(&name);
-            self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, &name);
-            self.stale.extend(self.configuration.take_followers(&self.tables, &name));
+            self.update_listing(&name);
+            self.stale.extend(self.inputs.configuration.take_followers(&self.tables, &name));
             self.update_catalog(&name);
             self.track_shortage(&name);
             if let Some(time) = self.job(&name).next_review() {
@@ -60,7 +60,7 @@ impl Jobs {
         self.apply(name, self.job(name).plan_lease());
         self.abandon_lost(name);
         self.bar_agents(name);
-        self.replacements.end_move(name);
+        self.reviews.end_move(name);
         self.apply(name, self.job(name).plan_roster());
         if !self.is_active(name) {
             self.wind_down(name);
@@ -70,12 +70,12 @@ impl Jobs {
             self.review_inputs(name);
         }
         if !self.tables.jobs[name].released {
-            self.apply(name, self.job(name).plan_release(self.catalog.earlier_namesake(name)));
+            self.apply(name, self.job(name).plan_release(self.indexes.catalog.earlier_namesake(name)));
         }
         let version = self.current(name).clone();
         match &version.spec.workload {
             Workload::Service(service) => {
-                let awaits_files = self.configuration.awaits_files(&self.tables, name);
+                let awaits_files = self.inputs.configuration.awaits_files(&self.tables, name);
                 self.apply(name, self.job(name).plan_rollout(&service.update, awaits_files));
                 if !self.is_active(name) {
                     return None;
@@ -120,9 +120,9 @@ impl Jobs {
             PlanStep::CancelElements(elements, result) => {
                 self.cancel_elements(name, &elements, &result, StopCause::JobEnded)
             }
-            PlanStep::Await(change) => self.dependents.add(&self.tables, name, change),
-            PlanStep::AnnounceStart => self.stale.extend(self.dependents.take_task_followers(name)),
-            PlanStep::Release => records.edit(name).release(&version.spec, self.now),
+            PlanStep::Await(change) => self.reviews.add_follower(&self.tables, name, change),
+            PlanStep::AnnounceStart => self.stale.extend(self.reviews.take_task_followers(name)),
+            PlanStep::Release => records.edit(name).release(&version.spec, self.clock.now()),
             PlanStep::Resume => records.edit(name).released = true,
             PlanStep::StartPreparation(spec) => {
                 if let Err(refusal) = self.start_preparation(name, *spec) {
@@ -133,7 +133,7 @@ impl Jobs {
             PlanStep::AdvanceRollout(rollout) => records.edit(name).rollout = Some(rollout),
             PlanStep::CompleteRollout => self.complete_rollout(name),
             PlanStep::FailRollout(failure) => self.fail_rollout(name, &failure),
-            PlanStep::NoteMove => self.replacements.start_move(name),
+            PlanStep::NoteMove => self.reviews.start_move(name),
             PlanStep::SetRoster(Some(roster)) => drop(self.rosters.insert(name.clone(), roster)),
             PlanStep::SetRoster(None) => drop(self.rosters.remove(name)),
             PlanStep::EndFailures(key) => {

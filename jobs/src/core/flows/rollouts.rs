@@ -20,7 +20,7 @@ impl Jobs {
         self.install(self.admission().admit(vec![JobVersion { digests: version.digests.clone(), ..next }])?);
         let job = self.tables.jobs.edit(name);
         job.preparing_run = NonZeroU64::new(version.number);
-        job.restart_deadline(self.now);
+        job.restart_deadline(self.clock.now());
         let owner = job.owner.clone();
         self.tables.jobs.edit(&run).owner = owner;
         self.record_event(name, format!("runs {run} before version {}", version.number));
@@ -40,13 +40,13 @@ impl Jobs {
             }
         }
         for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
-            rollout.progress_at = self.now;
+            rollout.progress_at = self.clock.now();
         }
     }
 
     /// Returns the services that have instances on draining agents.
     pub(crate) fn moving_services(&self) -> impl Iterator<Item = &JobId> {
-        self.replacements.moving_services()
+        self.reviews.moving_services()
     }
 
     pub(super) fn complete_rollout(&mut self, name: &JobId) {
@@ -60,7 +60,7 @@ impl Jobs {
         job.stable = Some(job.version);
         let event = format!("version {} is ready", job.version);
         self.record_event_as(name, EventKind::Ready, &event);
-        self.stale.extend(self.dependents.take_all(name));
+        self.stale.extend(self.reviews.take_followers(name));
     }
 
     /// Ends the update to the current version, and rolls it back if the service asks for that.

@@ -15,20 +15,25 @@ impl Jobs {
         if self.recovery().hold().is_some() {
             return;
         }
-        if self.network.update_directory(&mut self.tables, &self.fleet, &mut self.timers, self.now) {
+        let now = self.clock.now();
+        if self.routing.network.update_directory(&mut self.tables, &self.fleet, &mut self.timers, now) {
             self.reconsider_agents();
         }
         if self.subscription.is_connected() {
-            let calls = self.network.send_directory(&self.tables, &self.fleet, &mut self.timers, self.now);
+            let calls = self.routing.network.send_directory(&self.tables, &self.fleet, &mut self.timers, now);
             self.held.extend(calls.into_iter().map(Output::Call));
         }
+    }
+
+    pub(super) fn update_listing(&mut self, name: &JobId) {
+        self.routing.network.update_listing(&mut self.tables, &self.inputs.issuer.contact.masters, name);
     }
 
     /// Records the report of a copy.
     pub(crate) fn ingress_reported(&mut self, mut report: IngressReport) -> Result<(), Refusal> {
         let name = report.copy.name.clone();
         let traffic = std::mem::take(&mut report.traffic);
-        self.ingress.record_report(&self.tables, self.reading, report)?;
+        self.routing.ingress.record_report(&self.tables, self.clock.reading(), report)?;
         self.traffic_reported(&name, &traffic);
         Ok(())
     }
@@ -61,27 +66,27 @@ impl Jobs {
         if !may_wait {
             return false;
         }
-        let limit = self.reading + self.current(&key.job).spec.task.drain_timeout();
-        if self.ingress.drain_deadline(&task.id, limit) <= self.reading {
+        let limit = self.clock.reading() + self.current(&key.job).spec.task.drain_timeout();
+        if self.routing.ingress.drain_deadline(&task.id, limit) <= self.clock.reading() {
             return false;
         }
         // The wait is no fault of the new version.
-        self.tables.jobs.edit_in_memory(&key.job).restart_deadline(self.now);
+        self.tables.jobs.edit_in_memory(&key.job).restart_deadline(self.clock.now());
         true
     }
 
     /// Sets the range of the network. It replaces a stored one as soon as no job uses the network.
     pub fn set_cluster_range(&mut self, range: ClusterRange) {
-        self.network.set_cluster_range(&self.tables, range);
+        self.routing.network.set_cluster_range(&self.tables, range);
     }
 
     /// Returns the names and addresses under which containers reach a service.
     pub fn reach_of(&self, name: &JobId) -> Option<ServiceReach> {
-        self.network.reach_of(name)
+        self.routing.network.reach_of(name)
     }
 
     /// Records that a load balancer runs whose login does not allow reports.
     pub(crate) fn ingress_report_refused(&mut self) {
-        self.ingress.ingress_report_refused(self.reading);
+        self.routing.ingress.ingress_report_refused(self.clock.reading());
     }
 }

@@ -98,11 +98,11 @@ impl Jobs {
         let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name);
         if succeeded {
             tally.succeeded += 1;
-            timetable.last_success = Some(self.now);
+            timetable.last_success = Some(self.clock.now());
             timetable.consecutive_failures = 0;
         } else {
             tally.failed += 1;
-            timetable.last_failure = Some(self.now);
+            timetable.last_failure = Some(self.clock.now());
             timetable.consecutive_failures += 1;
         }
         for child in self.children(name) {
@@ -120,17 +120,15 @@ impl Jobs {
             }
             if schedule.parents.iter().all(|parent| done.contains(&parent.job)) {
                 done.clear();
-                self.apply(&child, self.job(&child).plan_run(schedule.overlap, self.now));
+                self.apply(&child, self.job(&child).plan_run(schedule.overlap, self.clock.now()));
             }
         }
     }
 
     /// Returns the active jobs whose schedule names this one as a parent.
     pub fn children(&self, name: &JobId) -> Vec<JobId> {
-        let active = self
-            .history_index
-            .followers(name)
-            .filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
+        let followers = self.indexes.history.followers(name);
+        let active = followers.filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
         let children = active.filter(|other| {
             let schedule = self.current(other).spec.schedule();
             schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))

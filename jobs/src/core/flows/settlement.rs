@@ -1,20 +1,18 @@
 //! The correction of a job's records by the findings.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
-use libactor::Time;
-use protocol::TaskState;
+use protocol::TaskStatus;
 use protocol::notation::counted;
-use protocol::recovery::{HoldCause, WorkResult};
+use protocol::recovery::HoldCause;
 
+use crate::core::Jobs;
 use crate::core::alarms::Alarm;
-use crate::core::recovery::{
-    AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at, suffix_of,
-};
-use crate::core::store::{ClusterFault, JobResult, Mandate, StopCause, TaskKey, VolumeClaim, VolumeKey};
-use crate::core::{JobEvent, Jobs, Output};
+use crate::core::recovery::{AdoptedTask, JobFate, JobFindings, LostRun, Stray, submitted_at};
+use crate::core::store::{JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
+use crate::core::volumes::{ReportedDisk, named_keys};
 use crate::launch::fingerprint;
 use crate::time::next_run;
 
@@ -25,10 +23,11 @@ impl Jobs {
     fn adopt_claim(&mut self, name: &JobId, key: VolumeKey, claim: VolumeClaim) {
         self.record_adoption(name, format!("adopted the volume {} on {}", claim.id, claim.host));
         self.tables.volumes.insert(key, claim);
+        self.reconsider_agents();
     }
 
     /// Records an event that the submitter of the job also learns at once.
-    fn record_adoption(&mut self, name: &JobId, event: String) {
+    pub(super) fn record_adoption(&mut self, name: &JobId, event: String) {
         self.recovery.note_adoption(name, event.clone());
         self.record_event(name, event);
     }
@@ -42,18 +41,29 @@ impl Jobs {
         {
             return;
         }
-        let JobFindings { adoptable, mut vanished, .. } = self.recovery().findings(name, true);
-        let positions: BTreeSet<u32> = adoptable.iter().map(|stray| stray.task.origin.position).collect();
+        let JobFindings { adoptable, mut past, .. } = self.recovery().findings(name, true);
         // The others remain as the evidence that the service was stopped or scaled down.
-        vanished.retain(|key| positions.contains(&self.tables.tasks[key].position));
-        self.close_tasks(name, vanished);
-        self.adopt_tasks(name, adoptable);
+        past.retain(|launch| launch.is_followed);
+        self.replay(name, past);
+        let overtaking = self.adopt_tasks(name, adoptable);
+        self.apply_overtaking_ends(overtaking);
+        let named = named_keys(&self.current(name).spec);
+        if !named.is_empty() {
+            // Until the confirmation, another agent may report a newer generation of an idle volume.
+            for (key, claim) in self.recovery().volume_findings(name, &[], true).adoptable {
+                if self.recovery().is_mounted(&claim) {
+                    self.adopt_claim(name, key, claim);
+                }
+            }
+        }
         // No further agent can change anything about a newly submitted service that has exactly its instances.
         let mut positions: Vec<u32> = self.tasks(name).map(|task| task.position).collect();
         positions.sort_unstable();
         if self.recovery.last_recovery().is_some_and(|hold| hold.cause == HoldCause::NoState)
             && positions.into_iter().eq(0..self.job(name).size())
-            && self.tasks(name).all(|task| task.template != UNKNOWN_TEMPLATE)
+            && self.tasks(name).all(|task| task.template == self.current(name).template)
+            && named.iter().all(|key| self.tables.volumes.contains_key(key))
+            && self.recovery().stray_run_problem(name).is_none()
         {
             self.edit_recovery(name).is_exempt = true;
             self.skip_used_serials(name, 0);
@@ -69,44 +79,107 @@ impl Jobs {
         }
         let is_restored = confirmation.is_some() && !self.recovery().has_flag(name, |own| own.is_exempt);
         let choice = confirmation.unwrap_or_default();
-        let JobFindings { fate, adoptable, vanished, succeeded, failed, runs } =
-            self.recovery().findings(name, is_restored);
+        let mut findings = self.recovery().findings(name, is_restored);
         let kind = self.current(name).spec.kind();
-        let volumes = self.recovery().volume_findings(name, &adoptable, confirmation.is_some());
-        for (key, claim) in volumes.adoptable {
-            self.adopt_claim(name, key, claim);
+        let is_overruled = if kind == JobKind::Batch { choice.rerun } else { choice.revert };
+        if is_overruled {
+            findings.fate = JobFate::Continues;
+            findings.discard_results();
         }
-        self.close_tasks(name, vanished);
-        if !choice.rerun {
-            self.add_results(name, &succeeded, &failed);
-        }
-        self.adopt_tasks(name, adoptable);
-        self.adopt_size(name);
+        let volume_problem = self.adopt_volumes(name, &findings.adoptable, confirmation.is_some());
+        let is_old =
+            is_restored && self.is_active(name) && !self.recovery().has_flag(name, |own| own.is_fresh);
+        let disk_problem;
         if kind == JobKind::Scheduled {
-            self.continue_schedule(name, &runs, confirmation);
+            disk_problem = self.adopt_disks(name, is_restored);
+            self.continue_schedule(name, &findings.runs, confirmation);
+            self.apply_fate(name, findings.fate);
         } else {
-            let is_old =
-                is_restored && self.is_active(name) && !self.recovery().has_flag(name, |own| own.is_fresh);
+            self.settle_tasks(name, findings);
+            disk_problem = self.adopt_disks(name, is_restored);
             self.skip_used_serials(name, if is_old { SKIPPED_SERIALS } else { 0 });
         }
+        self.adopt_size(name);
         self.restart_rollout(name);
-        let is_overruled = if kind == JobKind::Batch { choice.rerun } else { choice.revert };
-        if !is_overruled {
-            self.apply_fate(name, fate);
+        if is_restored && !is_overruled {
+            self.protect_files(name);
         }
-        let problem = volumes.problem.or_else(|| self.recovery().stray_problem(name, is_restored));
+        let problem = volume_problem
+            .or(disk_problem)
+            .or_else(|| self.recovery().stray_problem(name, is_restored))
+            .or_else(|| self.recovery().stray_run_problem(name));
         if let Some(problem) = problem.filter(|_| self.is_active(name)) {
             self.block(name, problem);
         }
     }
 
+    /// Repeats the launches, the ends and the stop that the records of a job lack, in their original order.
+    fn settle_tasks(&mut self, name: &JobId, findings: JobFindings) {
+        let version = self.current(name).clone();
+        if let Some(exits) = findings.describe_exits() {
+            self.record_adoption(name, format!("learned from the agents: {exits}"));
+        }
+        let JobFindings { fate, adoptable, mut past, .. } = findings;
+        let followed = past.extract_if(.., |launch| launch.is_followed).collect();
+        let mut cancelled: Vec<_> =
+            past.extract_if(.., |launch| launch.was_cancelled(&version.spec)).collect();
+        self.replay(name, followed);
+        let overtaking = self.adopt_tasks(name, adoptable);
+        self.replay(name, past);
+        for launch in &mut cancelled {
+            self.replay_start(name, launch);
+        }
+        self.apply_fate(name, fate);
+        for launch in cancelled {
+            self.replay_ends(launch);
+        }
+        self.apply_overtaking_ends(overtaking);
+    }
+
+    /// Records the volumes that agents have for a job. Returns the reason why the job would start without its data.
+    pub(super) fn adopt_volumes(
+        &mut self,
+        name: &JobId,
+        strays: &[Stray],
+        is_reviewed: bool,
+    ) -> Option<String> {
+        let volumes = self.recovery().volume_findings(name, strays, is_reviewed);
+        for (key, claim) in volumes.adoptable {
+            self.adopt_claim(name, key, claim);
+        }
+        volumes.problem
+    }
+
+    /// Records the network disks that no adopted task holds. Returns the reason why an instance cannot get its disk.
+    fn adopt_disks(&mut self, name: &JobId, is_restored: bool) -> Option<String> {
+        let mut problem = None;
+        for disk in self.recovery().reported_disks(name, is_restored) {
+            let holder = self.tasks(name).find(|task| task.position == disk.position && !task.awaits_disk);
+            let holder = holder.filter(|task| task.agent_id == disk.agent_id).map(|task| task.id.clone());
+            problem = problem.or(self.edit_volumes(|volumes| volumes.adopt_disk(name, &disk, holder)).err());
+        }
+        problem.map(|problem| problem.to_string())
+    }
+
+    /// Prevents the restored files and secrets from replacing newer ones in running tasks.
+    fn protect_files(&mut self, name: &JobId) {
+        if self.recovery().may_have_newer_files(name)
+            && !self.recovery().has_flag(name, |own| own.is_submitted)
+        {
+            for key in self.tables.tasks.keys_of(name) {
+                self.tables.tasks.edit(&key).keeps_files = true;
+            }
+            self.record_event(name, "rewrites no files until its current file is submitted".to_owned());
+        }
+    }
+
     fn restart_rollout(&mut self, name: &JobId) {
-        self.tables.jobs.edit_in_memory(name).restart_deadline(self.now);
+        self.tables.jobs.edit_in_memory(name).restart_deadline(self.clock.now());
         self.stale.insert(name.clone());
     }
 
     fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
-        let Some(finding) = fate.finding() else { return };
+        let Some(finding) = fate.finding().filter(|_| self.is_active(name)) else { return };
         match fate {
             JobFate::Continues => {}
             JobFate::Stopped | JobFate::Superseded => {
@@ -120,7 +193,7 @@ impl Jobs {
         }
     }
 
-    fn block(&mut self, name: &JobId, problem: String) {
+    pub(super) fn block(&mut self, name: &JobId, problem: String) {
         self.record_event(name, problem.clone());
         self.edit_recovery(name).blocker =
             Some(problem.chars().take(2 * crate::limits::MAX_MESSAGE_CHARS).collect());
@@ -128,69 +201,13 @@ impl Jobs {
         self.rebook_job(name);
     }
 
-    /// Moves tasks that have ended unnoticed into the history. Their results are counted apart.
-    fn close_tasks(&mut self, name: &JobId, keys: Vec<TaskKey>) {
-        if keys.is_empty() {
-            return;
-        }
-        let ends: BTreeMap<_, _> =
-            self.recovery.ends(name).iter().map(|end| (end.suffix(), *end.entry)).collect();
-        for key in keys {
-            let Some(mut task) = self.remove_task(&key) else { continue };
-            let end = ends.get(suffix_of(&task));
-            (task.state, task.exit_status) = match end.map(|end| end.result) {
-                Some(WorkResult::Succeeded) => (TaskState::Finished, Some(0)),
-                Some(WorkResult::Failed(status)) => (TaskState::Failed, status),
-                Some(WorkResult::Killed) => (TaskState::Killed, None),
-                Some(WorkResult::Interrupted) | None => (TaskState::Gone, None),
-            };
-            let report = task.final_report.get_or_insert_default();
-            report.at = end.map(|end| Time::from_nanos(end.at.0));
-            report.fault = (task.state != TaskState::Failed).then_some(ClusterFault::Restore);
-            task.message = "ended before the recovery of the cluster".to_owned();
-            task.sidecars.clear();
-            self.close_attempt(name, &mut task);
-            self.held.push(Output::Notify(JobEvent::Task(
-                self.tables.version(name, task.version).clone(),
-                task.clone(),
-            )));
-            self.retire_member(&key, &task);
-            self.tables.archive(self.now, &key, task);
-        }
-    }
-
-    fn add_results(&mut self, name: &JobId, succeeded: &BTreeSet<u32>, failed: &BTreeMap<u32, i32>) {
-        if succeeded.is_empty() && failed.is_empty() {
-            return;
-        }
-        let version = self.current(name).clone();
-        for position in succeeded {
-            self.add_unrecorded_result(name, *position, 0);
-        }
-        for (position, status) in failed {
-            self.add_unrecorded_result(name, *position, *status);
-        }
-        let job = self.tables.jobs.edit(name);
-        job.released = true;
-        let is_over = job.tally.done.count() == u64::from(version.spec.size());
-        self.record_adoption(
-            name,
-            format!("learned from the agents: {} succeeded, {} failed", succeeded.len(), failed.len()),
-        );
-        if is_over && !failed.is_empty() {
-            let reason =
-                format!("{} failed before the recovery of the cluster", counted(failed.len(), "task"));
-            self.decide(name, JobResult::Failed, reason);
-        }
-    }
-
-    fn adopt_tasks(&mut self, name: &JobId, strays: Vec<Stray>) {
+    /// Records running tasks. Returns the ends among them that have overtaken the next inventory.
+    fn adopt_tasks(&mut self, name: &JobId, strays: Vec<Stray>) -> Vec<TaskStatus> {
         let agents: BTreeSet<_> = strays.iter().map(|stray| stray.agent_id.clone()).collect();
         if !strays.is_empty() {
             self.record_adoption(name, format!("adopted {}", counted(strays.len(), "running task")));
-            self.tables.jobs.edit(name).released = true;
             self.subscription.reconsider_roles();
-            self.timers.set(Alarm::Reconcile, self.now);
+            self.timers.set(Alarm::Reconcile, self.clock.now());
             self.stale.insert(name.clone());
         }
         let mut overtaking = Vec::new();
@@ -205,7 +222,11 @@ impl Jobs {
         for id in agents {
             self.update_agent(&id, Some(self.recovery().capacity_with_strays(&id)));
         }
-        for mut status in overtaking {
+        overtaking
+    }
+
+    fn apply_overtaking_ends(&mut self, ends: Vec<TaskStatus>) {
+        for mut status in ends {
             // The update was acknowledged at its arrival.
             status.uuid = None;
             self.status_update(status, &mut Vec::new());
@@ -217,10 +238,24 @@ impl Jobs {
         if let Some(claim) = self.recovery().claim_of_stray(&volume, &stray) {
             self.adopt_claim(name, volume, claim);
         }
-        let work = &stray.task.origin.work.clone();
-        let AdoptedTask { key, attempt } = self.recovery().record_for(name, stray);
+        let disk = ReportedDisk::of(&stray.agent_id, &stray.task.origin);
+        let AdoptedTask { key, attempt, has_lost_token } = self.recovery().record_for(name, stray);
+        let id = attempt.id.clone();
+        if attempt.template == self.current(name).template {
+            self.note_earlier_start(name);
+        }
         self.tables.add_task(key.clone(), attempt);
-        self.edit_volumes(|volumes| volumes.adopt_disk(&key, work));
+        if has_lost_token {
+            self.record_event(
+                name,
+                format!("cannot verify the token of {id}, whose commands now need a login"),
+            );
+        }
+        if let Some(disk) = disk
+            && let Err(problem) = self.edit_volumes(|volumes| volumes.adopt_disk(name, &disk, Some(id)))
+        {
+            self.block(name, problem.to_string());
+        }
         self.book_task(&key);
         self.touch_task(&key);
         // Another member may have decided the result of its gang.
@@ -248,8 +283,9 @@ impl Jobs {
             task.template = version.template;
             // This version may have other checks.
             task.confirmed = false;
-            self.timers.set(Alarm::Reconcile, self.now);
+            self.timers.set(Alarm::Reconcile, self.clock.now());
             identified += 1;
+            self.note_earlier_start(name);
             self.book_task(&key);
             self.touch_task(&key);
         }
@@ -273,7 +309,7 @@ impl Jobs {
             let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
             if is_needed && run.work.fingerprint == fingerprint(&version.spec) {
                 self.tables.jobs.edit(name).launched = run.number - 1;
-                match self.start_run(name, submitted_at(&run.work).min(self.now), "") {
+                match self.start_run(name, submitted_at(&run.work).min(self.clock.now()), "") {
                     Ok(added) => self.settle(&added, confirmation),
                     Err(refusal) => {
                         self.record_event(name, format!("cannot adopt run {}: {refusal}", run.number))
@@ -283,13 +319,13 @@ impl Jobs {
             self.tables.jobs.edit(name).launched = run.number;
         }
         let Some(choice) = confirmation else { return };
-        let mut covered_until = runs.iter().map(|run| submitted_at(&run.work).min(self.now)).max();
+        let mut covered_until = runs.iter().map(|run| submitted_at(&run.work).min(self.clock.now())).max();
         if !runs.is_empty() {
             self.record_event(name, format!("learned from the agents: {}", counted(runs.len(), "run")));
         }
         if self.recovery().may_have_run(name) && !choice.rerun {
             self.record_event(name, "skipped the runs before the recovery: they may have run".to_owned());
-            covered_until = Some(self.now);
+            covered_until = Some(self.clock.now());
         }
         let Some(covered_until) = covered_until else { return };
         let timetable = &mut self.tables.jobs.edit(name).timetable;

@@ -15,7 +15,7 @@ impl Jobs {
             return;
         }
         let wanted = self.job(name).unfinished_size() as usize;
-        let ready = self.tasks(name).filter(|task| task.is_serving()).count();
+        let ready = self.tasks(name).filter(|task| self.is_ready(task)).count();
         let job = &self.tables.jobs[name];
         if !job.is_active() {
             self.end_shortage(name, "is stopped, and needs no instances");
@@ -33,7 +33,7 @@ impl Jobs {
     }
 
     fn continue_shortage(&mut self, name: &JobId, ready: usize, wanted: usize) {
-        let new = Shortage { since: self.now, is_reported: false, complete_since: None };
+        let new = Shortage { since: self.clock.now(), is_reported: false, complete_since: None };
         if !self.tables.shortages.contains_key(name) {
             self.tables.shortages.insert(name.clone(), new.clone());
         }
@@ -41,10 +41,10 @@ impl Jobs {
         let shortage = self.tables.shortages.edit_in_memory(name);
         shortage.complete_since = None;
         // The clock that has set the time may have been ahead.
-        shortage.since = shortage.since.min(self.now);
+        shortage.since = shortage.since.min(self.clock.now());
         let mut due =
             shortage.since + if shortage.is_reported { SHORTAGE_REMINDER } else { SHORTAGE_PATIENCE };
-        if due <= self.now || (is_failing && !shortage.is_reported) {
+        if due <= self.clock.now() || (is_failing && !shortage.is_reported) {
             self.tables.shortages.insert(name.clone(), Shortage { is_reported: true, ..new });
             let mut cause = if is_failing { String::new() } else { self.explainer().explain(name) };
             if cause.is_empty() {
@@ -55,7 +55,7 @@ impl Jobs {
                 EventKind::Degraded,
                 &format!("has {ready} of {wanted} instances ready: {cause}"),
             );
-            due = self.now + SHORTAGE_REMINDER;
+            due = self.clock.now() + SHORTAGE_REMINDER;
         }
         self.timers.set(Alarm::Shortage(name.clone()), due);
     }
@@ -64,10 +64,10 @@ impl Jobs {
         if !self.tables.shortages.contains_key(name) {
             return;
         }
-        let since = self.tables.shortages.edit_in_memory(name).complete_since.get_or_insert(self.now);
-        *since = (*since).min(self.now);
+        let since = self.tables.shortages.edit_in_memory(name).complete_since.get_or_insert(self.clock.now());
+        *since = (*since).min(self.clock.now());
         let due = *since + SHORTAGE_PATIENCE;
-        if due <= self.now {
+        if due <= self.clock.now() {
             self.end_shortage(name, "has all instances ready again");
         } else {
             self.timers.set(Alarm::Shortage(name.clone()), due);

@@ -6,7 +6,7 @@ use api::events::EventKind;
 use api::job_file::JobId;
 use protocol::KillPolicy;
 use protocol::messages::Call;
-use protocol::serving::WITHDRAW_MESSAGE;
+use protocol::task::TaskOrder;
 
 use crate::core::focus::PanicSite;
 use crate::core::store::{Attempt, JobResult, Outcome, StopCause, StopRequest, TaskKey};
@@ -74,16 +74,16 @@ impl Jobs {
             && self.tasks(name).next().is_none()
             && self.tables.active_runs(name).is_empty()
         {
-            self.tables.jobs.edit(name).ended_at = Some(self.now);
+            self.tables.jobs.edit(name).ended_at = Some(self.clock.now());
             self.work_on(name, |jobs| {
                 if let Some(note) = jobs.tables.jobs.edit(name).report_late_members() {
                     jobs.record_event(name, note);
                 }
             });
-            self.claims.release(name);
-            self.work_on(name, |jobs| jobs.history_index.index_job(&jobs.tables, name));
+            self.indexes.claims.release(name);
+            self.work_on(name, |jobs| jobs.indexes.history.index_job(&jobs.tables, name));
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
-            self.stale.extend(self.dependents.take_all(name));
+            self.stale.extend(self.reviews.take_followers(name));
             self.run_ended(name);
         }
     }
@@ -107,10 +107,10 @@ impl Jobs {
         }
         let version = self.tables.version(&key.job, task.version).clone();
         let task = self.tables.tasks.edit(key);
-        task.stop = Some(StopRequest { cause, kill_at: self.now + delay });
+        task.stop = Some(StopRequest { cause, kill_at: self.clock.now() + delay });
         // If this message is lost, the executor withdraws the task together with its SIGTERM.
         if version.spec.task.joins_cluster_network() && !delay.is_zero() && self.subscription.reaches(task) {
-            self.held.push(Output::Call(task.message_to_executor(WITHDRAW_MESSAGE)));
+            self.held.push(Output::Call(task.message_to_executor(&TaskOrder::Withdraw)));
         }
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
         self.book_task(key);
@@ -121,11 +121,8 @@ impl Jobs {
     /// Sends the kills that are due. Those of a marked job depend on nothing but the records of its tasks.
     pub(super) fn send_kills(&mut self, name: &JobId) {
         let is_marked = self.tables.is_marked(name);
-        for key in self
-            .tables
-            .tasks
-            .keys_of_where(name, |task| task.stop.is_some_and(|stop| stop.kill_at <= self.now))
-        {
+        let is_due = |task: &Attempt| task.stop.is_some_and(|stop| stop.kill_at <= self.clock.now());
+        for key in self.tables.tasks.keys_of_where(name, is_due) {
             let pause = if !is_marked && self.finishes_streams(&key) {
                 STREAM_CHECK_INTERVAL
             } else if self.subscription.reaches(&self.tables.tasks[&key]) {
@@ -136,7 +133,7 @@ impl Jobs {
                 continue;
             };
             if let Some(stop) = &mut self.tables.tasks.edit_in_memory(&key).stop {
-                stop.kill_at = self.now + pause;
+                stop.kill_at = self.clock.now() + pause;
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Stores the versions that the admission has accepted, and informs all parts of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::application::{MemberChange, MemberEffect};
@@ -20,6 +21,22 @@ impl Jobs {
     /// # Errors
     /// As [`crate::core::Admission::check_submissions`].
     pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
+        let names: BTreeSet<JobId> =
+            submissions.iter().map(|submission| submission.spec.name.clone()).collect();
+        self.submit_derived(submissions)?;
+        for name in &names {
+            self.resume_rewrites(name);
+            // Jobs that are submitted together wait for each other, and not for earlier jobs with these names.
+            if self.tables.jobs.get(name).is_some_and(|job| !job.released && !job.settled.is_empty()) {
+                self.tables.jobs.edit(name).unsettle(|other| names.contains(other));
+                self.stale.insert(name.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Submits descriptions that were derived from the stored ones, which may be outdated after a restore.
+    pub(super) fn submit_derived(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
         let versions = self.admission().next_versions(submissions)?.into_iter();
         let (unchanged, changed): (Vec<_>, Vec<_>) =
             versions.partition(|version| self.admission().is_current(version));
@@ -39,11 +56,8 @@ impl Jobs {
         let added = parts.store(&mut self.tables, &name.team());
         let result = self.submit(vec![submission]);
         for key in added {
-            if !self
-                .tables
-                .find_current(&name)
-                .is_some_and(|version| version.environment_keys().any(|own| own == key))
-            {
+            let current = self.tables.find_current(&name);
+            if !current.is_some_and(|version| version.environment_keys().any(|own| own == key)) {
                 self.tables.environments.remove(&key);
             }
         }
@@ -52,7 +66,12 @@ impl Jobs {
 
     /// Makes versions the current ones.
     pub(in crate::core) fn install(&mut self, admitted: AdmittedVersions) {
-        for version in admitted.into_versions() {
+        let versions = admitted.into_versions();
+        // This comes first, because a new follower among these versions waits for the new job.
+        for version in &versions {
+            self.settle_followers(&version.spec.name, version.spec.application.as_deref());
+        }
+        for version in versions {
             let name = version.spec.name.clone();
             let is_fresh = !self.is_active(&name);
             self.activate(version);
@@ -63,13 +82,13 @@ impl Jobs {
     /// Records an admitted version, and starts its job again if that has ended.
     fn activate(&mut self, mut version: JobVersion) {
         let _focus = self.focus.on(&version.spec.name);
-        self.catalog.assign_number(&mut self.tables, &mut version, self.recovery.epoch());
+        self.indexes.catalog.assign_number(&mut self.tables, &mut version, &self.recovery);
         let version = Arc::new(version);
         let name = &version.spec.name;
         let team = name.team();
         let running = self.tables.active_version(name).cloned();
         let scaled_to = self.admission().inherited_size(&version);
-        self.work_on(name, |jobs| jobs.history_index.unindex_job(&jobs.tables, name));
+        self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
         self.replace_unreadable(name);
         if !self.tables.jobs.contains_key(name) {
             // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.
@@ -79,19 +98,19 @@ impl Jobs {
             self.tables.jobs.insert(name.clone(), job);
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
-        self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.now);
+        self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.clock.now());
         self.tables.jobs.edit(name).scaled_to = scaled_to;
         self.start_autoscaler(name);
-        self.claims.update_claims(&self.tables, name);
-        self.network.update_listing(&mut self.tables, &self.issuer.contact.masters, name);
+        self.indexes.claims.update_claims(&self.tables, name);
+        self.update_listing(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);
-        self.grown.insert(team);
+        self.indexes.history.note_growth(team);
         match &running {
             Some(old) => self.start_limit_delivery(&version, old),
             None => self.grant_lease(name),
         }
-        self.tables.jobs.edit(name).reset_timetable(self.now, &version, running.as_deref());
+        self.tables.jobs.edit(name).reset_timetable(self.clock.now(), &version, running.as_deref());
         self.record_event_as(
             name,
             EventKind::Submitted,
@@ -99,7 +118,7 @@ impl Jobs {
         );
         self.tables.trim_versions(name);
         self.update_catalog(name);
-        self.history_index.index_job(&self.tables, name);
+        self.indexes.history.index_job(&self.tables, name);
         self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Submitted(version)));
     }
@@ -133,6 +152,9 @@ impl Jobs {
                 self.resume_member(change);
             }
         }
+        for change in &changes {
+            self.resume_rewrites(&change.name);
+        }
         Ok(changes)
     }
 
@@ -162,6 +184,6 @@ impl Jobs {
 
     /// Brings the entries of an existing job up to date.
     pub(in crate::core) fn update_catalog(&mut self, name: &JobId) {
-        self.catalog.replace_entry(name, CatalogEntry::of(&self.job(name)));
+        self.indexes.catalog.replace_entry(name, CatalogEntry::of(&self.job(name)));
     }
 }

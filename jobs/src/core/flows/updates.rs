@@ -11,7 +11,7 @@ use crate::core::attempts::{
 };
 use crate::core::focus::PanicSite;
 use crate::core::store::{
-    Attempt, AttemptEnd, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey, VolumeKey,
+    Attempt, AttemptEnd, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey,
 };
 use crate::core::{JobEvent, Jobs, Output};
 use crate::launch::SIDECAR_SEPARATOR;
@@ -27,6 +27,9 @@ impl Jobs {
         let _focus = key.as_ref().map(|key| self.focus.on(&key.job));
         let is_frozen = key.as_ref().is_some_and(|key| self.tables.is_frozen(&key.job));
         if key.is_none() && self.tables.is_task_of_frozen_job(&main) {
+            return;
+        }
+        if key.as_ref().is_some_and(|key| self.is_outdated(&self.tables.tasks[key], &status)) {
             return;
         }
         // A new master forwards the updates of tasks whose agents it does not know yet.
@@ -53,9 +56,7 @@ impl Jobs {
         if is_frozen && has_ended(status.state) {
             return;
         }
-        let Some(uuid) = status.uuid else { return };
-        let Some(agent_id) = status.agent_id else { return };
-        let acknowledgement = Output::Call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+        let Some(acknowledgement) = status.acknowledgement().map(Output::Call) else { return };
         // After a failover, reconciliation recovers the state of an active task, but neither an end nor the
         // digests. Only these must be durable before the agent stops repeating them.
         if has_ended(status.state) || has_new_digests {
@@ -79,7 +80,7 @@ impl Jobs {
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing)
             && self
                 .recovery()
-                .may_kill_unknown(&status.task_id, self.catalog.with_task(status.task_id.as_str()))
+                .may_kill_unknown(&status.task_id, self.indexes.catalog.with_task(status.task_id.as_str()))
         {
             // The task may belong to a newer scheduler. A write fails in that case, and the kill is never
             // sent.
@@ -99,6 +100,9 @@ impl Jobs {
             self.undo_launch(key, conflict, message_of(status));
             return;
         }
+        if status.state == TaskState::Running || status.exit_status.is_some() {
+            self.tables.note_used_volumes(key);
+        }
         // A report of the master may be about a launch of long ago.
         if status.state == TaskState::Running
             && old.started_at.is_none()
@@ -111,7 +115,7 @@ impl Jobs {
         let is_batch = version.spec.kind() == JobKind::Batch;
         let applied = if is_batch { self.current(&key.job).clone() } else { version.clone() };
         let task = self.tables.tasks.edit_in_memory(key);
-        task.update(&applied.spec, status, self.now);
+        task.update(&applied.spec, status, self.clock.now());
         let has_changed = *task != old;
         task.confirmed = true;
         if has_ended(status.state) && !task.awaits_sidecars() {
@@ -137,9 +141,6 @@ impl Jobs {
         if has_changed {
             self.touch_task(key);
         }
-        if status.state == TaskState::Running {
-            self.tables.note_used_volumes(key);
-        }
     }
 
     /// Removes an active task together with its key and its booking, through which other code finds its record.
@@ -153,7 +154,7 @@ impl Jobs {
     pub(super) fn close_attempt(&mut self, name: &JobId, task: &mut Attempt) -> AttemptEnd {
         let judged = self.work_on(name, |jobs| {
             jobs.panic_if_planted(name, PanicSite::End);
-            let now = jobs.now;
+            let now = jobs.clock.now();
             let current = jobs.tables.current(name);
             let spec = &jobs.tables.find_version(name, task.version).unwrap_or(current).spec;
             let verdict = task.verdict(spec);
@@ -169,7 +170,7 @@ impl Jobs {
         task.revision = self.revisions.advance();
         // A user must be able to stop a job that was marked because of a panic in that step.
         let cause = EndCause::Stopped(StopCause::JobStopped);
-        task.close(judged.unwrap_or(AttemptEnd { at: self.now, cause, is_failed_launch: false }))
+        task.close(judged.unwrap_or(AttemptEnd { at: self.clock.now(), cause, is_failed_launch: false }))
     }
 
     /// Moves a task into the history, and counts its end unless its job is marked.
@@ -183,9 +184,10 @@ impl Jobs {
             // Other jobs may have waited for the volumes of this task.
             self.reconsider_agents();
         }
-        self.work_on(name, |jobs| jobs.tables.archive(jobs.now, key, task.clone()));
+        self.work_on(name, |jobs| jobs.tables.archive(jobs.clock.now(), key, task.clone()));
         if !self.tables.is_marked(name) {
             self.count_end(key, &mut task, end);
+            self.void_run_without_result(key, &task, end);
         }
         self.work_on(name, |jobs| jobs.retire_member(key, &task));
         self.stale.insert(name.clone());
@@ -196,21 +198,18 @@ impl Jobs {
     fn count_end(&mut self, key: &TaskKey, task: &mut Attempt, end: AttemptEnd) {
         let name = &key.job;
         if task.state == TaskState::GoneByOperator {
-            let volume = VolumeKey::of_instance(name, task.position);
-            self.edit_volumes(|volumes| volumes.report_lost_volume(&volume));
-            self.tables.volumes.remove(&volume);
+            self.edit_volumes(|volumes| volumes.note_absence(&task.agent_id));
         }
         let verdict = task.verdict(&self.tables.version(name, task.version).spec);
-        self.tables.count_late_member(name, task, &verdict);
+        task.note_late_end(&self.current(name).spec, &verdict);
         if !self.is_active(name) {
             return;
         }
         let restarts = self.tables.ended_runs(name, task.position);
         let current = self.current(name).clone();
-        // The request to stop has counted the restart, unless a fault now replaces the failure of another rank.
-        let replaces_failure =
-            task.element.pending_failure.is_some() && matches!(end.cause, EndCause::Cluster(_));
-        if (!task.is_stopping() || replaces_failure) && end.effect() != EndEffect::Success {
+        // The request to stop has counted the restart, unless this end now replaces that of another rank.
+        let replaces_end = task.element.pending_end.as_ref().is_some_and(|pending| pending.yields_to(end));
+        if (!task.is_stopping() || replaces_end) && end.effect() != EndEffect::Success {
             self.tables.jobs.edit(name).note_attempt(&current.spec, task, end);
             if end.is_trouble() {
                 self.publish_failure(name, task, &verdict.message);
@@ -223,11 +222,18 @@ impl Jobs {
             self.apply_restart_limit(name, task, end);
         } else {
             let member = MemberEnd::new(task, end, &verdict, restarts);
+            if member.is_success() {
+                self.tables.jobs.edit(name).trust_agent_of(task);
+            }
             self.count_batch_task(key, task, member);
         }
     }
 
     pub(super) fn update_sidecar(&mut self, key: &TaskKey, name: &str, status: &TaskStatus) {
+        let version = self.tables.version(&key.job, self.tables.tasks[key].version).clone();
+        if self.tables.tasks.edit_in_memory(key).note_sidecar_failure(&version.spec, name, status) {
+            self.tables.tasks.persist(key);
+        }
         if is_repeated_later(status) {
             return;
         }
@@ -239,7 +245,8 @@ impl Jobs {
             // The job's own container reports nothing more, so the sidecars now speak for the task.
             task.confirmed = true;
             let is_unreachable = task.sidecars.iter().any(|sidecar| sidecar.state == TaskState::Unreachable);
-            task.unreachable_since = is_unreachable.then(|| task.unreachable_since.unwrap_or(self.now));
+            task.unreachable_since =
+                is_unreachable.then(|| task.unreachable_since.unwrap_or(self.clock.now()));
             self.stale.insert(key.job.clone());
             if !task.awaits_sidecars() {
                 self.end_task(key);

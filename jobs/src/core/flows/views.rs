@@ -18,13 +18,13 @@ use crate::limits::MAX_STORED_BYTES;
 impl Jobs {
     /// Returns the indexes of the jobs.
     pub fn catalog(&self) -> &JobCatalog {
-        &self.catalog
+        &self.indexes.catalog
     }
 
     pub(crate) fn event_writer(&mut self) -> EventWriter<'_> {
         let conditions = EventConditions {
-            now: self.now,
-            trusts_clock: self.trusts_clock(),
+            now: self.clock.now(),
+            trusts_clock: self.clock.is_trusted(),
             is_store_full: self.stored_bytes > MAX_STORED_BYTES,
         };
         self.events.writer(&mut self.tables, &mut self.timers, &mut self.random, conditions)
@@ -32,9 +32,11 @@ impl Jobs {
 
     /// Returns the answers about the jobs that wait for resources.
     pub fn queue_view(&self) -> QueueView<'_> {
-        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
-        let inputs =
-            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
+        let Self { policy, focus, subscription, faults, rosters, .. } = self;
+        let now = self.clock.now();
+        let network = &self.routing.network;
+        let disks = &self.volumes.disks;
+        let inputs = QueueInputs { now, policy, focus, subscription, faults, network, disks, rosters };
         self.queue.view(&self.fleet, &self.tables, inputs)
     }
 
@@ -43,10 +45,12 @@ impl Jobs {
         &self.queue
     }
 
-    pub(super) fn queue_editor(&mut self) -> QueueEditor<'_> {
-        let Self { policy, focus, subscription, faults, network, disks, rosters, .. } = self;
-        let inputs =
-            QueueInputs { now: self.now, policy, focus, subscription, faults, network, disks, rosters };
+    pub(in crate::core) fn queue_editor(&mut self) -> QueueEditor<'_> {
+        let Self { policy, focus, subscription, faults, rosters, .. } = self;
+        let now = self.clock.now();
+        let network = &self.routing.network;
+        let disks = &self.volumes.disks;
+        let inputs = QueueInputs { now, policy, focus, subscription, faults, network, disks, rosters };
         self.queue.editor(&mut self.fleet, &mut self.tables, inputs)
     }
 
@@ -55,20 +59,21 @@ impl Jobs {
     }
 
     pub(crate) fn ingress_view(&self) -> IngressView<'_> {
-        self.ingress.view(&self.tables, self.now, self.reading)
+        self.routing.ingress.view(&self.tables, self.clock.now(), self.clock.reading())
     }
 
     /// Returns the answers about volumes and network disks.
     pub fn volume_view(&self) -> VolumeView<'_> {
-        VolumeView { tables: &self.tables, fleet: &self.fleet, disks: &self.disks, policy: &self.policy }
+        let Self { tables, fleet, policy, .. } = self;
+        VolumeView { tables, fleet, disks: &self.volumes.disks, policy }
     }
 
     pub(in crate::core) fn snapshot(&self) -> StateSnapshot<'_> {
         StateSnapshot {
             sites: self.sites(),
             queue: &self.queue,
-            replacements: &self.replacements,
-            now: self.now,
+            reviews: &self.reviews,
+            now: self.clock.now(),
         }
     }
 
@@ -87,23 +92,25 @@ impl Jobs {
             policy: &self.policy,
             subscription: &self.subscription,
             framework: self.own_framework(),
-            now: self.now,
+            now: self.clock.now(),
         }
     }
 
     pub(super) fn scaling(&self, name: &JobId) -> ScalingView<'_> {
         let may_scale = !self.tables.is_frozen(name) && self.recovery().require_recovered(name).is_ok();
-        ScalingView { job: self.job(name), queue: self.queue_view(), may_scale, reading: self.reading }
+        let reading = self.clock.reading();
+        ScalingView { job: self.job(name), queue: self.queue_view(), may_scale, reading }
     }
 
     pub(in crate::core) fn templates(&self) -> TemplateView<'_> {
-        let Self { tables, fleet, network, .. } = self;
-        TemplateView { tables, fleet, network, masters: &self.issuer.contact.masters }
+        let masters = &self.inputs.issuer.contact.masters;
+        TemplateView { tables: &self.tables, fleet: &self.fleet, network: &self.routing.network, masters }
     }
 
     pub(super) fn retention(&self) -> Retention<'_> {
-        let Self { tables, history_index, policy, .. } = self;
-        Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.now }
+        let Self { tables, policy, .. } = self;
+        let history_index = &self.indexes.history;
+        Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.clock.now() }
     }
 
     /// Returns the checks for the present request.
@@ -111,20 +118,20 @@ impl Jobs {
         Admission {
             tables: &self.tables,
             policy: &self.policy,
-            catalog: &self.catalog,
-            claims: &self.claims,
-            recent_panics: &self.recent_panics,
+            catalog: &self.indexes.catalog,
+            claims: &self.indexes.claims,
+            recent_panics: &self.panics.recent,
             retention: self.retention(),
             snapshot: self.snapshot(),
             queue: self.queue_view(),
             recovery: self.recovery(),
             ingress: self.ingress_view(),
-            masters: &self.issuer.contact.masters,
+            masters: &self.inputs.issuer.contact.masters,
             masters_protocol: self.masters_protocol,
             serves_admin: self.serves_admin,
             grants_exception: false,
             leaving: Default::default(),
-            now: self.now,
+            now: self.clock.now(),
         }
     }
 
@@ -135,7 +142,7 @@ impl Jobs {
             snapshot: self.snapshot(),
             queue: self.queue_view(),
             recovery: self.recovery(),
-            catalog: &self.catalog,
+            catalog: &self.indexes.catalog,
             policy: &self.policy,
             focus: &self.focus,
         }

@@ -15,12 +15,12 @@ impl Jobs {
     /// Sets the kinds of network disks by their names, and continues the work on the stored disks. Call it once, before
     /// the first input.
     pub fn set_disk_profiles(&mut self, profiles: BTreeMap<String, DiskProfile>) {
-        self.disks.configure(&self.tables, profiles);
+        self.volumes.disks.configure(&self.tables, profiles);
     }
 
     /// Starts the next step of each disk that may need one.
     pub(in crate::core) fn advance_disks(&mut self) {
-        while let Some(key) = self.disks.take_due() {
+        while let Some(key) = self.volumes.disks.take_due() {
             let users = self.volume_view().users_of(&key);
             let _focus = users.first().map(|job| self.focus.on(job));
             // The records may lack a task that is using the disk.
@@ -80,15 +80,14 @@ impl Jobs {
         let mut effects = Vec::new();
         let result = change(&mut VolumeEditor {
             volumes: &mut self.volumes,
-            disks: &mut self.disks,
             tables: &mut self.tables,
             timers: &mut self.timers,
             random: &mut self.random,
             fleet: &self.fleet,
             policy: &self.policy,
             subscription: &self.subscription,
-            now: self.now,
-            reading: self.reading,
+            now: self.clock.now(),
+            reading: self.clock.reading(),
             effects: &mut effects,
         });
         for effect in effects {

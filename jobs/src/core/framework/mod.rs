@@ -103,8 +103,14 @@ impl Subscription {
 
     /// Plans to ask for the states of all active and abandoned tasks.
     pub(super) fn restart_reconciliation(&mut self, tables: &Tables) {
-        let tasks = tables.abandoned.values().chain(tables.tasks.values());
-        self.to_reconcile = tasks.filter(|task| self.reaches(task)).flat_map(references).collect();
+        self.to_reconcile.clear();
+        self.add_tasks(tables.abandoned.values().chain(tables.tasks.values()));
+    }
+
+    /// Plans to ask for the states of further tasks.
+    pub(super) fn add_tasks<'t>(&mut self, tasks: impl IntoIterator<Item = &'t Attempt>) {
+        let reachable = tasks.into_iter().filter(|task| self.reaches(task));
+        self.add_probes(reachable.flat_map(references).collect());
     }
 
     pub(super) fn add_probes(&mut self, probes: Vec<ReconcileTask>) {

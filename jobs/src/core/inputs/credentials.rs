@@ -43,6 +43,12 @@ impl CredentialIssuer {
         version: &JobVersion,
         operations: &mut [Operation],
     ) {
+        // Any launch creates the key, so that backups have it before the first task needs it.
+        if self.contact.accepts_tokens {
+            for id in tables.frameworks.keys_where(|framework| framework.token_key.is_none()) {
+                tables.frameworks.edit(&id).token_key = Some(*self.derive().secret_hash().as_bytes());
+            }
+        }
         if version.spec.steps().is_none() && version.spec.ingress().is_none() {
             return;
         }
@@ -63,8 +69,11 @@ impl CredentialIssuer {
                 token = token.with_fingerprint(authority.clone());
             }
             command.secrets.push(secret_variable(TOKEN_VARIABLE, &token.to_string()));
-            let record = tables.tasks.edit(&tables.task_keys()[&task.task_id].clone());
-            record.token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
+            let task_key = tables.task_keys()[&task.task_id].clone();
+            tables.tasks.edit(&task_key).token_hash = Some(Box::new(*token.secret_hash().as_bytes()));
+            if let Some(origin) = &mut task.supervision.origin {
+                origin.grants.token = tables.sign_token(version, &tables.tasks[&task_key]);
+            }
         }
     }
 }

@@ -26,11 +26,20 @@ mod credentials;
 #[cfg(test)]
 mod tests;
 
-pub(super) use autoscaler::{Autoscaler, Resize, ScalingView, is_used};
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+
+pub(super) use autoscaler::{Resize, ScalingView, is_used};
 pub use configuration::SecretIndex;
-pub(super) use configuration::{
-    ConfigurationMemory, RewriteAnswer, TemplateView, address_bytes, first_change,
-};
-pub(super) use credentials::CredentialIssuer;
+pub(super) use configuration::{RewriteAnswer, TemplateView, address_bytes, first_change};
 pub use credentials::MasterContact;
 pub(crate) use credentials::is_plain_script;
+
+/// The state of this part that a failover discards.
+#[derive(Debug, Default)]
+pub(crate) struct InputMemory {
+    pub(super) autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
+    pub(super) configuration: configuration::ConfigurationMemory,
+    pub(crate) issuer: credentials::CredentialIssuer,
+}

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Autoscaler, ConfigurationMemory, ScalingView, SecretIndex};
-use crate::core::reconcile::tests::SampleState;
+use super::autoscaler::Autoscaler;
+use super::configuration::ConfigurationMemory;
+use super::{ScalingView, SecretIndex};
+use crate::core::tests::sample::SampleState;
 
 #[test]
 fn idle_service_shrinks_only_after_all_instances_are_measured() {

@@ -27,6 +27,39 @@
 mod frozen;
 mod marks;
 mod refusals;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+use protocol::{TaskId, TaskStatus};
 
 pub(crate) use marks::SchedulerPanic;
 pub(crate) use refusals::RecentPanics;
+
+use super::store::Tables;
+
+/// The state of this part that a failover discards.
+#[derive(Debug, Default)]
+pub(crate) struct PanicMemory {
+    pub(crate) recent: RecentPanics,
+    /// The unacknowledged ends of the tasks of frozen jobs. Agents repeat them after a failover.
+    deferred_ends: BTreeMap<JobId, BTreeMap<TaskId, TaskStatus>>,
+}
+
+impl PanicMemory {
+    /// Retains an end that needs an acknowledgement until the thaw of its job.
+    pub(super) fn defer_end(&mut self, name: &JobId, status: &TaskStatus) {
+        if status.uuid.is_some() {
+            let ends = self.deferred_ends.entry(name.clone()).or_default();
+            ends.insert(status.task_id.clone(), status.clone());
+        }
+    }
+
+    /// Removes and returns the deferred ends of a job that is no longer frozen.
+    pub(super) fn take_thawed_ends(&mut self, tables: &Tables) -> Option<Vec<TaskStatus>> {
+        let name = self.deferred_ends.keys().find(|name| !tables.is_frozen(name))?.clone();
+        Some(self.deferred_ends.remove(&name)?.into_values().collect())
+    }
+}

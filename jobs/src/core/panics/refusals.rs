@@ -16,16 +16,16 @@ pub(crate) struct RecentPanics(VecDeque<SchedulerPanic>);
 impl RecentPanics {
     /// Refuses the version of a panic, or marks its job in freshly loaded tables. Returns the records to store before
     /// the machine starts. The call can be repeated after a failed write.
-    pub(crate) fn record(&mut self, panic: &SchedulerPanic, stored: &mut Tables) -> Vec<RecordChange> {
+    pub(crate) fn record(&mut self, panic: &SchedulerPanic, tables: &mut Tables) -> Vec<RecordChange> {
         let Some(name) = &panic.job else { return Vec::new() };
         let mut changes = Vec::new();
         // The stored job is at fault for a new version only if the refusal does not prevent a repetition.
-        if panic.unstored_version(stored).is_none_or(|version| self.refuse(version, panic)) {
-            changes.extend(stored.add_mark(name, panic));
+        if panic.unstored_version(tables).is_none_or(|version| self.refuse(version, panic)) {
+            changes.extend(tables.add_mark(name, panic));
         }
         // Each further run of a schedule would cause the same panic.
         if let Some(parent) = name.parent() {
-            changes.extend(stored.add_mark(&parent, panic));
+            changes.extend(tables.add_mark(&parent, panic));
         }
         changes
     }

@@ -165,8 +165,8 @@ impl Placer {
         sites.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
     }
 
-    /// Checks all conditions for an agent other than its resources.
-    pub(crate) fn admits(&self, sites: &Sites<'_>, host: &Host, position: u32) -> Result<(), Obstacle> {
+    /// Checks that an agent has the features that the job needs.
+    pub(crate) fn check_abilities(&self, sites: &Sites<'_>, host: &Host) -> Result<(), Obstacle> {
         let required = || *self.required_protocol.get_or_init(|| self.version.spec.required_protocol());
         if host.capacity.protocol < protocol::version::PROTOCOL && host.capacity.protocol < required() {
             return Err(Obstacle::OlderRelease);
@@ -176,11 +176,20 @@ impl Placer {
         {
             return Err(Obstacle::MesosAgent);
         }
-        self.volume_group.admits(sites.tables, &host.id, host.info())?;
-        sites.volumes.borrow_on(&self.version.spec, &host.id)?;
         if self.version.spec.task.joins_cluster_network() {
             sites.network.check_network_on(sites.tables, &host.id, &host.capacity)?;
         }
+        Ok(())
+    }
+
+    /// Checks all conditions for an agent other than its resources.
+    pub(crate) fn admits(&self, sites: &Sites<'_>, host: &Host, position: u32) -> Result<(), Obstacle> {
+        self.check_abilities(sites, host)?;
+        if let Some(claim) = sites.volumes.claim_in_replacement(&self.version.spec, position) {
+            return Err(Obstacle::Volume(claim.host.clone()));
+        }
+        self.volume_group.admits(sites.tables, &host.id, host.info())?;
+        sites.volumes.borrow_on(&self.version.spec, &host.id)?;
         sites.volumes.check_disk_on(&self.version.spec, position, &host.id)?;
         if let Some(claim) = self.volume_group.anchor(sites.tables) {
             if sites.volumes.explain_named_volumes(&self.version.spec).is_some() {

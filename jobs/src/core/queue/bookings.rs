@@ -10,7 +10,7 @@ use protocol::gpus::GpuPlan;
 use protocol::{AgentId, Resources};
 
 use super::handles::{QueueEditor, QueueView};
-use crate::core::fleet::{Booking, BookingKey, Load, NEVER, Standing, UNKNOWN, plan_entries};
+use crate::core::fleet::{Booking, BookingKey, Load, NEVER, Standing, Tenancy, UNKNOWN, plan_entries};
 use crate::core::placement::Placer;
 use crate::core::store::{JobVersion, TaskKey};
 use crate::launch::{port_resources, sizes};
@@ -108,6 +108,7 @@ impl<'v> QueueView<'v> {
             load: Load::of(&resources),
             resources,
             is_batch: version.spec.kind() != JobKind::Service,
+            tenancy: Tenancy::of(&version.spec),
             start: self.now,
             end: NEVER,
             notice: None,

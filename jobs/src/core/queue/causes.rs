@@ -113,6 +113,9 @@ impl<'a> HostSearch<'a> {
     pub(super) fn explain_impossible(self) -> Option<Wait> {
         let volumes = &self.view.sites.volumes;
         let spec = &self.demand.version().spec;
+        if volumes.claim_in_replacement(spec, self.position).is_some() {
+            return Some(Wait::new(WaitReason::VolumeAgent, "waits while its volumes are moved or restored"));
+        }
         if let Some(message) = volumes.explain_lender(spec).or_else(|| volumes.explain_named_volumes(spec)) {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
@@ -129,8 +132,8 @@ impl<'a> HostSearch<'a> {
             && !self.fleet().accepts_tasks(&claim.agent_id)
         {
             let message = format!(
-                "waits for the agent {}, which has the volume of instance {} and is away or drained; if the data is \
-                 lost, run 'meseta restart {} --replace_lost_volumes'",
+                "waits for the agent {}, which has the volume of instance {} and is away or drained; use 'meseta volume \
+                 move' or 'meseta volume restore', or give up the data with 'meseta restart {} --replace_lost_volumes'",
                 claim.host,
                 self.position,
                 self.demand.name().parent().as_ref().unwrap_or(self.demand.name())
@@ -240,7 +243,7 @@ impl<'a> HostSearch<'a> {
             );
             return Some(Wait::new(WaitReason::Limit, message));
         }
-        let pause = queue.paused_groups.get(group)?;
+        let pause = queue.last_pause(group)?;
         let message = format!("waits because the master has refused it: {}", pause.message);
         Some(Wait::new(WaitReason::Limit, message))
     }
@@ -263,6 +266,9 @@ impl<'a> HostSearch<'a> {
         if !self.fits_eventually() {
             wait.message.push_str("; services use the resources that it needs");
         }
+        if !self.demand.shape().shunned.is_empty() {
+            wait.message.push_str("; its retry avoids the agents on which it has failed");
+        }
         Some(wait)
     }
 
@@ -270,6 +276,7 @@ impl<'a> HostSearch<'a> {
         let cause = match self.placer.carve(&self.view.sites, host, free, self.position) {
             Err(obstacle) => self.describe(&obstacle, &[free]),
             Ok(_) if self.can_use(host, || free.clone()) => return None,
+            Ok(_) if host.has_exclusive_task => "another task has the whole agent".to_owned(),
             Ok(_) => "the job needs a whole agent".to_owned(),
         };
         let message = format!("waits for the agent {}, which is busy ({cause})", host.info().hostname);

@@ -9,6 +9,7 @@ use protocol::planning::LaunchConflict;
 
 use super::JobQueue;
 use super::handles::QueueEditor;
+use super::waiting::GroupKey;
 use crate::core::store::{JobVersion, Wanted};
 use crate::limits::{MAX_CONFLICT_PAUSE, MIN_CONFLICT_PAUSE};
 
@@ -40,6 +41,16 @@ impl ConflictPause {
 }
 
 impl JobQueue {
+    /// Returns the last pause of a group. A conflict does not depend on the agents that a retry avoids.
+    pub(super) fn last_pause(&self, group: &GroupKey) -> Option<&ConflictPause> {
+        if group.shape.shunned.is_empty() {
+            return self.paused_groups.get(group);
+        }
+        let mut general = group.clone();
+        general.shape.shunned.clear();
+        self.paused_groups.get(&general)
+    }
+
     /// Forgets old conflicts, and returns the next time at which a launch may be tried again.
     pub(super) fn end_of_next_pause(&mut self, now: Time) -> Option<Time> {
         let is_recent = |pause: &ConflictPause| now < pause.until + MAX_CONFLICT_PAUSE;

@@ -66,7 +66,7 @@ use api::cluster::AgentCapacity;
 use api::job_file::JobId;
 use libactor::Time;
 use protocol::planning::RolePolicy;
-use protocol::{AgentId, Owner, Resources, Role};
+use protocol::{AgentId, Resources, Role};
 
 pub(super) use bookings::BookingTerms;
 pub use causes::UnfitAgent;
@@ -77,6 +77,7 @@ pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
 
 use super::fleet::{Booking, BookingKey, Standing};
+use super::framework::{RoleUse, Subscription};
 use super::placement::has_same_hardware;
 use super::store::ShareKey;
 use crate::limits::RESERVATION_RECOVERY;
@@ -128,13 +129,6 @@ pub struct JobQueue {
     has_stale_forecast: bool,
 }
 
-/// The use of a role by the jobs of an owner.
-pub(super) struct RoleOfOwner<'a> {
-    pub(super) role: &'a Role,
-    pub(super) owner: &'a Owner,
-    pub(super) is_waiting: bool,
-}
-
 /// The effect of a change of an agent.
 pub(super) struct AgentChange {
     /// The jobs that need a review.
@@ -152,13 +146,12 @@ impl JobQueue {
         !self.is_waiting() && self.bookings.is_empty()
     }
 
-    pub(super) fn roles_of_owners(&self) -> impl Iterator<Item = RoleOfOwner<'_>> {
+    pub(super) fn role_uses(&self, subscription: &Subscription) -> BTreeSet<RoleUse> {
         let waiting: BTreeSet<_> = self.groups.keys().map(|group| &group.standing).collect();
-        self.standings.iter().map(move |standing| RoleOfOwner {
-            role: &standing.role,
-            owner: &standing.owner,
-            is_waiting: waiting.contains(standing),
-        })
+        let standings = self.standings.iter();
+        standings
+            .map(|one| subscription.role_use(&one.role, one.owner.clone(), !waiting.contains(one)))
+            .collect()
     }
 
     /// Converts all times to a clock that was set.
@@ -174,10 +167,6 @@ impl JobQueue {
         for time in times {
             *time = convert(*time);
         }
-    }
-
-    pub(super) fn is_waiting(&self) -> bool {
-        !self.demands.is_empty() || self.rivalry.has_offers()
     }
 
     pub(super) fn request_pass(&mut self) {
@@ -215,12 +204,6 @@ impl JobQueue {
     /// Returns whether the roles have changed, so that all tasks must be booked again.
     pub(super) fn replace_roles(&mut self, roles: RolePolicy) -> bool {
         std::mem::replace(&mut self.roles, roles) != self.roles
-    }
-
-    pub(super) fn note_rivals(&mut self, used_by_others: BTreeMap<Role, Resources>, has_rivals: bool) {
-        self.needs_pass |= self.used_by_others != used_by_others;
-        self.used_by_others = used_by_others;
-        self.rivalry.note_update(has_rivals);
     }
 
     /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.

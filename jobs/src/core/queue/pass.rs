@@ -113,7 +113,7 @@ impl QueueView<'_> {
     }
 
     fn pause_of(&self, demand: &Demand) -> Option<&ConflictPause> {
-        self.queue.paused_groups.get(&demand.group).filter(|pause| pause.until > self.now)
+        self.queue.last_pause(&demand.group).filter(|pause| pause.until > self.now)
     }
 
     /// Reports whether a job has constraints that count its tasks, and tasks whose agents have not returned after a
@@ -306,8 +306,9 @@ impl QueuePass {
         self.bytes += host.start_tasks(demand.version(), placements);
         host.editor().end_firm_reservation(name);
         host.editor().remove_demand(name);
-        if rest.count > 0 && demand.group.starts_job {
-            let rest = host.view().new_demand(rest, &host.view().tables.current(name).spec);
+        let may_change_group = demand.group.starts_job || !host.view().tables.jobs[name].retries.is_empty();
+        if rest.count > 0 && may_change_group {
+            let rest = host.view().queued_demand(name, rest);
             host.editor().insert_demand(rest);
         } else if rest.count > 0 {
             let rest = Demand { wanted: rest, since: self.now, ..demand.clone() };
@@ -327,10 +328,8 @@ impl QueuePass {
         if view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
-        let placer = self
-            .placers
-            .remove(name)
-            .unwrap_or_else(|| Placer::new(&view.sites, demand.version(), view.tables.tasks(name)));
+        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let placer = self.placers.remove(name).unwrap_or_else(new_placer);
         if !HostSearch::new(&view, demand, &placer).fits_eventually() {
             return is_within_limits;
         }

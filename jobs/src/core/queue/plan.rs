@@ -85,7 +85,7 @@ impl<'a> DryRun<'a> {
                     if search.can_use(host, || self.remaining_on(host).clone())
                         && search.hindrance(host, self.next_copy(host)).is_none() =>
                 {
-                    search.take_whole_agent(&mut fit);
+                    search.take_whole_agent(host, &mut fit);
                     self.free.insert(&host.id, fit.rest);
                     *self.placed.entry(host.id.clone()).or_default() += 1;
                     return Some(host);

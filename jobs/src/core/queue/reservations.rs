@@ -11,7 +11,6 @@ use api::job_file::{GpuFilter, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, Resource, Resources, Role};
 
-use super::JobQueue;
 use super::gpus::GpuRivalry;
 use super::handles::{QueueEditor, QueueView};
 use super::pledges::Pledge;
@@ -62,11 +61,8 @@ impl AgentKind {
     fn of(demand: &Demand) -> Self {
         let spec = &demand.version().spec;
         let names = demand.shape().size.iter().map(|resource| &resource.name);
-        let selecting = spec
-            .placement
-            .constraints
-            .iter()
-            .filter(|one| !matches!(one.rule, Rule::MaxPer(_) | Rule::GroupBy(_)));
+        let constraints = spec.placement.constraints.iter();
+        let selecting = constraints.filter(|one| !matches!(one.rule, Rule::MaxPer(_) | Rule::GroupBy(_)));
         Self {
             tier: demand.standing().tier,
             gpu_filter: demand.shape().gpu_filter.clone(),
@@ -332,14 +328,6 @@ impl<'a> HostSearch<'a> {
             let reserved = needed.scalar(name).millis().saturating_mul(reservation.agents[&host.id]);
             taken > 0 && free.scalar(name).millis() < taken.saturating_add(reserved)
         })
-    }
-}
-
-impl JobQueue {
-    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
-    #[cfg(test)]
-    pub(crate) fn reserved_start(&self, name: &JobId) -> Option<Time> {
-        self.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
     }
 }
 

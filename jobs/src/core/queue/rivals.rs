@@ -1,11 +1,11 @@
 //! The division of the cluster with other frameworks. The scheduler launches without offers, but an offer shows that
 //! the master's shares have given it a turn, and keeps the resources from the others until the next pass.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::messages::{Call, Request};
-use protocol::{Filters, Offer, OfferId, Role};
+use protocol::{Filters, Offer, OfferId, Resources, Role};
 
 use super::JobQueue;
 use super::handles::QueueEditor;
@@ -24,18 +24,22 @@ pub(super) struct Rivalry {
     published: Vec<Request>,
 }
 
-impl Rivalry {
-    pub(super) fn note_update(&mut self, has_rivals: bool) {
-        self.has_rivals = has_rivals;
-        self.seen_offers.append(&mut self.new_offers);
-    }
-
-    pub(super) fn has_offers(&self) -> bool {
-        !self.new_offers.is_empty()
-    }
-}
-
 impl JobQueue {
+    pub(in crate::core) fn is_waiting(&self) -> bool {
+        !self.demands.is_empty() || !self.rivalry.new_offers.is_empty()
+    }
+
+    pub(in crate::core) fn note_rivals(
+        &mut self,
+        used_by_others: BTreeMap<Role, Resources>,
+        has_rivals: bool,
+    ) {
+        self.needs_pass |= self.used_by_others != used_by_others;
+        self.used_by_others = used_by_others;
+        self.rivalry.has_rivals = has_rivals;
+        self.rivalry.seen_offers.append(&mut self.rivalry.new_offers);
+    }
+
     pub(in crate::core) fn receive_offers(&mut self, now: Time, offers: Vec<Offer>) {
         for offer in offers {
             if let Some(pause) = self.paused_agents.get_mut(&offer.agent_id) {

@@ -97,6 +97,7 @@ impl<'a> HostSearch<'a> {
     /// Reports whether an agent is large enough for the task, and meets its constraints.
     pub(super) fn admits(self, host: &Host) -> bool {
         host.is_usable
+            && !self.demand.shape().shunned.contains(&host.id)
             && self.post().is_none_or(|id| *id == host.id)
             && host.total_load.contains(self.demand.shape().load)
             && self.placer.admits(&self.view.sites, host, self.position).is_ok()
@@ -123,6 +124,12 @@ impl<'a> HostSearch<'a> {
         if self.demand.shape().is_whole_agent {
             let resources = resources();
             return self.demand.group.covers_agent(host, &resources)
+                && self.placer.carve(&self.view.sites, host, &resources, self.position).is_ok();
+        }
+        if host.has_exclusive_task && !self.demand.version().spec.is_on_every_agent() {
+            // The resources that are free beside that task are for residents, so others must count on its end.
+            let resources = resources();
+            return resources.cpus().millis() > host.free_load.cpus
                 && self.placer.carve(&self.view.sites, host, &resources, self.position).is_ok();
         }
         self.placer.is_simple_on(host)
@@ -217,7 +224,7 @@ impl<'a> HostSearch<'a> {
         let hosts = self.by_preference().find_map(|search| search.best_hosts(&avoided))?;
         let placements = hosts.into_iter().zip(self.position..).map(|(host, position)| {
             let mut fit = self.placer.carve(&self.view.sites, host, &host.free, position).ok()?;
-            self.take_whole_agent(&mut fit);
+            self.take_whole_agent(host, &mut fit);
             Some(Placement { position, agent_id: host.id.clone(), fit })
         });
         placements.collect()

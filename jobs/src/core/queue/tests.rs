@@ -1,13 +1,25 @@
 //! Tests of passes whose launches are only booked.
 
+use std::sync::Arc;
+
 use access::{AccessPolicy, Acls};
+use api::job_file::JobId;
 use libactor::Time;
 
 use super::{BookingTerms, JobQueue, PassHost, QueueEditor, QueueInputs, QueueView, run_pass};
-use crate::core::fleet::{Fleet, Standing};
+use crate::core::fleet::{Fleet, Standing, UNKNOWN};
 use crate::core::framework::Subscription;
 use crate::core::placement::Placement;
-use crate::core::store::{Attempt, JobVersion, Tables, TaskKey, Wanted, free_positions};
+use crate::core::store::{
+    Attempt, JobVersion, StopCause, StopRequest, Tables, TaskKey, Wanted, free_positions,
+};
+
+impl JobQueue {
+    /// Returns the time at which a job with a reservation starts at the latest, if that is known.
+    pub(crate) fn reserved_start(&self, name: &JobId) -> Option<Time> {
+        self.plan.of(name).map(|reservation| reservation.start).filter(|start| *start < UNKNOWN)
+    }
+}
 
 impl PassHost for QueueEditor<'_> {
     fn view(&self) -> QueueView<'_> {
@@ -21,21 +33,23 @@ impl PassHost for QueueEditor<'_> {
     fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
         for Placement { position, agent_id, .. } in placements {
             let key = TaskKey { job: version.spec.name.clone(), serial: position.into() };
-            self.tables.add_task(key.clone(), Attempt { agent_id, position, ..Attempt::sample(version) });
+            let mut task = Attempt::new(key.to_string().into(), "framework".into(), agent_id, version);
+            task.position = position;
+            self.tables.add_task(key.clone(), task);
             self.book_with(&key, BookingTerms { is_lost: false, is_protected: false });
         }
         0
     }
 
     fn preempt_task(&mut self, victim: &TaskKey, _: &Standing) {
-        panic!("{victim} must not be preempted by its own job");
+        let stop = StopRequest { cause: StopCause::Preemption, kill_at: self.inputs.now };
+        self.tables.tasks.edit(victim).stop = Some(stop);
+        self.book_with(victim, BookingTerms { is_lost: false, is_protected: false });
     }
 }
 
-#[test]
-fn pass_packs_tasks_and_reserves_an_agent_for_the_next_one() {
-    let version = JobVersion::sample("type='batch';array='1-4';resources.cpus=2;time_limit='1h'");
-    let name = &version.spec.name;
+/// Lends an empty queue for agents with these numbers of CPUs.
+fn with_editor(sizes: &[u32], test: impl FnOnce(&mut QueueEditor<'_>)) {
     let mut subscription = Subscription::default();
     subscription.choose_roles(Vec::new());
     let inputs = QueueInputs {
@@ -48,19 +62,63 @@ fn pass_packs_tasks_and_reserves_an_agent_for_the_next_one() {
         disks: &Default::default(),
         rosters: &Default::default(),
     };
-    let mut tables = Tables::with_job(&version);
-    let mut fleet = Fleet::sample(&[4, 2]);
-    let mut queue = JobQueue::default();
-    let mut editor = queue.editor(&mut fleet, &mut tables, inputs);
-    editor.replace_demand(
-        name,
-        Some(Wanted { version: version.clone(), positions: free_positions(4, []), count: 4 }),
-    );
-    run_pass(&mut editor);
-    editor.view().check_queue();
-    assert_eq!(Vec::from_iter(tables.tasks(name).map(|task| task.agent_id.as_str())), ["a1", "a0", "a0"]);
-    assert_eq!(
-        queue.reserved_start(name),
-        Some(Time::default() + version.spec.time_limit().unwrap() + version.spec.kill_grace())
-    );
+    test(&mut JobQueue::default().editor(&mut Fleet::sample(sizes), &mut Tables::default(), inputs));
+}
+
+/// Adds a batch job, and runs a pass.
+fn submit(editor: &mut QueueEditor<'_>, name: &str, lines: &str) -> Arc<JobVersion> {
+    let mut version = JobVersion::sample(&format!("type='batch';{lines}"));
+    Arc::make_mut(&mut version).spec.name = name.into();
+    Arc::make_mut(&mut version).job_number = 100 * editor.tables.jobs.len() as u64;
+    editor.tables.add_sample_job(&version);
+    let size = version.spec.size();
+    let wanted =
+        Wanted { version: version.clone(), positions: free_positions(size, []), count: size as usize };
+    editor.replace_demand(&version.spec.name, Some(wanted));
+    run_pass(editor);
+    QueueEditor::view(editor).check_queue();
+    version
+}
+
+fn count_victims(editor: &QueueEditor<'_>) -> usize {
+    editor.tables.tasks.values().filter(|task| task.is_preempted()).count()
+}
+
+#[test]
+fn pass_packs_tasks_and_reserves_an_agent_for_the_next_one() {
+    with_editor(&[4, 2], |editor| {
+        let version = submit(editor, "sample", "array='1-4';resources.cpus=2;time_limit='1h'");
+        let spec = &version.spec;
+        let agents = editor.tables.tasks(&spec.name).map(|task| task.agent_id.as_str());
+        assert_eq!(Vec::from_iter(agents), ["a1", "a0", "a0"]);
+        let end = Time::default() + spec.time_limit().unwrap() + spec.kill_grace();
+        assert_eq!(editor.queue.reserved_start(&spec.name), Some(end));
+        assert_eq!(count_victims(editor), 0);
+    });
+}
+
+#[test]
+fn job_preempts_just_enough_tasks_of_a_lower_class() {
+    for (class, victims) in [("class='scavenger'", 2), ("", 0)] {
+        with_editor(&[4], |editor| {
+            submit(editor, "first", &format!("array='1-4';resources.cpus=1;{class}"));
+            submit(editor, "second", "resources.cpus=2");
+            assert_eq!(count_victims(editor), victims);
+            run_pass(editor);
+            assert_eq!(count_victims(editor), victims, "the next pass must wait for the same victims");
+            assert!(!editor.tables.tasks.has_any(&"second".into()));
+        });
+    }
+}
+
+#[test]
+fn later_job_backfills_only_if_it_ends_before_the_reservation() {
+    for (limit, starts) in [("10m", true), ("2h", false)] {
+        with_editor(&[4], |editor| {
+            submit(editor, "running", "resources.cpus=2;time_limit='1h'");
+            submit(editor, "large", "resources.cpus=4;time_limit='1h'");
+            submit(editor, "small", &format!("resources.cpus=2;time_limit='{limit}'"));
+            assert_eq!(editor.tables.tasks.has_any(&"small".into()), starts);
+        });
+    }
 }

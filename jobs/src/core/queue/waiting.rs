@@ -8,14 +8,16 @@ use std::sync::Arc;
 
 use api::job_file::{GpuFilter, JobId, JobSpec};
 use libactor::Time;
-use protocol::{JobClass, Resources, Role, TeamName};
+use protocol::{AgentId, JobClass, Resources, Role, TeamName};
 
 use super::JobQueue;
 use super::bookings::{Tenure, size_of_task};
 use super::handles::{QueueEditor, QueueView};
+use super::search::HostSearch;
 use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
-use crate::core::placement::counts_tasks;
+use crate::core::placement::{Placer, counts_tasks};
 use crate::core::store::{JobVersion, Wanted};
+use crate::limits::RETRY_PATIENCE;
 
 /// The properties of a job that decide where it fits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +34,8 @@ pub(super) struct Shape {
     pub(super) partitions: Vec<String>,
     /// Whether each task gets a whole agent.
     pub(super) is_whole_agent: bool,
+    /// The agents on which the next task has failed, while it waits for another one.
+    pub(super) shunned: Vec<AgentId>,
     /// The protocol version that an agent needs.
     protocol: u32,
     needs_meseta_agent: bool,
@@ -64,6 +68,7 @@ impl Shape {
             constraints: spec.placement.constraints.iter().map(ToString::to_string).collect(),
             partitions: partitions.to_vec(),
             is_whole_agent: spec.placement.queue.exclusive,
+            shunned: Vec::new(),
             protocol: spec.required_protocol(),
             needs_meseta_agent: spec.needs_meseta_agent(),
             joins_cluster_network: spec.task.joins_cluster_network(),
@@ -73,7 +78,7 @@ impl Shape {
 }
 
 /// The properties that the jobs of a group have in common.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupKey {
     pub(super) standing: Arc<Standing>,
     pub(super) shape: Shape,
@@ -164,6 +169,11 @@ impl JobQueue {
         self.demands.get(name).map(|demand| demand.since)
     }
 
+    /// Reports whether the next task of a job waits for an agent on which it has not failed.
+    pub(in crate::core) fn shuns_agents(&self, name: &JobId) -> bool {
+        self.demands.get(name).is_some_and(|demand| !demand.shape().shunned.is_empty())
+    }
+
     pub(in crate::core) fn waiting_jobs(&self) -> Vec<JobId> {
         self.demands.keys().cloned().collect()
     }
@@ -177,9 +187,41 @@ impl JobQueue {
 impl QueueView<'_> {
     /// Describes wanted tasks. `current` is the newest description of their job, which has the class and the priority.
     pub(super) fn new_demand(&self, wanted: Wanted, current: &JobSpec) -> Demand {
+        self.demand_without(Vec::new(), wanted, current)
+    }
+
+    /// Describes the tasks with which an existing job enters the queue. A broken agent empties itself, and so is often the
+    /// only free one. A retry therefore waits for an agent on which it has not failed, if one will have room.
+    pub(super) fn queued_demand(&self, name: &JobId, wanted: Wanted) -> Demand {
+        let current = &self.tables.current(name).spec;
+        let is_patient = !self.has_lost_patience(name);
+        let retry = wanted.positions().next().and_then(|position| self.tables.retry_of(name, position));
+        if let Some(retry) = retry.filter(|retry| retry.failures > 0 && !retry.agents.is_empty())
+            && is_patient
+            && current.batch().is_some()
+        {
+            let demand = self.demand_without(retry.agents.clone(), wanted.clone(), current);
+            let placer = Placer::new(&self.sites, demand.version(), []);
+            let expects_agents =
+                self.queue.awaits_agents(self.now) && self.fleet.bookings_away().next().is_some();
+            if expects_agents || HostSearch::new(self, &demand, &placer).fits_eventually() {
+                return demand;
+            }
+        }
+        self.new_demand(wanted, current)
+    }
+
+    /// Reports whether the retries of a job have waited long enough for other agents.
+    pub(in crate::core) fn has_lost_patience(&self, name: &JobId) -> bool {
+        self.tables.jobs[name].has_lost_patience
+            || self.queue.waiting_since(name).is_some_and(|since| since + RETRY_PATIENCE <= self.now)
+    }
+
+    fn demand_without(&self, shunned: Vec<AgentId>, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
         let tenure = Tenure::of(current);
         let mut shape = Shape::of(&wanted.version.spec, self.sites.partitions_of(&wanted.version.spec));
+        shape.shunned = shunned;
         if !self.sites.faults.barred_agents(name).is_empty() {
             shape.job = Some(name.clone());
         }
@@ -239,7 +281,7 @@ impl QueueEditor<'_> {
             self.end_firm_reservation(name);
             return None;
         };
-        let mut demand = self.view().new_demand(wanted, &self.tables.current(name).spec);
+        let mut demand = self.view().queued_demand(name, wanted);
         if let Some(old) = self.queue.demands.get(name)
             && old.version().number == demand.version().number
         {

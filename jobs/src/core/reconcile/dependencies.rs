@@ -8,8 +8,11 @@ use protocol::Ranges;
 use super::JobView;
 use super::plan::{AwaitedChange, Plan, PlanStep};
 use crate::core::answers::Wait;
-use crate::core::store::{ElementResult, JobRecord, JobResult, Tables, elements_of, free_positions};
+use crate::core::store::{
+    ElementResult, JobRecord, JobResult, SettledDependency, Tables, elements_of, free_positions,
+};
 use crate::limits::MAX_FOLLOWED_TASKS;
+use crate::limits::MAX_REPEATED_RANGES;
 use crate::time::format_briefly;
 
 /// Returns the earliest start that a job requests.
@@ -80,11 +83,60 @@ impl JobRecord {
         }
         self.restart_deadline(now);
     }
+
+    /// Discards the answers of some dependencies. No element whose remaining counterpart has failed can start then.
+    pub(in crate::core) fn unsettle(&mut self, is_dropped: impl Fn(&JobId) -> bool) {
+        let mut failed = Ranges::default();
+        for (_, dropped) in self.settled.iter().filter(|(other, _)| is_dropped(other)) {
+            failed.add(&dropped.failed);
+        }
+        self.settled.retain(|other, _| !is_dropped(other));
+        if let Some(heir) = self.settled.values_mut().find(|settled| settled.is_abridged) {
+            heir.failed.add(&failed);
+        }
+    }
 }
 
 impl Tables {
+    /// Reports whether an active job depends on an earlier job with the name `other`.
+    pub(crate) fn follows_earlier(&self, name: &JobId, other: &JobId) -> bool {
+        self.settled(name, other).is_some()
+    }
+
+    /// Returns the final answer that an active job has stored about another job.
+    pub(in crate::core) fn settled(&self, name: &JobId, other: &JobId) -> Option<&SettledDependency> {
+        self.jobs.get(name).filter(|job| job.is_active())?.settled.get(other)
+    }
+
+    /// Returns the answer that a follower must store before the records of an ended job disappear.
+    pub(in crate::core) fn settlement(&self, follower: &JobId, ended: &JobId) -> Option<SettledDependency> {
+        let spec = self.active_spec(follower)?;
+        let record = &self.jobs[follower];
+        let follows_indices = same_indices(spec).any(|dependency| dependency.job == *ended);
+        if record.settled.contains_key(ended) || (record.released && !follows_indices) {
+            return None;
+        }
+        let mut is_met = true;
+        for dependency in spec.lifecycle.after.iter().filter(|dependency| dependency.job == *ended) {
+            is_met &= self.is_met(spec, dependency)?;
+        }
+        let mut failed =
+            if follows_indices { self.counterparts(spec, ended).failed } else { Ranges::default() };
+        // The record must fit into a value of the store, so beyond a limit each element is stored only once.
+        let stored: usize = record.settled.values().map(|earlier| earlier.failed.len()).sum();
+        let is_abridged = !failed.is_empty() && stored > MAX_REPEATED_RANGES;
+        for earlier in record.settled.values().filter(|_| is_abridged) {
+            failed.subtract(&earlier.failed);
+        }
+        // A service waits until the other job is repaired.
+        (is_met || spec.kind() == JobKind::Batch).then_some(SettledDependency { is_met, failed, is_abridged })
+    }
+
     /// Reports whether a dependency lets its job enter the queue, or never will. Returns `None` while that is open.
-    fn is_met(&self, dependency: &Dependency) -> Option<bool> {
+    fn is_met(&self, spec: &JobSpec, dependency: &Dependency) -> Option<bool> {
+        if let Some(settled) = self.settled(&spec.name, &dependency.job) {
+            return Some(settled.is_met);
+        }
         let Some(job) = self.jobs.get(&dependency.job) else { return Some(false) };
         let has_succeeded = match &dependency.scope {
             DependencyScope::SameIndex => return Some(true),
@@ -117,18 +169,25 @@ impl Tables {
     }
 
     fn counterparts(&self, spec: &JobSpec, other: &JobId) -> Counterparts {
+        if let Some(settled) = self.settled(&spec.name, other) {
+            return Counterparts { failed: settled.failed.clone(), ..Counterparts::default() };
+        }
         let array = self.find_current(other).and_then(|version| version.spec.array());
         let Some((own, array)) = spec.array().zip(array) else {
             return Counterparts { failed: free_positions(spec.elements(), []), ..Counterparts::default() };
         };
         let index = |element: u64| u64::from(array.index(element as u32));
-        let open =
-            self.open_elements(other).iter().map(|(first, last)| (index(first), index(last))).collect();
-        let mut unfinished = own.elements_with(&open);
+        let matching = |elements: Ranges| {
+            own.elements_with(&elements.iter().map(|(first, last)| (index(first), index(last))).collect())
+        };
+        let mut unfinished = matching(self.open_elements(other));
         let mut failed = own.elements_with(&self.jobs[other].tally.failed_indices);
         if !self.is_active(other) {
             failed.add(&std::mem::take(&mut unfinished));
         }
+        // After a late result, the replacement may still write to the same files.
+        let stopping = self.tasks(other).filter(|task| task.is_stopping());
+        unfinished.add(&matching(elements_of(&self.current(other).spec, stopping)));
         Counterparts { unfinished, failed }
     }
 
@@ -136,7 +195,7 @@ impl Tables {
         if let Some(begin) = begin_of(spec).filter(|begin| *begin > now) {
             return Some(Wait::new(WaitReason::BeginTime, format!("waits until {}", format_briefly(begin))));
         }
-        let dependency = spec.lifecycle.after.iter().find(|after| self.is_met(after) != Some(true))?;
+        let dependency = spec.lifecycle.after.iter().find(|after| self.is_met(spec, after) != Some(true))?;
         Some(Wait::new(WaitReason::Dependency, format!("waits for the dependency '{dependency}'")))
     }
 }
@@ -155,7 +214,7 @@ impl JobView<'_> {
             plan.steps.push(PlanStep::Await(AwaitedChange::Result(earlier.clone())));
         }
         for dependency in &self.spec.lifecycle.after {
-            match self.tables.is_met(dependency) {
+            match self.tables.is_met(self.spec, dependency) {
                 Some(true) => {}
                 // The update of a service does not wait for a job that has left the history.
                 Some(false) if is_update && !self.tables.jobs.contains_key(&dependency.job) => {}
@@ -204,7 +263,7 @@ impl JobView<'_> {
             if dependency.scope == DependencyScope::SameIndex {
                 !self.tables.counterparts(self.spec, &dependency.job).unfinished.is_empty()
             } else {
-                !is_released && self.tables.is_met(dependency) != Some(true)
+                !is_released && self.tables.is_met(self.spec, dependency) != Some(true)
             }
         })
     }

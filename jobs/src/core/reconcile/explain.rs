@@ -87,6 +87,15 @@ impl JobView<'_> {
         Some(Wait::new(WaitReason::UnreachableAgent, message))
     }
 
+    /// Explains why an instance that has not been given up is not shown as ready.
+    pub(in crate::core) fn explain_silence(&self) -> Option<Wait> {
+        self.spec.service()?;
+        let mut serving = self.attempts().filter(|task| task.is_serving());
+        let task = serving.find(|task| self.sites.fleet.silence(&task.agent_id).is_some())?;
+        let message = format!("the host {} does not respond, so {} may have ended", task.host, task.id);
+        Some(Wait::new(WaitReason::UnreachableAgent, message))
+    }
+
     pub(in crate::core) fn explain_schedule(&self, schedule: &Schedule) -> String {
         if schedule.paused {
             return "the schedule is paused".to_owned();
@@ -158,6 +167,6 @@ impl JobView<'_> {
     pub(in crate::core) fn awaits_readiness(&self) -> bool {
         self.attempts().any(|task| task.awaits_disk)
             || self.record.rollout.is_some()
-            || self.replacements.moving.contains(self.name)
+            || self.reviews.moving.contains(self.name)
     }
 }

@@ -7,16 +7,20 @@ use api::job_file::JobId;
 use super::plan::AwaitedChange;
 use crate::core::store::Tables;
 
-/// The tasks that the last reviews have found to need replacements.
+/// The tasks that the last reviews have found to need replacements, and the changes that jobs await.
 #[derive(Debug, Default)]
-pub(in crate::core) struct Replacements {
+pub(in crate::core) struct ReviewMemory {
     /// The positions of lost tasks that wait for a replacement or for their agent.
     pub(super) lost: BTreeMap<JobId, BTreeSet<u32>>,
     /// Services with instances on draining agents.
     pub(super) moving: BTreeSet<JobId>,
+    /// The jobs that await the result of another job, by the name of that job.
+    result_followers: BTreeMap<JobId, BTreeSet<JobId>>,
+    /// The same for the start or the end of a task.
+    task_followers: BTreeMap<JobId, BTreeSet<JobId>>,
 }
 
-impl Replacements {
+impl ReviewMemory {
     pub(crate) fn jobs_with_lost_tasks(&self) -> impl Iterator<Item = &JobId> {
         self.lost.keys()
     }
@@ -41,23 +45,14 @@ impl Replacements {
     pub(crate) fn end_move(&mut self, name: &JobId) {
         self.moving.remove(name);
     }
-}
 
-/// The jobs that await a change of another job, by the name of that job.
-#[derive(Debug, Default)]
-pub(in crate::core) struct Dependents {
-    of_results: BTreeMap<JobId, BTreeSet<JobId>>,
-    of_tasks: BTreeMap<JobId, BTreeSet<JobId>>,
-}
-
-impl Dependents {
-    pub(crate) fn add(&mut self, tables: &Tables, name: &JobId, change: AwaitedChange) {
+    pub(crate) fn add_follower(&mut self, tables: &Tables, name: &JobId, change: AwaitedChange) {
         let is_lender = matches!(change, AwaitedChange::Lender(_));
         let waiting = match change {
             AwaitedChange::Result(other) | AwaitedChange::Lender(other) => {
-                self.of_results.entry(other).or_default()
+                self.result_followers.entry(other).or_default()
             }
-            AwaitedChange::Task(other) => self.of_tasks.entry(other).or_default(),
+            AwaitedChange::Task(other) => self.task_followers.entry(other).or_default(),
         };
         if waiting.insert(name.clone()) && is_lender {
             // A service outlasts any number of runs.
@@ -66,14 +61,14 @@ impl Dependents {
     }
 
     /// Removes and returns the jobs that await any change of a job.
-    pub(crate) fn take_all(&mut self, name: &JobId) -> BTreeSet<JobId> {
-        let mut all = self.of_results.remove(name).unwrap_or_default();
+    pub(crate) fn take_followers(&mut self, name: &JobId) -> BTreeSet<JobId> {
+        let mut all = self.result_followers.remove(name).unwrap_or_default();
         all.extend(self.take_task_followers(name));
         all
     }
 
     /// Removes and returns the jobs that await the start or the end of a job's task.
     pub(crate) fn take_task_followers(&mut self, name: &JobId) -> BTreeSet<JobId> {
-        self.of_tasks.remove(name).unwrap_or_default()
+        self.task_followers.remove(name).unwrap_or_default()
     }
 }

@@ -37,7 +37,7 @@ mod rows;
 mod scheduled;
 mod service;
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
 mod timing;
 
 use std::sync::Arc;
@@ -46,7 +46,7 @@ use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 
 pub(super) use dependencies::{has_conditions, problem_with_tasks, same_indices};
-pub(super) use memory::{Dependents, Replacements};
+pub(super) use memory::ReviewMemory;
 pub(super) use plan::{Plan, PlanStep, RolloutFailure};
 
 use super::placement::{Roster, Sites};
@@ -59,7 +59,7 @@ use crate::limits::ROOM_DELAY;
 pub(super) struct StateSnapshot<'v> {
     pub(super) sites: Sites<'v>,
     pub(super) queue: &'v JobQueue,
-    pub(super) replacements: &'v Replacements,
+    pub(super) reviews: &'v ReviewMemory,
     pub(super) now: Time,
 }
 
@@ -77,8 +77,9 @@ impl<'v> StateSnapshot<'v> {
             tables,
             sites: self.sites,
             roster: self.sites.rosters.get(name),
-            replacements: self.replacements,
+            reviews: self.reviews,
             waiting_since: self.queue.waiting_since(name),
+            shuns_agents: self.queue.shuns_agents(name),
             awaits_agents: self.queue.awaits_agents(self.now),
             now: self.now,
         }
@@ -97,11 +98,13 @@ pub struct JobView<'v> {
     sites: Sites<'v>,
     /// Present for an active service that runs on every agent.
     roster: Option<&'v Roster>,
-    replacements: &'v Replacements,
+    reviews: &'v ReviewMemory,
     /// Present while tasks of the job wait for resources.
     pub(super) waiting_since: Option<Time>,
     /// Whether agents may still be looking for a new leader.
     pub(super) awaits_agents: bool,
+    /// Whether a retry waits for an agent on which it has not failed.
+    shuns_agents: bool,
     now: Time,
 }
 

@@ -180,7 +180,7 @@ impl JobView<'_> {
     pub(in crate::core) fn restart_count(&self, position: u32) -> u32 {
         let ended = self.tables.ended_runs(self.name, position);
         let replaces_lost =
-            self.replacements.lost.get(self.name).is_some_and(|positions| positions.contains(&position));
+            self.reviews.lost.get(self.name).is_some_and(|positions| positions.contains(&position));
         ended.saturating_add(replaces_lost.into())
     }
 }

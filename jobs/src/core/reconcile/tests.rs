@@ -1,81 +1,17 @@
 //! Tests of plans. Each one writes some records, and compares the plan; no scheduler runs.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
-
-use access::{AccessPolicy, Acls};
-use api::job_file::JobId;
-use libactor::Time;
 
 use super::PlanStep::{
     self, Await, CompleteRollout, FailRollout, Release, SetNextRun, SetQueuedRun, StartRun, Stop, StopRun,
 };
 use super::plan::AwaitedChange;
-use super::{JobView, Plan, Replacements, RolloutFailure, StateSnapshot};
-use crate::core::attempts::LaunchFaults;
-use crate::core::fleet::Fleet;
-use crate::core::placement::{Roster, Sites};
-use crate::core::queue::{JobQueue, QueueInputs, QueueView};
-use crate::core::routing::ClusterNetwork;
-use crate::core::store::{
-    Attempt, JobRecord, JobResult, JobVersion, Rollout, StopCause, Tables, TaskKey, VersionKey, Wanted,
-};
-use crate::core::volumes::{DiskMemory, VolumeView};
-
-static POLICY: LazyLock<AccessPolicy> = LazyLock::new(|| AccessPolicy::mesos(Acls::default()));
-
-/// The records of the job `sample` on a cluster of two agents. All other state is empty.
-#[derive(Default)]
-pub(in crate::core) struct SampleState {
-    pub(crate) tables: Tables,
-    pub(crate) now: Time,
-    fleet: Fleet,
-    rosters: BTreeMap<JobId, Roster>,
-    disks: DiskMemory,
-    network: ClusterNetwork,
-    faults: LaunchFaults,
-    queue: JobQueue,
-    replacements: Replacements,
-}
+use super::{Plan, RolloutFailure};
+use crate::core::store::{JobRecord, JobResult, JobVersion, Rollout, StopCause, VersionKey, Wanted};
+use crate::core::tests::sample::SampleState;
 
 impl SampleState {
-    pub(crate) fn new(lines: &str) -> Self {
-        let tables = Tables::with_job(&JobVersion::sample(lines));
-        let now = Time::default() + Duration::from_secs(86_400);
-        let mut state = Self { tables, now, fleet: Fleet::sample(&[4, 4]), ..Self::default() };
-        state.record().released = true;
-        state
-    }
-
-    pub(crate) fn snapshot(&self) -> StateSnapshot<'_> {
-        let Self { tables, fleet, rosters, disks, network, faults, queue, replacements, now } = self;
-        let volumes = VolumeView { tables, fleet, disks, policy: &POLICY };
-        let sites =
-            Sites { tables, fleet, volumes, network, faults, rosters, default_partition: &[], salt: 0 };
-        StateSnapshot { sites, queue, replacements, now: *now }
-    }
-
-    /// Lends the view of an empty queue to the test of a higher part.
-    pub(crate) fn with_queue<T>(&self, test: impl FnOnce(QueueView<'_>, QueueInputs<'_>) -> T) -> T {
-        let Self { faults, network, disks, rosters, .. } = self;
-        let inputs = QueueInputs {
-            now: self.now,
-            policy: &POLICY,
-            focus: &Default::default(),
-            subscription: &Default::default(),
-            faults,
-            network,
-            disks,
-            rosters,
-        };
-        test(self.queue.view(&self.fleet, &self.tables, inputs), inputs)
-    }
-
-    pub(crate) fn job(&self) -> JobView<'_> {
-        self.snapshot().job(&"sample".into())
-    }
-
     fn plan_service(&self) -> super::Plan {
         self.job().plan_service(self.job().spec.service().unwrap())
     }
@@ -90,24 +26,6 @@ impl SampleState {
 
     fn plan_schedule(&self) -> Option<super::Plan> {
         self.job().plan_schedule(self.job().spec.schedule().unwrap())
-    }
-
-    fn record(&mut self) -> &mut JobRecord {
-        self.tables.jobs.edit(&"sample".into())
-    }
-
-    /// Adds an attempt of the current version that has been ready for a day.
-    pub(crate) fn run(&mut self, position: u32) -> TaskKey {
-        self.record().launched += 1;
-        let key = TaskKey { job: "sample".into(), serial: self.record().launched };
-        let attempt = Attempt {
-            id: key.to_string().into(),
-            position,
-            ready_since: Some(Time::default()),
-            ..Attempt::sample(self.job().version)
-        };
-        self.tables.add_task(key.clone(), attempt);
-        key
     }
 
     /// Starts an update from version 1 to version 2.

@@ -8,7 +8,7 @@ use super::JobView;
 use super::dependencies::begin_of;
 use super::plan::{Plan, PlanStep};
 use crate::core::store::{Attempt, JobResult, JobVersion, Outcome, StopCause, Wanted};
-use crate::limits::{DIGEST_WAIT, ROOM_DELAY, SHORT_RUN};
+use crate::limits::{DIGEST_WAIT, RETRY_CHECK_INTERVAL, ROOM_DELAY, SHORT_RUN};
 
 /// Time that load balancers get by default to remove a task.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ impl JobView<'_> {
         let job = self.record;
         let update = self.spec.service().map(|service| &service.update);
         let is_replacing =
-            job.rollout.is_some() || self.replacements.moving.contains(self.name) || self.roster.is_some();
+            job.rollout.is_some() || self.reviews.moving.contains(self.name) || self.roster.is_some();
         let is_failing = self.is_failing();
         let of_tasks = self.attempts().flat_map(|task| {
             let ready_since = task.ready_since.filter(|_| is_replacing);
@@ -70,7 +70,16 @@ impl JobView<'_> {
         let blocked_since = self.waiting_since.filter(|_| is_replacing && self.has_attempts());
         let room_check = blocked_since.map(|since| (since + ROOM_DELAY).max(self.now + ROOM_DELAY / 5));
         let begin = begin_of(self.spec).filter(|_| job.is_active());
-        let of_job = [repeat_at, job.timetable.next, job.lease_ends_at, update_deadline, room_check, begin];
+        let retry_check = self.shuns_agents.then(|| self.now + RETRY_CHECK_INTERVAL);
+        let of_job = [
+            retry_check,
+            repeat_at,
+            job.timetable.next,
+            job.lease_ends_at,
+            update_deadline,
+            room_check,
+            begin,
+        ];
         let launching = [self.version].into_iter().chain(self.fallback());
         let of_digests = launching.map(|version| self.digest_deadline(version));
         let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());

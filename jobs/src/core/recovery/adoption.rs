@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::job_file::JobId;
 use libactor::Time;
 use protocol::FrameworkId;
+use protocol::recovery::Work;
 
 use super::RecoveryView;
 use super::evidence::Stray;
@@ -20,6 +21,8 @@ pub(in crate::core) const UNKNOWN_TEMPLATE: u64 = 0;
 pub(in crate::core) struct AdoptedTask {
     pub(crate) key: TaskKey,
     pub(crate) attempt: Attempt,
+    /// Whether the task has a token that these masters cannot verify.
+    pub(crate) has_lost_token: bool,
 }
 
 impl RecoveryView<'_> {
@@ -71,29 +74,71 @@ impl RecoveryView<'_> {
             self.tables.find_version(name, work.version).filter(|_| work.tag == self.tables.jobs[name].tag);
         let stored = stored.filter(|version| fingerprint(&version.spec) == work.fingerprint);
         let version = stored.unwrap_or(self.tables.current(name));
-        let mut key = TaskKey { job: name.clone(), serial: task.origin.serial };
+        let key = self.free_key(self.key_for(name, work, task.origin.serial));
+        let is_identified = stored.is_some() || !work.is_service;
+        let mut attempt = Attempt::new(task.id, task.framework_id, agent_id, version);
+        attempt.template = if is_identified { version.template } else { UNKNOWN_TEMPLATE };
+        attempt.fingerprint = (!is_identified).then_some(work.fingerprint);
+        self.locate(&mut attempt);
+        attempt.ports.clone_from(&task.origin.ports);
+        attempt.position = task.origin.position;
+        attempt.launched_at = task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now));
+        attempt.special_resources = Some(task.resources);
+        attempt.gpus = task.gpus;
+        attempt.confirmed = false;
+        // A sidecar that has ended already will not report that again.
+        attempt.sidecars = Vec::new();
+        attempt.token_hash =
+            self.tables.verify_token(version, &attempt, task.origin.grants.token).map(Box::new);
+        let has_lost_token = task.origin.grants.token.is_some() && attempt.token_hash.is_none();
+        if has_lost_token && version.spec.ingress().is_some() {
+            // This copy cannot read its routes, so it is replaced as in an update.
+            attempt.template = UNKNOWN_TEMPLATE;
+            attempt.fingerprint = None;
+        }
+        AdoptedTask { key, attempt, has_lost_token }
+    }
+
+    /// Returns the key for a reported task. The members of a gang retain adjacent keys.
+    pub(super) fn key_for(&self, name: &JobId, work: &Work, serial: u64) -> TaskKey {
+        let job = &self.tables.jobs[name];
+        let is_predecessor = work.tag != job.tag || (!work.is_service && serial <= job.launched);
+        let offset = if is_predecessor { job.launched } else { 0 };
+        TaskKey { job: name.clone(), serial: serial + offset }
+    }
+
+    /// Returns the first unused key from this one on.
+    pub(in crate::core) fn free_key(&self, mut key: TaskKey) -> TaskKey {
         while self.tables.tasks.contains_key(&key) || self.tables.ended.contains_key(&key) {
             key.serial += 1;
         }
-        let agent = &self.memory.agents[&agent_id].capacity;
-        let is_identified = stored.is_some() || !work.is_service;
-        let attempt = Attempt {
-            template: if is_identified { version.template } else { UNKNOWN_TEMPLATE },
-            fingerprint: (!is_identified).then_some(work.fingerprint),
-            host: agent.info.hostname.clone(),
-            ip: ip_of(&agent.address),
-            agent_address: agent.address.clone(),
-            ports: task.origin.ports.clone(),
-            position: task.origin.position,
-            launched_at: task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now)),
-            special_resources: Some(task.resources),
-            gpus: task.gpus,
-            confirmed: false,
-            // A sidecar that has ended already will not report that again.
-            sidecars: Vec::new(),
-            ..Attempt::new(task.id, task.framework_id, agent_id, version)
-        };
-        AdoptedTask { key, attempt }
+        key
+    }
+
+    /// Adds the addresses of the agent that has reported a task.
+    pub(super) fn locate(&self, attempt: &mut Attempt) {
+        let agent = &self.memory.agents[&attempt.agent_id].capacity;
+        attempt.host.clone_from(&agent.info.hostname);
+        attempt.ip = ip_of(&agent.address);
+        attempt.agent_address.clone_from(&agent.address);
+    }
+
+    /// Describes a run that its job can neither adopt nor start beside: a migration, or one that has the job's data.
+    pub(in crate::core) fn stray_run_problem(&self, name: &JobId) -> Option<String> {
+        let spec = self
+            .tables
+            .active_spec(name)
+            .filter(|spec| spec.service().is_some() || spec.task.disk().is_some() || spec.task.has_data())?;
+        let runs = self.memory.runs_of(name).into_iter().filter(|run| !self.tables.is_active(run));
+        let stray = runs.flat_map(|run| self.strays(&run)).find(|stray| {
+            let awaits_adoption =
+                self.hold().is_some() && stray.task.origin.work.fingerprint == fingerprint(spec);
+            !awaits_adoption && self.could_run_on(spec, &stray.agent_id)
+        })?;
+        Some(format!(
+            "cannot adopt the task {} of an earlier run; wait for its end, and submit the job again",
+            stray.task.id
+        ))
     }
 
     /// Returns the highest serial number of a job in its records and in the reports.

@@ -13,6 +13,9 @@ use super::RecoveryView;
 use crate::core::store::{Attempt, ThawedJob};
 use crate::launch::strip_job;
 
+/// Highest job number that an agent can report. A false report must leave room to continue counting.
+const MAX_REPORTED_NUMBER: u64 = 1 << 40;
+
 /// The master's findings.
 #[derive(Debug, Default)]
 pub(in crate::core) struct RecoveryMemory {
@@ -27,12 +30,14 @@ pub(in crate::core) struct RecoveryMemory {
     pub(super) lost_ledgers: usize,
     /// The latest end that any ledger has dropped.
     pub(super) dropped_until: Option<UnixTime>,
+    /// The highest job number that any agent has reported.
+    last_number: u64,
     pub(super) agents: BTreeMap<AgentId, AgentEvidence>,
     by_job: BTreeMap<JobId, BTreeMap<AgentId, Mentions>>,
 }
 
 #[derive(Debug)]
-pub(super) struct AgentEvidence {
+pub(in crate::core) struct AgentEvidence {
     /// The agent as the master has described it, which is without the strays.
     pub(super) capacity: AgentCapacity,
     pub(super) inventory: AgentInventory,
@@ -57,6 +62,7 @@ pub(in crate::core) struct Stray {
 /// A task in a ledger.
 #[derive(Clone, Copy)]
 pub(in crate::core) struct ReportedEnd<'a> {
+    pub(crate) agent_id: &'a AgentId,
     pub(crate) work: &'a Work,
     pub(crate) entry: &'a LedgerEntry,
 }
@@ -85,18 +91,11 @@ fn mentions(inventory: &AgentInventory) -> BTreeMap<&str, Mentions> {
 }
 
 impl RecoveryMemory {
-    pub(crate) fn remove_agent(&mut self, id: &AgentId) {
-        self.remove(id);
-    }
-
-    fn remove(&mut self, id: &AgentId) -> Option<AgentEvidence> {
+    pub(crate) fn remove_agent(&mut self, id: &AgentId) -> Option<AgentEvidence> {
         let old = self.agents.remove(id)?;
         for name in mentions(&old.inventory).into_keys() {
-            if self
-                .by_job
-                .get_mut(name)
-                .is_some_and(|agents| agents.remove(id).is_some() && agents.is_empty())
-            {
+            let agents = self.by_job.get_mut(name);
+            if agents.is_some_and(|agents| agents.remove(id).is_some() && agents.is_empty()) {
                 self.by_job.remove(name);
             }
         }
@@ -108,12 +107,16 @@ impl RecoveryMemory {
             same.capacity = capacity;
             return;
         }
-        let mut old = self.remove(id).map(|old| old.listed).unwrap_or_default();
+        let mut old = self.remove_agent(id).map(|old| old.listed).unwrap_or_default();
         let listed =
             inventory.tasks.iter().map(|task| (task.id.clone(), old.remove(&task.id).flatten())).collect();
         for (name, places) in mentions(&inventory) {
             self.by_job.entry(name.into()).or_default().insert(id.clone(), places);
         }
+        let pages = inventory.ledger.iter().flat_map(|ledger| ledger.pages.values());
+        let works = pages.map(|page| &page.work).chain(inventory.tasks.iter().map(|task| &task.origin.work));
+        let numbers = works.map(|work| work.last_number).filter(|number| *number <= MAX_REPORTED_NUMBER);
+        self.last_number = numbers.fold(self.last_number, u64::max);
         self.dropped_until =
             self.dropped_until.max(inventory.ledger.as_ref().and_then(|ledger| ledger.dropped_until));
         self.agents.insert(id.clone(), AgentEvidence { capacity, inventory, listed });
@@ -147,7 +150,10 @@ impl RecoveryMemory {
             for page in places.pages.iter().map(|number| &ledger.pages[number]) {
                 let work = &page.work;
                 for entry in &page.entries {
-                    ends.insert((work.submitted_at, work.epoch, entry.serial), ReportedEnd { work, entry });
+                    ends.insert(
+                        (work.submitted_at, work.epoch, entry.serial),
+                        ReportedEnd { agent_id: id, work, entry },
+                    );
                 }
             }
         }
@@ -175,6 +181,14 @@ impl RecoveryMemory {
         if let Some(end) = agent.and_then(|agent| agent.listed.get_mut(&status.task_id)) {
             *end = Some(status.clone());
         }
+    }
+
+    pub(crate) fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
+    pub(crate) fn has_reported(&self, id: &AgentId) -> bool {
+        self.agents.contains_key(id)
     }
 
     pub(crate) fn epoch(&self) -> Epoch {

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::AgentId;
-use protocol::recovery::{HoldCause, Work, WorkResult};
+use protocol::recovery::{HoldCause, Work};
+use protocol::{AgentId, TaskState};
 
 use super::RecoveryView;
 use super::evidence::{ReportedEnd, Stray, suffix_of};
-use crate::core::store::{Attempt, TaskKey, VolumeKey, retry_key};
+use super::past_launches::PastLaunch;
+use crate::core::store::{Attempt, TaskKey, VolumeKey};
+use crate::core::volumes::named_keys;
 use crate::launch::fingerprint;
 
 /// Maximum size of the description of an adopted task, in bytes. Its record must fit into a value of the store.
@@ -50,10 +52,8 @@ pub(in crate::core) struct JobFindings {
     pub(crate) adoptable: Vec<Stray>,
     /// Recorded tasks that no longer run.
     pub(crate) vanished: Vec<TaskKey>,
-    /// Batch jobs: the positions that have succeeded.
-    pub(crate) succeeded: BTreeSet<u32>,
-    /// Batch jobs: the exit status of each position that has failed for good.
-    pub(crate) failed: BTreeMap<u32, i32>,
+    /// The ends of these tasks, and of the tasks of a batch job that have no record.
+    pub(crate) past: Vec<PastLaunch>,
     /// Scheduled jobs: the runs in the order of their numbers.
     pub(crate) runs: Vec<LostRun>,
 }
@@ -63,19 +63,23 @@ pub(in crate::core) fn submitted_at(work: &Work) -> Time {
 }
 
 impl JobFindings {
-    /// Returns the elements that have succeeded, whatever has become of their other members.
-    fn ended_with_rank_0(&self, spec: &JobSpec) -> BTreeSet<u32> {
-        let decides = |position: &u32| spec.ends_with_rank_0() && spec.rank(*position) == 0;
-        self.succeeded.iter().copied().filter(decides).map(|position| spec.element(position)).collect()
+    /// Describes the tasks that have exited by themselves, if there are any.
+    pub(crate) fn describe_exits(&self) -> Option<String> {
+        let tasks = || self.past.iter().flat_map(|launch| &launch.ended);
+        let succeeded = tasks().filter(|task| task.has_state(TaskState::Finished)).count();
+        let failed = tasks().filter(|task| task.has_state(TaskState::Failed)).count();
+        (succeeded + failed > 0).then(|| format!("{succeeded} succeeded, {failed} failed"))
     }
 
-    /// Returns the positions that need no further task. The end of one member can decide a whole gang.
-    fn settled_positions(&self, spec: &JobSpec) -> BTreeSet<u32> {
-        let mut elements = self.ended_with_rank_0(spec);
-        elements.extend(self.failed.keys().map(|position| spec.element(*position)));
-        let members = spec.members();
-        let of_elements = elements.into_iter().flat_map(|element| element * members..(element + 1) * members);
-        of_elements.chain(self.succeeded.iter().copied()).collect()
+    /// Discards the results in the ledgers, so that their tasks run again.
+    pub(crate) fn discard_results(&mut self) {
+        for launch in &mut self.past {
+            launch.has_gap = true;
+            launch.ended.retain(|task| task.attempt.is_none());
+            for task in &mut launch.ended {
+                task.entry = None;
+            }
+        }
     }
 }
 
@@ -87,6 +91,7 @@ impl RecoveryView<'_> {
             findings.vanished = self.tables.tasks.keys_of_where(name, |task| self.memory.has_vanished(task));
         }
         if !self.tables.is_active(name) {
+            findings.past = self.past_launches(name, &findings, &[]);
             return findings;
         }
         let spec = &self.tables.current(name).spec;
@@ -102,7 +107,15 @@ impl RecoveryView<'_> {
         });
         self.drop_second_copies(name, &mut findings);
         match spec.kind() {
-            JobKind::Service if is_restored => findings.fate = self.fate_of_service(name, &findings),
+            JobKind::Service if is_restored => {
+                findings.past = self.past_launches(name, &findings, &[]);
+                let replaced: BTreeSet<u32> =
+                    findings.adoptable.iter().map(|stray| stray.task.origin.position).collect();
+                for launch in &mut findings.past {
+                    launch.is_followed |= replaced.contains(&launch.element);
+                }
+                findings.fate = self.fate_of_service(name, &findings);
+            }
             JobKind::Service => {}
             JobKind::Batch => self.compare_batch(name, is_restored, &mut findings),
             JobKind::Scheduled => self.compare_schedule(name, &mut findings),
@@ -112,8 +125,10 @@ impl RecoveryView<'_> {
 
     /// Reports whether a stray's instance has a volume on another agent. Without a review, no agent's word may replace it.
     pub(super) fn has_volume_elsewhere(&self, name: &JobId, stray: &Stray) -> bool {
-        let claim = self.tables.volumes.get(&VolumeKey::of_instance(name, stray.task.origin.position));
-        claim.is_some_and(|claim| {
+        let mut keys =
+            self.tables.find_current(name).map(|version| named_keys(&version.spec)).unwrap_or_default();
+        keys.push(VolumeKey::of_instance(name, stray.task.origin.position));
+        keys.iter().filter_map(|key| self.tables.volumes.get(key)).any(|claim| {
             claim.agent_id != stray.agent_id && self.volumes.has_reservation(claim) != Some(false)
         })
     }
@@ -159,7 +174,7 @@ impl RecoveryView<'_> {
         let recorded: BTreeMap<_, _> = self.tables.tasks(name).map(|task| (suffix_of(task), task)).collect();
         let mut ends = self.memory.ends(name);
         ends.retain(|end| match recorded.get(end.suffix().as_str()) {
-            Some(task) => !task.is_stopping() || end.entry.result != WorkResult::Killed,
+            Some(task) => !task.is_stopping() || !end.entry.is_ordered_kill(),
             None if end.work.tag == job.tag => end.entry.serial > job.launched,
             None => submitted_at(end.work) > job.submitted_at,
         });
@@ -175,7 +190,7 @@ impl RecoveryView<'_> {
         let mut last_ends: BTreeMap<_, _> =
             self.new_ends(name).into_iter().map(|end| (end.entry.position, end)).collect();
         last_ends.retain(|position, _| *position < spec.size() && !running.contains(position));
-        let killed = last_ends.values().filter(|end| end.entry.result == WorkResult::Killed).count();
+        let killed = last_ends.values().filter(|end| end.entry.is_ordered_kill()).count();
         // The kills of the autoscaler are no sign that a user has changed the service.
         let lowest = spec.autoscale().map_or(spec.size(), |rules| rules.min) as usize;
         if lowest > 0 && running.is_empty() && killed > 0 && killed == last_ends.len() {
@@ -224,25 +239,17 @@ impl RecoveryView<'_> {
         if !is_restored && findings.adoptable.is_empty() {
             return;
         }
-        let recorded: BTreeSet<&str> = self.tables.tasks(name).map(suffix_of).collect();
         let mut ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
-        ends.retain(|end| is_own(end.work) || recorded.contains(end.suffix().as_str()));
-        let mut attempts = self.results_by_position(&findings.vanished, &ends);
+        ends.retain(|end| is_own(end.work) && is_open(end.entry.position));
+        findings.past = self.past_launches(name, findings, &ends);
+        let spec = &version.spec;
         let running = self.running_positions(name, findings);
-        attempts.retain(|position, _| is_open(*position) && !running.contains(position));
-        self.count_attempts(name, &attempts, findings);
-        let settled = findings.settled_positions(&version.spec);
-        attempts.retain(|position, _| !settled.contains(position));
-        let explained = settled.union(&running).filter(|position| is_open(**position)).count() as u64;
+        let over = findings.past.iter().filter(|launch| launch.is_last(spec)).map(|launch| launch.element);
+        let explained = over.chain(running.iter().map(|position| spec.element(*position))).map(u64::from);
+        let mut unexplained = self.tables.open_elements(name);
+        unexplained.subtract(&explained.map(|element| (element, element)).collect());
         let is_fresh = self.has_flag(name, |own| own.is_fresh);
-        let is_unexplained = |key: &TaskKey| {
-            let task = &self.tables.tasks[key];
-            !task.is_stopping()
-                && !attempts.contains_key(&task.position)
-                && !settled.contains(&task.position)
-                && !running.contains(&task.position)
-        };
-        let was_killed = attempts.values().any(|results| results.last() == Some(&WorkResult::Killed));
+        let was_killed = findings.past.iter().any(|launch| launch.was_cancelled(spec));
         let is_successor = |work: &Work| !is_own(work) && self.is_newer_version(name, work);
         let is_unreported = |task: &Attempt| {
             let agent = self.memory.agents.get(&task.agent_id);
@@ -250,72 +257,19 @@ impl RecoveryView<'_> {
         };
         findings.fate = if is_restored && self.tables.tasks(name).any(is_unreported) {
             JobFate::Uncertain
-        } else if !is_restored || job.tally.done.count() + explained >= u64::from(version.spec.size()) {
+        } else if !is_restored || unexplained.is_empty() {
             JobFate::Continues
         } else if !is_fresh && self.memory.works(name).any(is_successor) {
             JobFate::Superseded
         } else if !is_fresh && was_killed && running.is_empty() {
             JobFate::Stopped
-        } else if findings.vanished.iter().any(is_unexplained) || self.lacks_results_since(job.submitted_at) {
+        } else if findings.past.iter().any(PastLaunch::lacks_result)
+            || self.lacks_results_since(job.submitted_at)
+        {
             JobFate::Uncertain
         } else {
             JobFate::Continues
         };
-    }
-
-    /// Returns the results of each position, oldest first. A rank that was being stopped for the failure of another
-    /// rank has that failure as its result, once all ranks have ended without a fault of the cluster.
-    fn results_by_position(
-        &self,
-        vanished: &[TaskKey],
-        ends: &[ReportedEnd<'_>],
-    ) -> BTreeMap<u32, Vec<WorkResult>> {
-        let mut results: BTreeMap<u32, Vec<WorkResult>> = BTreeMap::new();
-        let mut stopped = BTreeSet::new();
-        let interrupted = ends.iter().filter(|end| end.entry.result == WorkResult::Interrupted);
-        let interrupted: BTreeSet<String> = interrupted.map(ReportedEnd::suffix).collect();
-        let vanished = BTreeSet::from_iter(vanished);
-        let confirms =
-            |key| vanished.contains(&key) && !interrupted.contains(suffix_of(&self.tables.tasks[&key]));
-        for key in &vanished {
-            let task = &self.tables.tasks[key];
-            let Some(failure) = &task.element.pending_failure else { continue };
-            stopped.insert(suffix_of(task));
-            if self.tables.members_beside(key, task.position).into_iter().all(confirms) {
-                results.entry(task.position).or_default().push(WorkResult::Failed(failure.exit_status));
-            }
-        }
-        for end in ends.iter().filter(|end| !stopped.contains(end.suffix().as_str())) {
-            results.entry(end.entry.position).or_default().push(end.entry.result);
-        }
-        results
-    }
-
-    fn count_attempts(
-        &self,
-        name: &JobId,
-        attempts: &BTreeMap<u32, Vec<WorkResult>>,
-        findings: &mut JobFindings,
-    ) {
-        let spec = &self.tables.current(name).spec;
-        for (position, results) in attempts {
-            // All members of a gang start again together, so only their last attempt counts.
-            let counted = if spec.gang().is_some() { &results[results.len() - 1..] } else { results };
-            if counted.contains(&WorkResult::Succeeded) {
-                findings.succeeded.insert(*position);
-            } else if let Some(WorkResult::Failed(status)) = results.last() {
-                let earlier = self.tables.jobs[name].retries.get(&retry_key(spec, *position));
-                let failures =
-                    results.iter().filter(|result| matches!(result, WorkResult::Failed(_))).count()
-                        + earlier.map_or(0, |retry| retry.failures as usize);
-                let failures = u32::try_from(failures).unwrap_or(u32::MAX);
-                if !spec.batch().is_some_and(|batch| batch.retry.allows(failures, *status)) {
-                    findings.failed.insert(*position, status.unwrap_or(1).max(1));
-                }
-            }
-        }
-        let completed = findings.ended_with_rank_0(spec);
-        findings.failed.retain(|position, _| !completed.contains(&spec.element(*position)));
     }
 
     /// Reports whether tasks may have ended after a time, and after the restored state, that no ledger has.

@@ -8,8 +8,9 @@ use protocol::{AgentId, Resource};
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
-use crate::core::store::{RecordKey, Reserver, VolumeClaim, VolumeKey};
+use crate::core::store::{RecordKey, Reserver, TaskKey, VolumeClaim, VolumeKey};
 use crate::core::volumes::{claim_of, named_keys};
+use crate::launch::stable_hash;
 
 /// The volumes of an instance, or only their reservation.
 pub(super) struct FoundVolume {
@@ -44,6 +45,8 @@ impl RecoveryView<'_> {
             reserver: Reserver { principal: reservation.principal.clone(), role: reservation.role.clone() },
             created: resource.volume().is_some(),
             released_at: None,
+            backups: Default::default(),
+            is_being_replaced: false,
         };
         Some(FoundVolume { key: VolumeKey::parse(&tag.key), claim })
     }
@@ -64,7 +67,7 @@ impl RecoveryView<'_> {
         found.into_values().collect()
     }
 
-    /// Finds the volumes of a job that no running task points to. `is_reviewed`: an operator sees the result.
+    /// Finds the volumes of a job, except those that come with an adoptable instance. `is_reviewed`: an operator sees the result.
     pub(in crate::core) fn volume_findings(
         &self,
         name: &JobId,
@@ -81,37 +84,108 @@ impl RecoveryView<'_> {
             (spec.task.has_data() && volume.job() == Some(name))
                 || volume.key.as_ref().is_some_and(|key| named.contains(key))
         };
-        let mut ambiguous = Vec::new();
+        let mut candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>> = BTreeMap::new();
         for FoundVolume { key, claim } in self.found_volumes().into_iter().filter(is_own) {
             let Some(key) = key else { continue };
             let role = &claim.reserver.role;
             // Any framework can choose the tag of a reservation, but only in the roles of its team.
             let is_genuine = *role == spec.role() || self.policy.directory.team_of_role(role) == name.team();
-            let has_other = self
-                .tables
-                .volumes
-                .get(&key)
-                .is_some_and(|own| self.volumes.has_reservation(own) != Some(false))
+            let is_decided = self.is_claim_in_use(&key)
                 || adoptable
                     .iter()
                     .any(|stray| VolumeKey::of_instance(name, stray.task.origin.position) == key);
-            if !is_genuine || has_other || !(is_reviewed || self.could_run_on(spec, &claim.agent_id)) {
-                continue;
-            }
-            let id = claim.id.clone();
-            if *role != spec.role() {
-                findings.problem =
-                    Some(format!("has its volume {id} in the role '{role}'; submit it with that role"));
-            } else if let Some(other) = findings.adoptable.insert(key.clone(), claim) {
-                findings.problem = Some(format!(
-                    "has the volumes {id} and {} for one instance; remove one with 'meseta volume rm', and submit it again",
-                    other.id
-                ));
-                ambiguous.push(key);
+            if is_genuine && !is_decided && (is_reviewed || self.could_run_on(spec, &claim.agent_id)) {
+                candidates.entry(key).or_default().push(claim);
             }
         }
-        findings.adoptable.retain(|key, _| !ambiguous.contains(key));
+        for (key, found) in candidates {
+            match self.generations_in_question(&key, found, is_reviewed).as_slice() {
+                [] => {}
+                [claim] if claim.reserver.role == spec.role() => {
+                    drop(findings.adoptable.insert(key, claim.clone()))
+                }
+                [VolumeClaim { id, reserver, .. }] => {
+                    findings.problem = Some(format!(
+                        "has its volume {id} in the role '{}'; submit it with that role",
+                        reserver.role
+                    ));
+                }
+                [one, other, ..] => {
+                    findings.problem = Some(format!(
+                        "has two generations of a volume, {} on {} and {} on {}; stop the job, remove the unwanted one \
+                         with 'meseta volume rm', and submit the job again",
+                        one.id, one.host, other.id, other.host
+                    ));
+                }
+            }
+        }
         findings
+    }
+
+    /// Returns the found and the recorded volumes of a key that may have its current data.
+    fn generations_in_question(
+        &self,
+        key: &VolumeKey,
+        mut found: Vec<VolumeClaim>,
+        is_reviewed: bool,
+    ) -> Vec<VolumeClaim> {
+        let stored =
+            self.tables.volumes.get(key).filter(|own| self.volumes.has_reservation(own) != Some(false));
+        if (is_reviewed || stored.is_none()) && found.iter().any(|claim| self.is_mounted(claim)) {
+            found.retain(|claim| self.is_mounted(claim));
+            return found;
+        }
+        // A bare reservation has no data.
+        if stored.is_some() || found.iter().any(|claim| claim.created) {
+            found.retain(|claim| claim.created);
+        }
+        if !found.is_empty() {
+            found.extend(stored.cloned());
+        }
+        found
+    }
+
+    /// Reports whether a task from before the recovery mounts a named volume.
+    pub(in crate::core) fn is_mounted(&self, claim: &VolumeClaim) -> bool {
+        let hash = stable_hash(&claim.id);
+        let agent = self.memory.agents.get(&claim.agent_id);
+        agent.is_some_and(|agent| {
+            agent.inventory.tasks.iter().any(|task| task.origin.grants.claims.contains(&hash))
+        })
+    }
+
+    /// Reports whether a running task or a copy proves that a recorded claim is current.
+    fn is_claim_in_use(&self, key: &VolumeKey) -> bool {
+        let Some(claim) = self.tables.volumes.get(key) else { return false };
+        let mut users = self.volumes.tasks_with(&claim.agent_id, &[key.clone()].into()).into_iter();
+        let runs = |user: TaskKey| {
+            let task = &self.tables.tasks[&user];
+            let is_listed =
+                self.memory.agents.get(&task.agent_id).map(|agent| agent.listed.contains_key(&task.id));
+            let is_new =
+                self.memory.last.is_some_and(|hold| task.launched_at.as_nanos() >= hold.restored_at.0);
+            match is_listed {
+                Some(true) => key.name().is_none(),
+                Some(false) => is_new,
+                None => false,
+            }
+        };
+        claim.is_being_replaced || self.is_mounted(claim) || users.any(runs)
+    }
+
+    /// Returns the active jobs that would create a volume which one of these agents has.
+    pub(in crate::core) fn owners_of_volumes_on(&self, agents: &[AgentId]) -> BTreeSet<JobId> {
+        let resources = agents.iter().flat_map(|id| self.memory.agents[id].capacity.info.resources.iter());
+        let keys = resources.filter_map(|resource| VolumeKey::parse(&resource.volume_tag()?.key));
+        let mut owners = BTreeSet::new();
+        for key in keys.filter(|key| !self.tables.volumes.contains_key(key)) {
+            match key {
+                VolumeKey::Instance { job, .. } => owners.extend(self.tables.is_active(&job).then_some(job)),
+                VolumeKey::Named(name) => owners.extend(self.volumes.volume_users(&name)),
+                VolumeKey::Released(_) => {}
+            }
+        }
+        owners
     }
 
     /// Returns the volumes that a stray uses, unless a job has them.

@@ -9,6 +9,8 @@
 //! | `evidence` | the reports of the agents, by job |
 //! | `findings` | their comparison with the records |
 //! | `adoption` | the records for adopted tasks |
+//! | `past_launches` | the ends that the records lack, in their order |
+//! | `grants` | the disks, secrets and files that tasks have got since the restored state |
 //! | `found_volumes` | volumes without a record |
 //! | `report` | the sentences for operators and users |
 
@@ -16,6 +18,8 @@ mod adoption;
 mod evidence;
 mod findings;
 mod found_volumes;
+mod grants;
+mod past_launches;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -28,8 +32,9 @@ use protocol::FrameworkId;
 use protocol::recovery::RecoveryHold;
 
 pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
-pub(super) use evidence::{RecoveryMemory, Stray, suffix_of};
+pub(super) use evidence::{RecoveryMemory, Stray};
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
+pub(super) use past_launches::{PastLaunch, PastTask};
 
 use super::answers::Refusal;
 use super::fleet::Fleet;
@@ -87,13 +92,8 @@ impl RecoveryView<'_> {
             return Err(Refusal::Conflict(reason));
         }
         // A frozen job cannot be corrected, and would act on its outdated records once it is readable.
-        for name in self
-            .tables
-            .unreadable
-            .jobs
-            .keys()
-            .filter(|name| self.tables.is_frozen(name) && self.tables.is_active(name))
-        {
+        let unreadable = self.tables.unreadable.jobs.keys();
+        for name in unreadable.filter(|name| self.tables.is_frozen(name) && self.tables.is_active(name)) {
             self.tables.check_readable(name)?;
         }
         Ok(())

@@ -6,8 +6,9 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::WaitReason;
 use api::recovery::{DifferenceKind, RecoveryReport, StateDifference};
 use libactor::Time;
+use protocol::TaskState;
 use protocol::notation::counted;
-use protocol::recovery::{HoldCause, WorkResult};
+use protocol::recovery::HoldCause;
 
 use super::RecoveryView;
 use super::evidence::Stray;
@@ -82,7 +83,12 @@ impl RecoveryView<'_> {
             })
         };
         if strays.iter().any(|stray| self.has_volume_elsewhere(name, stray)) {
-            steps.push(format!("run 'meseta job rm {name}', which deletes all volumes that the job has now"));
+            if self.tables.find_current(name).is_some_and(|version| version.spec.task.has_named_volumes()) {
+                steps.push("stop the job, delete its new named volumes with 'meseta volume rm'".to_owned());
+            }
+            steps.push(format!(
+                "run 'meseta job rm {name} --volumes', which deletes the volumes that its instances have now"
+            ));
         } else if strays.iter().any(has_successor) {
             steps.push("stop the job".to_owned());
         }
@@ -137,12 +143,11 @@ impl RecoveryView<'_> {
             return list;
         }
         let findings = self.findings(name, self.suspends(name));
-        let succeeded = findings.succeeded.len();
-        let failed = findings.failed.len();
-        if succeeded + failed > 0 {
+        let is_batch = self.tables.active_spec(name).is_some_and(|spec| spec.kind() == JobKind::Batch);
+        if let Some(exits) = findings.describe_exits().filter(|_| is_batch) {
             add(
-                format!("has finished tasks: {succeeded} succeeded, {failed} failed"),
-                "counted, and not run again",
+                format!("has finished tasks: {exits}"),
+                "counted, and run again only as the job's rules demand",
             );
         } else if !findings.vanished.is_empty()
             && findings.fate == JobFate::Continues
@@ -185,6 +190,7 @@ impl RecoveryView<'_> {
                 "replaced, as in an update",
             );
         }
+        list.extend(self.grant_differences(name, &findings.adoptable));
         list.extend(self.volume_differences_of(name, &findings));
         list
     }
@@ -198,7 +204,7 @@ impl RecoveryView<'_> {
         for claim in volumes.adoptable.values() {
             add(format!("has the volume {} on {}", claim.id, claim.host), "adopted");
         }
-        if let Some(problem) = volumes.problem {
+        if let Some(problem) = volumes.problem.or_else(|| self.stray_run_problem(name)) {
             add(problem, "starts no tasks until then");
         }
         for (key, claim) in self.tables.volumes.of(name) {
@@ -241,7 +247,7 @@ impl RecoveryView<'_> {
                 self.memory.ends(name)
             };
             for end in ends.iter().filter(|end| end.entry.at.0 > horizon && !end.work.is_service) {
-                if end.entry.result == WorkResult::Succeeded {
+                if end.entry.state == TaskState::Finished {
                     own.succeeded += 1;
                 } else {
                     own.unsuccessful += 1;
@@ -310,6 +316,8 @@ impl RecoveryView<'_> {
                     blocker,
                     "starts and stops no tasks until then",
                 ));
+            } else {
+                differences.extend(self.grant_differences(name, &[]));
             }
         }
         let mut reported_agents = 0;

@@ -1,13 +1,15 @@
-//! Tests of the hold, with records and reports alone.
+//! Tests of the hold and of adoptions, with records and reports alone.
 
 use api::recovery::Confirmation;
 use protocol::UnixTime;
-use protocol::recovery::{HoldCause, RecoveryHold, RecoveryUpdate};
+use protocol::recovery::{
+    AgentInventory, HoldCause, RecoveryHold, RecoveryUpdate, SurvivingTask, TaskOrigin, Work,
+};
 
-use super::{JobFate, RecoveryMemory, RecoveryView};
+use super::{JobFate, RecoveryMemory, RecoveryView, UNKNOWN_TEMPLATE};
 use crate::core::placement::Sites;
 use crate::core::queue::QueueInputs;
-use crate::core::reconcile::tests::SampleState;
+use crate::core::tests::sample::SampleState;
 
 impl<'v> RecoveryView<'v> {
     pub(in crate::core) fn sample(
@@ -33,5 +35,48 @@ fn missing_agent_makes_a_batch_job_uncertain_and_prevents_the_confirmation() {
             assert_eq!(view.findings(&"sample".into(), true).fate, fate);
             assert_eq!(view.check_confirmation(Confirmation::default()).is_ok(), missing_agents == 0);
         });
+    }
+}
+
+#[test]
+fn stray_gets_a_free_key_and_only_the_template_of_an_equal_description() {
+    let mut state = SampleState::new("type='service';instances=2");
+    let recorded = state.run(0);
+    let name = &recorded.job;
+    let own = crate::launch::fingerprint(state.job().spec);
+    for (fingerprint, template) in [(own, 1), (!own, UNKNOWN_TEMPLATE)] {
+        let work =
+            Work { job: "sample".into(), version: 1, fingerprint, is_service: true, ..Work::default() };
+        let stray = SurvivingTask {
+            id: "stray".into(),
+            framework_id: "framework".into(),
+            origin: TaskOrigin {
+                work,
+                position: 1,
+                serial: recorded.serial,
+                ports: vec![31000],
+                ..TaskOrigin::default()
+            },
+            gpus: None,
+            resources: Default::default(),
+            since: None,
+        };
+        let known = SurvivingTask { id: state.tables.tasks[&recorded].id.clone(), ..stray.clone() };
+        let inventory = AgentInventory { tasks: vec![known, stray], ..AgentInventory::default() };
+        let host = state.fleet.all().next().unwrap();
+        let mut memory = RecoveryMemory::default();
+        memory.insert(&host.id, host.capacity.clone(), inventory);
+        state.with_queue(|queue, inputs| {
+            let view = RecoveryView::sample(&memory, queue.sites, inputs);
+            let mut strays = view.strays(name);
+            assert_eq!(strays.len(), 1);
+            let adopted = view.record_for(name, strays.remove(0));
+            assert_eq!(adopted.key.serial, recorded.serial + 1);
+            assert_eq!(adopted.attempt.template, template);
+            assert_eq!(adopted.attempt.ports, [31000]);
+            assert!(!adopted.attempt.confirmed);
+        });
+        memory.remove_agent(&host.id);
+        assert_eq!(memory.jobs().count(), 0);
     }
 }

@@ -28,3 +28,10 @@ pub(super) use ingress::{IngressMemory, IngressView};
 pub(crate) use network::group_of;
 pub(super) use network::{ClusterNetwork, full_name, is_listed};
 pub use network::{ClusterRange, InvalidClusterRange};
+
+/// The state of this part that a failover discards.
+#[derive(Debug)]
+pub(crate) struct RoutingMemory {
+    pub(super) network: ClusterNetwork,
+    pub(crate) ingress: IngressMemory,
+}

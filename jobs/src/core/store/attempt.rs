@@ -9,7 +9,8 @@ use api::usage::MeasuredUse;
 use libactor::Time;
 use protocol::idle::IdleReport;
 use protocol::messages::Call;
-use protocol::{AgentId, FrameworkId, Reason, Resources, TaskId, TaskState};
+use protocol::task::TaskOrder;
+use protocol::{AgentId, FrameworkId, Ranges, Reason, Resources, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
 use super::causes::{AttemptEnd, ClusterFault, StopCause, StopRequest};
@@ -56,7 +57,10 @@ pub struct Attempt {
     /// Written once, when the attempt enters the history. Only the late success of an abandoned attempt replaces
     /// that entry of the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub end: Option<AttemptEnd>,
+    pub(super) end: Option<AttemptEnd>,
+    /// Batch jobs: whether the run to which this attempt belongs has ended without giving its element a result.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(in crate::core) is_void: bool,
     /// The exit status of the command, if it has one.
     pub exit_status: Option<i32>,
     /// The message of the last status update.
@@ -87,6 +91,9 @@ pub struct Attempt {
     /// Adopted instances: the hash of their description, until a version has the same one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::core) fingerprint: Option<u64>,
+    /// Whether the task gets no new files, because its files may be newer than the restored records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(in crate::core) keeps_files: bool,
     /// Abandoned tasks: the key that the task had while it was active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::core) record_key: Option<String>,
@@ -119,6 +126,9 @@ pub(crate) struct FinalReport {
     pub(crate) used: MeasuredUse,
     /// The fault of the cluster to which the end of any container has pointed.
     pub(crate) fault: Option<ClusterFault>,
+    /// Whether a sidecar has ended in a way for which the executor kills the other containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_failed_sidecar: bool,
 }
 
 /// A further container of a batch task.
@@ -179,6 +189,7 @@ impl Attempt {
             unreachable_since: None,
             stop: None,
             end: None,
+            is_void: false,
             exit_status: None,
             message: String::new(),
             confirmed: true,
@@ -192,6 +203,7 @@ impl Attempt {
             special_resources: None,
             gpus: None,
             fingerprint: None,
+            keeps_files: false,
             record_key: None,
             idleness: None,
             token_hash: None,
@@ -201,11 +213,11 @@ impl Attempt {
     }
 
     /// Returns the call that sends a message to the executor of the task.
-    pub(in crate::core) fn message_to_executor(&self, data: impl Into<Vec<u8>>) -> Call {
+    pub(in crate::core) fn message_to_executor(&self, order: &TaskOrder) -> Call {
         Call::Message {
             agent_id: self.agent_id.clone(),
             executor_id: self.id.as_str().into(),
-            data: data.into().into(),
+            data: order.to_message(),
         }
     }
 
@@ -226,9 +238,24 @@ impl Attempt {
         })
     }
 
+    /// Returns when and why the attempt has ended.
+    pub fn end(&self) -> Option<AttemptEnd> {
+        self.end
+    }
+
+    /// Records an end, unless the attempt has one. Returns the end that applies.
+    pub(in crate::core) fn end_once(&mut self, end: AttemptEnd) -> AttemptEnd {
+        *self.end.get_or_insert(end)
+    }
+
     /// Returns the time at which the attempt entered the history.
     pub fn ended_at(&self) -> Option<Time> {
         self.end.map(|end| end.at)
+    }
+
+    /// Reports whether the attempt has ended, and its files are not the results of its job.
+    pub fn is_superseded(&self) -> bool {
+        self.is_void
     }
 
     /// Reports whether the task has ended by a fault of its own.
@@ -244,12 +271,26 @@ pub(in crate::core) struct ElementNotes {
     /// The partition in which the element has started.
     pub(crate) partition: Option<String>,
     pub(crate) result: Option<ElementResult>,
-    /// The failure of another member. It counts when all members have ended, unless the cluster has ended one.
-    pub(crate) pending_failure: Option<MemberEnd>,
+    /// The end of another member that decides for all: a failure, or the success of rank 0. It counts when all members
+    /// have ended, unless the cluster has ended one.
+    pub(crate) pending_end: Option<MemberEnd>,
     /// The hosts of members that have ended, by rank.
     pub(crate) hosts: BTreeMap<u32, String>,
     /// The measurements of these members.
     pub(crate) used: MeasuredUse,
+    pub(crate) late: LateRanks,
+    /// Whether a recovery has found that these tasks cannot give the element its result: it was launched again, or
+    /// the end of a member is unknown.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_repeated: bool,
+}
+
+/// The members that have ended after the success of rank 0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::core) struct LateRanks {
+    pub(crate) succeeded: u64,
+    pub(crate) stopped: Ranges,
+    pub(crate) failed: Ranges,
 }
 
 /// The way in which an element ends.

@@ -201,7 +201,7 @@ pub enum ClusterFault {
     TaskLoss,
     /// The master has refused the launch, because the resources were no longer free.
     Refusal,
-    /// The task was interrupted before the cluster was restored from a backup.
+    /// The task has ended before a recovery of the cluster, and the reason was lost with the state.
     Restore,
     /// A GPU has failed, or the agent could not recover the task.
     Host,

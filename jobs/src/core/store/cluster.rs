@@ -23,6 +23,9 @@ pub struct FrameworkRecord {
     /// The jobs whose tasks without a record are killed, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(in crate::core) thawed: Vec<ThawedJob>,
+    /// Signs the hashes of tasks' tokens. No token can be derived from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::core) token_key: Option<[u8; 32]>,
 }
 
 /// A change of several services that clients of Marathon wait for.
@@ -78,6 +81,9 @@ pub struct SubnetLease {
     pub host: ListedHost,
     /// The time at which the agent has left the directory. No other agent gets the subnet for a while.
     pub released_at: Option<Time>,
+    /// Whether the agent's tasks were given up, and the agent has not returned since.
+    #[serde(default)]
+    pub(crate) is_lost: bool,
 }
 
 /// The use of a team or of a member.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::job_file::{JobId, JobSpec, Sparse};
 use libactor::Time;
 use protocol::recovery::Epoch;
-use protocol::{AgentId, Owner, Ranges, TeamName};
+use protocol::{AgentId, Owner, Ranges, TaskId, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::causes::StopCause;
@@ -102,6 +102,11 @@ impl JobVersion {
         if self.origin == JobOrigin::Native { name.without_slashes() } else { name.with_underscores() }
     }
 
+    /// Returns the ID of a task. `tag` is that of its job.
+    pub(in crate::core) fn task_id(&self, position: u32, tag: &str, serial: u64) -> TaskId {
+        format!("{}.{}.{tag}-{serial}", self.task_id_prefix(), self.spec.index(position)).into()
+    }
+
     /// Makes this version replace all tasks, even if their description is the same.
     pub(in crate::core) fn with_new_tasks(self, note: &str) -> Self {
         Self { template: self.number, configured_at: self.at, note: note.to_owned(), ..self }
@@ -135,6 +140,9 @@ pub struct JobRecord {
     pub token: Option<String>,
     /// Whether the dependencies were met.
     pub released: bool,
+    /// The final answers of the jobs in `after` that were removed, or whose names now belong to other jobs.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::core) settled: BTreeMap<JobId, SettledDependency>,
     /// Batch jobs: present while the job is held, with the right that its release needs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Mandate>,
@@ -173,6 +181,9 @@ pub struct JobRecord {
     /// Batch jobs: the delay of all launches after one has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<Box<Retry>>,
+    /// Batch jobs: whether a retry has waited in vain for another agent. No retry waits again until one gets such an agent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(in crate::core) has_lost_patience: bool,
     /// The results of the tasks or runs so far.
     #[serde(skip_serializing_if = "is_default")]
     pub tally: Sparse<Tally>,
@@ -181,7 +192,7 @@ pub struct JobRecord {
     pub timetable: Sparse<Timetable>,
     /// The number of network disks that each position has released. It is part of the name of the next disk.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub disk_generations: BTreeMap<u32, u64>,
+    pub disk_generations: BTreeMap<u32, u32>,
     /// Services: the secrets and addresses that the tasks should have.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(in crate::core) inputs: Option<Box<SeenInputs>>,
@@ -228,6 +239,17 @@ impl JobRecord {
     pub fn is_overdue(&self) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some())
     }
+}
+
+/// The meaning of an ended job for another job that waits for it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::core) struct SettledDependency {
+    /// Whether all conditions on the ended job are met.
+    pub(crate) is_met: bool,
+    /// The elements of the waiting array whose counterparts have not succeeded.
+    pub(crate) failed: Ranges,
+    /// Whether `failed` omits the elements that other answers have.
+    pub(crate) is_abridged: bool,
 }
 
 /// The result of a job with its reason. It is stored as a pair.

@@ -16,7 +16,8 @@ use super::job::{JobRecord, JobResult, JobVersion, Outcome, Timetable};
 use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::records::Tables;
 use super::unreadable::{Impairment, UnreadableJob};
-use super::volumes::{Reserver, VolumeClaim};
+use super::volumes::{DiskClaim, PluginVolume, Reserver, VolumeClaim};
+use crate::launch::stable_hash;
 use crate::limits::MAX_MESSAGE_CHARS;
 
 /// The key of a record that belongs to one job.
@@ -27,6 +28,7 @@ pub(in crate::core) enum JobRecordKey {
     Task(TaskKey),
     Ended(TaskKey),
     Volume { job: JobId, position: u32 },
+    Disk { job: JobId, position: u32 },
 }
 
 impl JobRecordKey {
@@ -41,13 +43,17 @@ impl JobRecordKey {
                 let VolumeKey::Instance { job, position } = VolumeKey::parse(key)? else { return None };
                 Some(Self::Volume { job, position })
             }
+            ("disks", key) => {
+                let VolumeKey::Instance { job, position } = VolumeKey::parse(key)? else { return None };
+                Some(Self::Disk { job, position })
+            }
             _ => None,
         }
     }
 
     pub(crate) fn job(&self) -> &JobId {
         match self {
-            Self::Job(job) | Self::Volume { job, .. } => job,
+            Self::Job(job) | Self::Volume { job, .. } | Self::Disk { job, .. } => job,
             Self::Version(key) => &key.job,
             Self::Task(key) | Self::Ended(key) => &key.job,
         }
@@ -133,10 +139,17 @@ impl TableLoader {
             Ok(Err(error)) => format!("cannot be read: {}", brief(&error)),
             Err(panic) => format!("causes an internal error: {:.MAX_MESSAGE_CHARS$}", panic.message),
         };
+        let by_kind: BTreeMap<String, Value> = serde_json::from_slice(json).unwrap_or_default();
+        let fields = by_kind.into_values().next().unwrap_or_default();
+        let record = FaultyRecord { key: key.to_owned(), fault, fields };
         if let Some(parsed) = JobRecordKey::parse(key) {
-            let by_kind: BTreeMap<String, Value> = serde_json::from_slice(json).unwrap_or_default();
-            let fields = by_kind.into_values().next().unwrap_or_default();
-            self.faulty.insert(parsed, FaultyRecord { key: key.to_owned(), fault, fields });
+            self.faulty.insert(parsed, record);
+        } else if let Some(named @ VolumeKey::Named(_)) =
+            key.strip_prefix("volumes/").and_then(VolumeKey::parse)
+        {
+            tracing::warn!(key, fault = record.fault, "named volume has an unreadable record");
+            self.tables.unreadable.others += 1;
+            self.tables.volumes.insert_in_memory(named, record.substitute(unknown_volume()));
         } else if let Some(id) = key.strip_prefix("frameworks/") {
             self.substitute_framework(id.into());
         } else {
@@ -196,18 +209,14 @@ impl TableLoader {
                     self.impair(&key.job, record, Impairment::Frozen).has_unknown_tasks |= !is_known;
                 }
                 JobRecordKey::Volume { job, position } => {
-                    // The instance must wait for its volume rather than start on an empty one.
-                    let blank = VolumeClaim {
-                        id: String::new(),
-                        agent_id: "".into(),
-                        host: "an unknown host".to_owned(),
-                        reserver: Reserver { principal: None, role: protocol::Role::default() },
-                        created: true,
-                        released_at: None,
-                    };
-                    self.tables
-                        .volumes
-                        .insert_in_memory(VolumeKey::of_instance(job, *position), record.substitute(blank));
+                    let claim = record.substitute(unknown_volume());
+                    self.tables.volumes.insert_in_memory(VolumeKey::of_instance(job, *position), claim);
+                    self.impair(job, record, Impairment::Frozen);
+                }
+                JobRecordKey::Disk { job, position } => {
+                    let key = VolumeKey::of_instance(job, *position);
+                    let claim = record.substitute(unknown_disk(&key));
+                    self.tables.disks.insert_in_memory(key, claim);
                     self.impair(job, record, Impairment::Frozen);
                 }
                 JobRecordKey::Job(_) | JobRecordKey::Version(_) | JobRecordKey::Ended(_) => {
@@ -277,6 +286,31 @@ impl TableLoader {
                 None => self.substitute_framework(self.tables.tasks[&key].framework_id.clone()),
             }
         }
+    }
+}
+
+/// Returns a claim that lets tasks wait for their volume rather than start on an empty one.
+fn unknown_volume() -> VolumeClaim {
+    let reserver = Reserver { principal: None, role: protocol::Role::default() };
+    VolumeClaim {
+        created: true,
+        ..VolumeClaim::new(String::new(), "".into(), "an unknown host".to_owned(), reserver)
+    }
+}
+
+/// Returns a claim for which no plugin creates a disk.
+fn unknown_disk(key: &VolumeKey) -> DiskClaim {
+    DiskClaim {
+        id: format!("unknown-{:016x}", stable_hash(&key.to_string())),
+        origin: Default::default(),
+        team: key.team(),
+        reserver: unknown_volume().reserver,
+        profile: String::new(),
+        size_bytes: 0,
+        zones: Vec::new(),
+        volume: Some(PluginVolume::default()),
+        node: None,
+        task_id: None,
     }
 }
 

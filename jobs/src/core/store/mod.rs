@@ -12,6 +12,7 @@
 //! | `digests`, `environments` | the builds of images and the variables that versions share |
 //! | `times` | the correction of records after a clock was wrong |
 //! | `gate`, `revisions` | the pending write, and the counter of changes for clients |
+//! | `tokens` | the signatures by which the tokens of tasks survive a restore |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 
 mod attempt;
@@ -32,11 +33,14 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod times;
+mod tokens;
 mod unreadable;
 mod volumes;
 
 pub use attempt::{Attempt, SidecarTask};
-pub(super) use attempt::{ElementNotes, ElementResult, IdleRule, IdleWarning, MemberEnd, TaskIdleness};
+pub(super) use attempt::{
+    ElementNotes, ElementResult, IdleRule, IdleWarning, LateRanks, MemberEnd, TaskIdleness,
+};
 pub(super) use causes::EndEffect;
 pub use causes::{AttemptEnd, ClusterFault, EndCause, StopCause, StopRequest, TaskEnd};
 pub(super) use cluster::FrameworkRecord;
@@ -52,7 +56,7 @@ pub use job::{
 };
 pub(super) use job::{
     InstanceEnd, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
-    SeenInputs, Tally,
+    SeenInputs, SettledDependency, Tally,
 };
 pub(super) use keys::RecordKey;
 pub use keys::{TaskKey, VersionKey, VolumeKey};

@@ -23,9 +23,13 @@ impl Attempt {
 impl Tables {
     pub(in crate::core) fn with_job(version: &Arc<JobVersion>) -> Self {
         let mut tables = Self::default();
-        tables.versions.insert(VersionKey::new(&version.spec.name, 1), version.clone());
-        tables.jobs.insert(version.spec.name.clone(), JobRecord { version: 1, ..JobRecord::default() });
+        tables.add_sample_job(version);
         tables
+    }
+
+    pub(in crate::core) fn add_sample_job(&mut self, version: &Arc<JobVersion>) {
+        self.versions.insert(VersionKey::new(&version.spec.name, 1), version.clone());
+        self.jobs.insert(version.spec.name.clone(), JobRecord { version: 1, ..JobRecord::default() });
     }
 }
 

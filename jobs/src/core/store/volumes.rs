@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use libactor::Time;
+use protocol::recovery::DiskOrigin;
 use protocol::{AgentId, Role, TaskId, TeamName};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,45 @@ pub struct VolumeClaim {
     pub created: bool,
     /// Since when the volumes wait for their destruction.
     pub released_at: Option<Time>,
+    /// The backups of the volumes, by their numbers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) backups: BTreeMap<usize, BackupRecord>,
+    /// Whether a client is copying the volumes, so that no task may get them. A failover cancels that.
+    #[serde(skip)]
+    pub(crate) is_being_replaced: bool,
+}
+
+impl VolumeClaim {
+    /// Returns the claim of volumes that no task has used yet.
+    pub(crate) fn new(id: String, agent_id: AgentId, host: String, reserver: Reserver) -> Self {
+        Self {
+            id,
+            agent_id,
+            host,
+            reserver,
+            created: false,
+            released_at: None,
+            backups: BTreeMap::new(),
+            is_being_replaced: false,
+        }
+    }
+}
+
+/// The results of the backups of a volume.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct BackupRecord {
+    /// The name under which the backups are stored.
+    pub(crate) series: String,
+    /// The start of the first good backup. Earlier backups of the same name belong to a volume that was given up.
+    pub(crate) first_at: Option<u64>,
+    /// The start of the last good backup, in seconds since 1970.
+    pub(crate) succeeded_at: Option<u64>,
+    /// The end of the last try, in seconds since 1970.
+    pub(crate) tried_at: u64,
+    /// The reason why that try has failed.
+    pub(crate) problem: Option<String>,
+    /// The size of the volume, which may have grown. It is needed once the agent is lost.
+    pub(crate) size_bytes: u64,
 }
 
 /// The identity in a reservation.
@@ -43,6 +83,8 @@ pub struct DiskZone {
 pub struct DiskClaim {
     /// The ID for users, and the name by which the plugin recognizes a repeated creation.
     pub(crate) id: String,
+    /// The facts that tasks carry, so that a recovery can rebuild this record.
+    pub(crate) origin: DiskOrigin,
     pub(crate) team: TeamName,
     pub(crate) reserver: Reserver,
     pub(crate) profile: String,

@@ -1,15 +1,17 @@
 //! Holds, and time limits that change.
 
-use api::jobs::JobAdjustment;
+use api::jobs::{JobAdjustment, SignalScope, TaskSignal};
 use protocol::messages::Call;
+use protocol::task::{ExecutorReport, TaskOrder};
+use protocol::time_limit::NewTimeLimit;
 use protocol::{Reason, TaskState};
 
 use super::*;
-use crate::core::{Mandate, Output};
+use crate::core::{JobPart, Mandate, Output};
 use crate::model::Observer;
 
 /// Lets time pass, and returns the distinct messages to executors. The model loses all of them.
-fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<String> {
+fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<TaskOrder> {
     let output = |output: &Output| match output {
         Output::Call(Call::Message { data, .. }) => vec![String::from_utf8(data.to_vec()).unwrap()],
         _ => Vec::new(),
@@ -19,12 +21,13 @@ fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<String> {
     let mut messages: Vec<_> =
         cluster.observer.take().unwrap().lines.into_iter().map(|(_, line)| line).collect();
     messages.dedup();
-    messages
+    messages.iter().map(|line| TaskOrder::from_message(line.as_bytes()).unwrap()).collect()
 }
 
-fn confirm(cluster: &mut ModelCluster, message: &'static str) {
+fn confirm(cluster: &mut ModelCluster, change: NewTimeLimit) {
+    let data = ExecutorReport::TimeLimit(change).to_message();
     let executor_id = cluster.first_task().as_str().into();
-    let callback = Callback::Message { executor_id, agent_id: "a0".into(), data: message.into() };
+    let callback = Callback::Message { executor_id, agent_id: "a0".into(), data };
     cluster.inputs.push_back(Input::Driver(cluster.framework.id.clone().unwrap(), callback));
 }
 
@@ -36,11 +39,11 @@ fn new_time_limit_is_repeated_through_a_failover_until_the_executor_confirms_it(
         let adjustment = JobAdjustment { time_limit_ms: Some(1000 * seconds), ..JobAdjustment::default() };
         cluster.jobs.at(cluster.now).adjust(&id("a"), adjustment, Mandate::Operator).unwrap();
     }
-    let newest = "time_limit 3 90000000000";
-    assert_eq!(messages_within(cluster, 2), [newest]);
+    let newest = NewTimeLimit { serial: 3, limit: std::time::Duration::from_secs(90) };
+    assert_eq!(messages_within(cluster, 2), [TaskOrder::TimeLimit(newest)]);
     cluster.fail_over();
-    confirm(cluster, "time_limit 2 40000000000");
-    assert_eq!(messages_within(cluster, 2), [newest]);
+    confirm(cluster, NewTimeLimit { serial: 2, limit: std::time::Duration::from_secs(40) });
+    assert_eq!(messages_within(cluster, 2), [TaskOrder::TimeLimit(newest)]);
     confirm(cluster, newest);
     assert!(messages_within(cluster, 3).is_empty());
 
@@ -50,6 +53,15 @@ fn new_time_limit_is_repeated_through_a_failover_until_the_executor_confirms_it(
     cluster.run(1);
     cluster.assert_explains("a", "timed out after 90secs");
     assert_eq!(cluster.launched.len(), 1);
+}
+
+#[test]
+fn job_in_docker_gets_only_the_signals_that_its_proxy_forwards() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='x';image='alpine';docker={}", 1);
+    let part = JobPart { name: id("a"), elements: None };
+    assert!(cluster.jobs.signal(&part, TaskSignal::User1, SignalScope::All).is_ok());
+    assert!(cluster.jobs.signal(&part, TaskSignal::Stop, SignalScope::All).is_err());
 }
 
 #[test]

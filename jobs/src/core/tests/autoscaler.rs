@@ -2,6 +2,8 @@
 
 use api::jobs::JobState;
 use api::scaling::ServiceTraffic;
+use protocol::idle::LoadSample;
+use protocol::task::ExecutorReport;
 
 use super::*;
 
@@ -25,12 +27,12 @@ fn assert_status(cluster: &ModelCluster, part: &str) {
 }
 
 /// Lets agents send a message about the first tasks, and one second pass.
-fn sample(cluster: &mut ModelCluster, tasks: usize, message: &str) {
+fn sample(cluster: &mut ModelCluster, tasks: usize, load: LoadSample) {
     for task in cluster.running.values().take(tasks) {
         let callback = Callback::Message {
             executor_id: task.info.executor_id(),
             agent_id: task.info.agent_id.clone(),
-            data: message.to_owned().into(),
+            data: ExecutorReport::Load(load).to_message(),
         };
         cluster.inputs.push_back(Input::Driver(task.framework_id.clone(), callback));
     }
@@ -40,8 +42,8 @@ fn sample(cluster: &mut ModelCluster, tasks: usize, message: &str) {
 /// Divides thousandths of a CPU among the running tasks.
 fn compute(cluster: &mut ModelCluster, millis: usize, seconds: u64) {
     for _ in 0..seconds {
-        let message = format!("load {}", millis / cluster.running.len());
-        sample(cluster, usize::MAX, &message);
+        let cpu_millis = (millis / cluster.running.len()) as u32;
+        sample(cluster, usize::MAX, LoadSample { cpu_millis, gpu_percent: None });
     }
 }
 
@@ -94,10 +96,10 @@ fn busiest_metric_decides_and_an_unknown_one_prevents_shrinking() {
     let lines =
         "command='x';resources.gpus=1;autoscale={max=4,cpu_percent=50,gpu_percent=40,scale_down_after='1s'}";
     cluster.submit("web", "service", lines, 15);
-    sample(cluster, 1, "load 0 100");
+    sample(cluster, 1, LoadSample { cpu_millis: 0, gpu_percent: Some(100) });
     cluster.run(2);
     for _ in 0..30 {
-        sample(cluster, 3, "load 0");
+        sample(cluster, 3, LoadSample::default());
     }
     assert_eq!(size(cluster), 3);
 }
@@ -107,7 +109,7 @@ fn one_unmeasured_instance_prevents_shrinking() {
     let cluster = &mut start(3, BY_CPU);
     compute(cluster, 2000, 20);
     for _ in 0..90 {
-        sample(cluster, 3, "load 0");
+        sample(cluster, 3, LoadSample::default());
     }
     assert_eq!(size(cluster), 4);
     assert_status(cluster, "not all instances have been measured");

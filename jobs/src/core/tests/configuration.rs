@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::TeamName;
 use protocol::messages::Call;
+use protocol::task::ExecutorReport;
 use protocol::task_files::{FilesOrder, FilesReceipt};
 
 use super::*;
@@ -26,7 +27,7 @@ fn answer_last_order(cluster: &mut ModelCluster, failure: Option<String>) -> Fil
     let Some(Call::Message { agent_id, data, .. }) = cluster.messages.pop() else { panic!("no order") };
     cluster.messages.clear();
     let order: FilesOrder = serde_json::from_slice(&data).unwrap();
-    let data = serde_json::to_vec(&FilesReceipt { files_digest: order.digest, failure }).unwrap().into();
+    let data = ExecutorReport::Files(FilesReceipt { files_digest: order.digest, failure }).to_message();
     cluster.notify(Callback::Message { executor_id: order.task_id.as_str().into(), agent_id, data });
     cluster.run(30);
     assert!(cluster.messages.is_empty());
@@ -188,4 +189,41 @@ fn addresses_for_templates_are_collected_only_up_to_the_size_of_a_task() {
     let files =
         cluster.jobs.templates().files_on(&cluster.jobs.current(&id("lb")).spec, &"any".into()).unwrap();
     assert_eq!(files.instances.values().flatten().count(), 21);
+}
+
+#[test]
+fn restore_rewrites_no_files_until_the_service_is_submitted() {
+    let cluster = &mut ModelCluster::new(1);
+    let file = |text| format!("{};on_change='SIGHUP'", with_template(text));
+    cluster.submit("proxy", "service", &file("1"), 30);
+    answer_last_order(cluster, None);
+    let backup = cluster.store.clone();
+    cluster.submit("proxy", "service", &file("2"), 5);
+    let newest = answer_last_order(cluster, None);
+    cluster.restore(backup);
+    cluster.assert_reports("proxy may have newer files");
+    cluster.confirm();
+    cluster.jobs.scale(&id("proxy"), 1).unwrap();
+    cluster.run(5);
+    cluster.assert_reports("proxy may have newer files");
+    assert!(cluster.messages.is_empty());
+    cluster.submit("proxy", "service", &file("2"), 5);
+    assert_eq!(answer_last_order(cluster, None).files, newest.files);
+}
+
+#[test]
+fn secret_that_is_set_again_after_a_restore_restarts_nothing() {
+    let cluster = &mut ModelCluster::new(1);
+    rotate(cluster, 1);
+    cluster.submit("web", "service", "command='x';secrets.A='db'", 30);
+    let backup = cluster.store.clone();
+    rotate(cluster, 2);
+    cluster.restore(backup);
+    rotate(cluster, 1);
+    cluster.assert_reports("newer value of the secret 'db'");
+    cluster.confirm();
+    rotate(cluster, 3);
+    assert_eq!(cluster.launched.len(), 2);
+    rotate(cluster, 4);
+    assert_eq!(cluster.launched.len(), 3);
 }

@@ -345,3 +345,58 @@ fn random_faults_cause_neither_a_second_writer_nor_a_leaked_disk() {
         assert!(cloud.disks.is_empty() && cloud.cluster.jobs.tables.disks.is_empty(), "seed {seed}");
     }
 }
+
+#[test]
+fn job_without_records_gets_its_last_disk_also_when_it_is_idle_or_has_changed() {
+    for stops in [false, true] {
+        let mut cloud = Cloud::with_database(DATABASE);
+        cloud.cluster.jobs.kill_task(&cloud.cluster.first_task(), true);
+        cloud.run(30);
+        if stops {
+            cloud.cluster.jobs.stop(&id("db"));
+            cloud.run(20);
+        }
+        cloud.cluster.restore(BTreeMap::new());
+        cloud.cluster.confirm();
+        cloud.cluster.submit("db", "service", &DATABASE.replace("'db'", "'newer'"), 1);
+        cloud.run(40);
+        assert_eq!(disk_of(&cloud.cluster.launched[2]), disk_of(&cloud.cluster.launched[1]));
+    }
+}
+
+#[test]
+fn schedule_without_records_gets_the_disk_of_its_last_run() {
+    let mut cloud = Cloud::new();
+    let lines = DATABASE.replace("'db'", "'exit 0';schedule.cron='* * * * *'");
+    cloud.cluster.submit("db", "scheduled", &lines, 1);
+    cloud.run(90);
+    cloud.cluster.restore(BTreeMap::new());
+    cloud.cluster.confirm();
+    cloud.cluster.submit("db", "scheduled", &lines, 1);
+    cloud.run(90);
+    assert!(cloud.cluster.launched.len() > 1);
+    assert_eq!(cloud.disks.len(), 1);
+}
+
+#[test]
+fn disk_that_was_replaced_after_the_backup_stays_replaced() {
+    let mut cloud = Cloud::with_database(DATABASE);
+    let backup = cloud.cluster.store.clone();
+    cloud.cluster.jobs.kill_task(&cloud.cluster.first_task(), true);
+    cloud.run(30);
+    cloud.cluster.restore(backup);
+    assert_eq!(
+        cloud.cluster.jobs.tables.disks.values().next().unwrap().id,
+        disk_of(&cloud.cluster.launched[1])
+    );
+}
+
+#[test]
+fn unreadable_disk_freezes_its_job() {
+    let cluster = &mut Cloud::with_database(DATABASE).cluster;
+    cluster.store.values_mut().find(|entry| entry.key.starts_with("jobs/disks/")).unwrap().value = "{".into();
+    cluster.fail_over_with_damage();
+    cluster.run(5);
+    cluster.assert_explains("db", "cannot be read");
+    assert!(cluster.jobs.tables.has_volumes(&id("db")));
+}

@@ -234,3 +234,72 @@ fn plan_places_all_tasks_of_an_array_with_one_node() {
         .unwrap();
     assert_eq!(plan.placements["a0"], 3);
 }
+
+#[test]
+fn dependency_retains_its_answer_if_the_job_is_removed_or_its_name_is_reused() {
+    for (after, indices) in
+        [("failed:a", "0 1"), ("any:a", "0 1"), ("started:a", "0 1"), ("a[0]", "0 1"), ("each:a", "0")]
+    {
+        for successor in [None, Some("command='exit 0';array='0-1'"), Some("command='x'")] {
+            let cluster = &mut ModelCluster::new(1);
+            cluster.submit("a", "batch", "command='exit $MESETA_INDEX';array='0-1'", 0);
+            cluster.submit("gate", "batch", "command='x'", 0);
+            let follower = format!("command='x';array='0-1';after=['{after}','any:gate']");
+            cluster.submit("b", "batch", &follower, 3);
+            match successor {
+                Some(lines) => cluster.submit("a", "batch", lines, 3),
+                None => cluster.jobs.remove(&id("a")),
+            }
+            cluster.submit("b", "batch", &format!("{follower};priority=1"), 1);
+            cluster.fail_over();
+            cluster.jobs.remove(&id("gate"));
+            cluster.run(3);
+            let started: Vec<_> =
+                cluster.jobs.tasks(&id("b")).map(|task| task.position.to_string()).collect();
+            assert_eq!(started.join(" "), indices, "{after} {successor:?}");
+        }
+    }
+}
+
+#[test]
+fn follower_that_starts_again_waits_for_the_present_job() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='exit 0'", 3);
+    cluster.submit("b", "batch", "command='exit 0';after=['a']", 0);
+    cluster.submit("a", "batch", "command='x'", 3);
+    assert_eq!(cluster.result("b"), Some(Succeeded));
+    cluster.submit("b", "batch", "command='exit 0';after=['a']", 3);
+    cluster.assert_explains("b", "waits for the dependency");
+}
+
+#[test]
+fn dropped_dependency_takes_only_its_own_failures_with_it() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='exit 1';array='0-1'", 0);
+    cluster.submit("b", "batch", "command='exit $MESETA_INDEX';array='0-1'", 0);
+    cluster.submit("gate", "batch", "command='x'", 0);
+    cluster.submit("c", "batch", "command='x';array='0-1';after=['each:a','each:b','any:gate']", 5);
+    for name in ["a", "b"] {
+        cluster.jobs.remove(&id(name));
+        cluster.run(1);
+    }
+    cluster.submit("c", "batch", "command='x';array='0-1';after=['each:b','any:gate']", 1);
+    cluster.jobs.stop(&id("gate"));
+    cluster.run(3);
+    assert_eq!(Vec::from_iter(cluster.jobs.tasks(&id("c")).map(|task| task.position)), [0]);
+}
+
+#[test]
+fn follower_that_is_submitted_with_a_new_job_waits_for_that_job() {
+    let cluster = &mut ModelCluster::new(1);
+    let follower = "command='x';after=['a','any:gate']";
+    cluster.submit("a", "batch", "command='exit 0'", 0);
+    cluster.submit("gate", "batch", "command='x'", 0);
+    cluster.submit("b", "batch", follower, 3);
+    let both =
+        [("a", "command='x'"), ("b", follower)].map(|(name, lines)| super::submission(name, "batch", lines));
+    cluster.jobs.submit(both.into()).unwrap();
+    cluster.jobs.stop(&id("gate"));
+    cluster.run(3);
+    assert_eq!(cluster.jobs.tasks(&id("b")).count(), 0);
+}

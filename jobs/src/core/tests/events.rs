@@ -211,7 +211,7 @@ fn team_with_too_many_jobs_costs_no_other_team_its_series() {
 impl ModelCluster {
     fn with_mail(agents: usize) -> Self {
         let mut cluster = Self::new(agents);
-        cluster.jobs.delivery_abilities.mail_domains = Some(vec!["*".to_owned()]);
+        cluster.jobs.settings.delivery_abilities.mail_domains = Some(vec!["*".to_owned()]);
         cluster
     }
 

@@ -1,13 +1,12 @@
 //! Faults of the cluster, drains, and services that crash.
 
 use api::jobs::JobState;
-use protocol::wire::v1;
-use protocol::{AgentId, Carried, Reason, Source, TaskState, TaskStatus};
+use protocol::{AgentId, Reason, Source, TaskState, TaskStatus};
 
 use super::JobResult::{Failed, Succeeded};
 use super::{LaunchFailure, ModelCluster, Submission, command, id, submission, variable};
 use crate::http::views::{Depth, summary};
-use crate::limits::{MAX_EXCUSED_FAULTS, MIN_QUARANTINE};
+use crate::limits::{MAX_EXCUSED_FAULTS, MIN_QUARANTINE, RETRY_PATIENCE};
 
 const NO_CONTAINER: LaunchFailure =
     LaunchFailure { starts: false, state: TaskState::Failed, reason: Some(Reason::ContainerLaunchFailed) };
@@ -89,9 +88,7 @@ fn task_waits_for_a_busy_agent_if_only_a_broken_one_has_room() {
 fn lost_gpus_restarts_of_agents_and_errors_of_registries_are_excused_up_to_a_limit() {
     let faults: [fn(&mut TaskStatus); 3] = [
         |status| {
-            let resources = vec![v1::Resource { name: "gpus".to_owned(), ..v1::Resource::default() }];
-            let limitation = Some(v1::TaskResourceLimitation { resources });
-            status.details = Carried::new(&v1::TaskStatus { limitation, ..v1::TaskStatus::default() });
+            status.cause = Some(protocol::task::StatusCause::GpuFailure);
             status.reason = Some(Reason::ContainerLimitation);
         },
         |status| {
@@ -227,8 +224,8 @@ fn crashing_instance_is_failing_keeps_its_place_and_delays_no_other() {
 }
 
 #[test]
-fn volume_is_given_up_only_with_a_gone_agent_or_on_request() {
-    for (fate, needs_request) in [(TaskState::GoneByOperator, false), (TaskState::Unknown, true)] {
+fn volume_is_given_up_only_on_request_even_if_its_agent_is_gone() {
+    for fate in [TaskState::GoneByOperator, TaskState::Unknown] {
         let cluster = &mut ModelCluster::new(2);
         cluster.submit("db", "service", DATABASE, 15);
         let agent = cluster.launched[0].agent_id.clone();
@@ -240,11 +237,10 @@ fn volume_is_given_up_only_with_a_gone_agent_or_on_request() {
         assert!(cluster.jobs.replace_lost_volumes(&id("db")).is_err(), "the agent may be about to register");
         cluster.fates.insert(agent, fate);
         cluster.run(60);
-        if needs_request {
-            cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
-            cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
-            cluster.run(1);
-        }
+        assert!(cluster.running.is_empty(), "{fate}");
+        cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
+        cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
+        cluster.run(1);
         assert_eq!(cluster.running.len(), 1, "{fate}");
     }
 }
@@ -278,8 +274,98 @@ fn gang_uses_no_retry_if_a_rank_fails_before_the_drain_of_another_is_reported() 
         cluster.run(5);
         assert_eq!(cluster.result("train"), result);
         assert_eq!(cluster.running.len(), if result.is_none() { 3 } else { 0 });
-        let ended = cluster.jobs.tables.ended.values().map(|task| task.end.unwrap().cause.rule().name);
+        let ended = cluster.jobs.tables.ended.values().map(|task| task.end().unwrap().cause.rule().name);
         let second = if reason.is_some() { "drain" } else { "other_rank" };
         assert_eq!(Vec::from_iter(ended), ["failure", second, "other_rank"]);
     }
+}
+
+/// Reports for each ended attempt whether it is superseded, as a new leader sees it.
+fn superseded(cluster: &mut ModelCluster) -> Vec<bool> {
+    cluster.fail_over();
+    cluster.jobs.tables.ended.values().map(crate::core::Attempt::is_superseded).collect()
+}
+
+#[test]
+fn late_result_supersedes_the_files_of_the_replacement() {
+    let cluster = &mut ModelCluster::new(2);
+    let agents = cluster.agents.clone();
+    cluster.submit("sim", "batch", "command='x'", 2);
+    let first = cluster.first_task();
+    cluster.partition("a0", |cluster| {
+        cluster.run(5);
+        assert_eq!(superseded(cluster), [true]);
+        cluster.agents = agents;
+        cluster.report(&first, TaskState::Finished, |_| {});
+    });
+    cluster.run(2);
+    assert_eq!(superseded(cluster), [false, true]);
+}
+
+#[test]
+fn only_the_last_run_of_a_failed_or_stopped_job_counts() {
+    for (lines, expected) in [
+        ("command='exit 1'", &[true, false][..]),
+        ("command='exit 1';nodes=2", &[true, true, false, false]),
+        ("command='x';nodes=2", &[false, false]),
+    ] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("sim", "batch", &format!("{lines};retries=1"), 10);
+        cluster.jobs.stop(&id("sim"));
+        cluster.run(2);
+        assert_eq!(superseded(cluster), expected, "{lines}");
+    }
+}
+
+/// Returns an array whose three tasks have failed on `a0`, while a job of this kind fills `a1`.
+fn with_retries_beside(kind: &str) -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
+    cluster.launch_failure = Some(LaunchFailure { starts: true, state: TaskState::Failed, reason: None });
+    cluster.submit("hog", kind, "command='x';resources.cpus=4;constraints=['hostname == a1']", 5);
+    cluster.submit("sim", "batch", "command='exit 0';array='1-3';resources.cpus=4;retries=1", 30);
+    cluster
+}
+
+#[test]
+fn retry_waits_for_a_busy_agent_instead_of_returning_to_the_broken_one() {
+    let cluster = &mut with_retries_beside("batch");
+    cluster.fail_over();
+    cluster.run(120);
+    cluster.assert_explains("sim", "avoids the agents on which it has failed");
+    cluster.jobs.stop(&id("hog"));
+    cluster.run(10);
+    assert_eq!(cluster.result("sim"), Some(Succeeded));
+}
+
+#[test]
+fn retry_does_not_wait_for_an_agent_that_will_have_no_room() {
+    assert_eq!(with_retries_beside("service").result("sim"), Some(Failed));
+    let cluster = &mut with_retries_beside("batch");
+    cluster.draining.insert("a1".into());
+    cluster.run(15);
+    assert_eq!(cluster.result("sim"), Some(Failed));
+}
+
+#[test]
+fn retries_return_to_their_agent_if_the_others_stay_busy() {
+    let cluster = &mut with_retries_beside("batch");
+    cluster.launch_failure = None;
+    cluster.run(RETRY_PATIENCE.as_secs());
+    assert_eq!(cluster.result("sim"), Some(Succeeded));
+}
+
+#[test]
+fn retries_of_a_job_wait_only_once_for_busy_agents() {
+    let cluster = &mut with_retries_beside("batch");
+    cluster.run(RETRY_PATIENCE.as_secs() + 120);
+    assert_eq!(cluster.result("sim"), Some(Failed));
+}
+
+#[test]
+fn retry_that_the_master_refuses_pauses() {
+    let cluster = &mut with_retries_beside("batch");
+    let version = cluster.jobs.current(&id("sim")).clone();
+    let conflict = protocol::planning::LaunchConflict::Role;
+    cluster.jobs.queue_editor().pause_launches(&version, &"a1".into(), conflict, "no quota".to_owned());
+    cluster.assert_explains("sim", "the master has refused it");
 }

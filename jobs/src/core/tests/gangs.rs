@@ -1,4 +1,4 @@
-//! The time between the failure of one rank and the ends of the others.
+//! The time between the end of one rank and the ends of the others.
 
 use libactor::Machine;
 use protocol::{Reason, TaskState};
@@ -13,7 +13,7 @@ fn with_failed_rank(lines: &str) -> ModelCluster {
     cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
     cluster.handle_inputs();
     let other = cluster.jobs.tables.tasks.edit_all_in_memory().next().unwrap();
-    assert!(other.element.pending_failure.is_some());
+    assert!(other.element.pending_end.is_some());
     other.started_at = None;
     cluster
 }
@@ -130,4 +130,85 @@ fn recovery_adopts_the_ranks_that_have_followed_a_pending_failure() {
     });
     assert_eq!((cluster.result("train"), cluster.launched.len()), (None, 4));
     assert_eq!(cluster.jobs.tables.tasks(&id("train")).count(), 2);
+}
+
+/// Returns a job with a follower. Its rank 0 has ended, and a new leader waits for rank 1 on `a1`.
+fn after_rank_0(lines: &str, state: TaskState) -> ModelCluster {
+    let mut cluster = ModelCluster::new(3);
+    cluster.submit("train", "batch", &format!("command='slow';nodes=2;{lines}"), 60);
+    cluster.submit("publish", "batch", "command='exit 0';after=['train']", 1);
+    cluster.report(&cluster.first_task(), state, |_| {});
+    cluster.run(1);
+    cluster.fail_over();
+    cluster.run(1);
+    cluster
+}
+
+#[test]
+fn gang_runs_again_however_rank_0_ends_before_the_loss_of_a_node_is_known() {
+    let losses: [fn(&mut ModelCluster); 3] = [
+        |cluster| {
+            cluster.report(&cluster.first_task(), TaskState::Gone, |status| {
+                status.reason = Some(Reason::AgentRestarted)
+            })
+        },
+        |cluster| {
+            cluster.report(&cluster.first_task(), TaskState::Killed, |status| {
+                status.reason = Some(Reason::AgentDraining)
+            })
+        },
+        |cluster| cluster.partition("a1", |cluster| cluster.run(5)),
+    ];
+    for lines in ["steps={}", "end_with_rank_0=true", "steps={};array='1-1'", ""] {
+        for state in [TaskState::Finished, TaskState::Failed] {
+            for lose_node in losses {
+                let mut cluster = after_rank_0(lines, state);
+                lose_node(&mut cluster);
+                cluster.run(10);
+                assert_eq!((cluster.result("train"), cluster.launched.len()), (None, 4), "{lines} {state}");
+                assert_eq!(variable(&cluster.launched[2], "MESETA_RESTART_COUNT"), "1");
+                assert_eq!(cluster.jobs.tables.jobs["train"].tally.succeeded, 0);
+                assert!(cluster.ended_rows.is_empty());
+            }
+        }
+    }
+}
+
+#[test]
+fn script_succeeds_only_if_its_other_nodes_have_lasted_until_their_stop() {
+    for (state, result) in [(TaskState::Killed, JobResult::Succeeded), (TaskState::Failed, JobResult::Failed)]
+    {
+        let mut cluster = after_rank_0("steps={}", TaskState::Finished);
+        cluster.report(&cluster.first_task(), state, |_| {});
+        cluster.run(5);
+        assert_eq!([cluster.result("train"), cluster.result("publish")], [Some(result); 2]);
+    }
+}
+
+#[test]
+fn stop_does_not_confirm_the_success_of_rank_0() {
+    let mut cluster = after_rank_0("steps={}", TaskState::Finished);
+    cluster.jobs.stop(&id("train"));
+    cluster.partition("a1", |cluster| cluster.run(5));
+    assert_eq!(cluster.result("train"), Some(JobResult::Stopped));
+}
+
+#[test]
+fn recovery_retains_the_success_of_rank_0() {
+    let mut cluster = after_rank_0("steps={}", TaskState::Finished);
+    let backup = cluster.store.clone();
+    cluster.report(&cluster.first_task(), TaskState::Killed, |_| {});
+    cluster.restore(backup);
+    cluster.confirm();
+    assert_eq!(cluster.result("train"), Some(JobResult::Succeeded));
+}
+
+#[test]
+fn step_that_a_time_limit_cuts_short_fails_its_job() {
+    let mut cluster = after_rank_0("steps={}", TaskState::Finished);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
+        status.reason = Some(Reason::MaxCompletionTimeReached)
+    });
+    cluster.run(5);
+    assert_eq!(cluster.result("train"), Some(JobResult::Failed));
 }

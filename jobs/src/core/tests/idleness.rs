@@ -1,8 +1,14 @@
 //! The end of idle sessions, and of jobs with idle GPUs.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::idle::IdleReport;
 
 use super::*;
+
+const LONG: Duration = Duration::from_secs(99);
+const IDLE_GPUS: IdleReport = IdleReport { session: Duration::ZERO, gpus: LONG };
 
 /// Starts the job `a` of a user who may be idle for 40 seconds.
 fn start(kind: &str, lines: &str) -> ModelCluster {
@@ -24,12 +30,16 @@ fn set_limits(cluster: &mut ModelCluster) {
 }
 
 /// Repeats a message about the first tasks for some seconds.
-fn report(cluster: &mut ModelCluster, tasks: usize, message: &str, seconds: u64) {
-    let report = protocol::idle::IdleReport::from_message(message.as_bytes()).unwrap();
+fn report(cluster: &mut ModelCluster, tasks: usize, report: IdleReport, seconds: u64) {
     let tasks: Vec<TaskInfo> = cluster.running.values().take(tasks).map(|task| task.info.clone()).collect();
     for _ in 0..seconds {
         for task in &tasks {
-            cluster.jobs.at(cluster.now).idleness_reported(&task.agent_id, &task.executor_id(), report);
+            let data = protocol::task::ExecutorReport::Idle(report).to_message();
+            cluster.notify(Callback::Message {
+                agent_id: task.agent_id.clone(),
+                executor_id: task.executor_id(),
+                data,
+            });
         }
         cluster.run(1);
     }
@@ -38,11 +48,11 @@ fn report(cluster: &mut ModelCluster, tasks: usize, message: &str, seconds: u64)
 #[test]
 fn gang_is_stopped_after_a_warning_only_if_all_members_are_idle() {
     let cluster = &mut start("batch", "nodes=2;retries=3");
-    report(cluster, 1, "idle 0 99000", 20);
+    report(cluster, 1, IDLE_GPUS, 20);
     assert_eq!(cluster.jobs.job(&id("a")).idle_warning(), None);
-    report(cluster, 2, "idle 0 99000", 8);
+    report(cluster, 2, IDLE_GPUS, 8);
     assert!(cluster.jobs.job(&id("a")).idle_warning().unwrap().contains("within 10secs"));
-    report(cluster, 2, "idle 0 99000", 20);
+    report(cluster, 2, IDLE_GPUS, 20);
     assert_eq!(cluster.result("a"), Some(JobResult::Stopped));
     assert_eq!(cluster.launched.len(), 2);
 }
@@ -50,7 +60,7 @@ fn gang_is_stopped_after_a_warning_only_if_all_members_are_idle() {
 #[test]
 fn idle_array_task_ends_alone_and_is_not_retried() {
     let cluster = &mut start("batch", "array='1-2';retries=3");
-    report(cluster, 1, "idle 0 99000", 30);
+    report(cluster, 1, IDLE_GPUS, 30);
     assert_eq!(cluster.running.len(), 1);
     assert_eq!(cluster.launched.len(), 2);
 }
@@ -58,21 +68,21 @@ fn idle_array_task_ends_alone_and_is_not_retried() {
 #[test]
 fn work_and_failovers_start_the_notice_again() {
     let cluster = &mut start("batch", "");
-    report(cluster, 1, "idle 0 99000", 8);
-    report(cluster, 1, "idle 0 0", 1);
+    report(cluster, 1, IDLE_GPUS, 8);
+    report(cluster, 1, IdleReport::default(), 1);
     assert_eq!(cluster.jobs.job(&id("a")).idle_warning(), None);
-    report(cluster, 1, "idle 0 99000", 8);
+    report(cluster, 1, IDLE_GPUS, 8);
     cluster.fail_over();
     set_limits(cluster);
-    report(cluster, 1, "idle 0 99000", 8);
+    report(cluster, 1, IDLE_GPUS, 8);
     assert!(cluster.jobs.job(&id("a")).idle_warning().is_some());
 }
 
 #[test]
 fn services_and_sleeping_batch_jobs_continue() {
-    for (kind, message) in [("service", "idle 99000 99000"), ("batch", "idle 99000 0")] {
+    for (kind, gpus) in [("service", LONG), ("batch", Duration::ZERO)] {
         let cluster = &mut start(kind, "");
-        report(cluster, 1, message, 20);
+        report(cluster, 1, IdleReport { session: LONG, gpus }, 20);
         assert!(cluster.jobs.is_active(&id("a")), "{kind}");
     }
 }

@@ -30,11 +30,14 @@ mod placement;
 mod pods;
 mod queue;
 mod recovery;
+pub(super) mod sample;
 mod scheduled;
 mod services;
+mod silent_hosts;
 mod stored;
 mod submissions;
 mod upgrades;
+mod volume_copies;
 mod volumes;
 mod workloads;
 

@@ -148,3 +148,16 @@ fn absent_agent_leaves_at_once_if_its_key_for_wireguard_has_another_address() {
         assert!(cluster.jobs.tables.subnets[&AgentId::from("a1")].released_at.is_some());
     });
 }
+
+#[test]
+fn subnet_of_a_dead_host_is_lost_until_its_agent_returns() {
+    let cluster = &mut ModelCluster::new(2);
+    let mut agents = AgentDirectories::default();
+    cluster.submit("shop/db", "service", &format!("{DB};constraints=['hostname IS a1']"), 1);
+    let subnet = agents.exchange(cluster).hosts[&AgentId::from("a1")].subnet;
+    cluster.silence(api::cluster::Silence::PresumedDead);
+    assert_eq!(agents.exchange(cluster).lost_subnets, [subnet].into());
+    cluster.silent.clear();
+    cluster.run(5);
+    assert_eq!(agents.exchange(cluster).lost_subnets, [].into());
+}

@@ -46,7 +46,7 @@ impl SupervisedCluster {
             Ok(jobs) => cluster.jobs = jobs,
             Err(panic) => return self.restart(Some(SchedulerPanic::new(&panic, &focus, now))),
         }
-        cluster.jobs.recent_panics = self.recent.clone();
+        cluster.jobs.panics.recent = self.recent.clone();
         self.attempt(|_| {});
     }
 
@@ -261,5 +261,5 @@ fn task_whose_end_cannot_be_judged_ends_with_the_stop_of_its_job() {
     assert!(supervised.attempt(|cluster| cluster.jobs.stop(&id("bad"))));
     assert!(supervised.attempt(|cluster| cluster.notify(Callback::Update(end))));
     let ended = supervised.cluster.jobs.tables.ended.values();
-    assert_eq!(Vec::from_iter(ended.map(|task| task.end.unwrap().cause.rule().name)), ["job_stopped"]);
+    assert_eq!(Vec::from_iter(ended.map(|task| task.end().unwrap().cause.rule().name)), ["job_stopped"]);
 }

@@ -105,3 +105,32 @@ fn search_for_the_number_of_nodes_is_bounded() {
     let refusal = cluster.jobs.admission().choose_nodes(&job, spread).unwrap_err();
     assert!(refusal.to_string().contains("takes too long"), "{refusal}");
 }
+
+const MONITOR: &str = "command='monitor';every_agent=true;resources.cpus=0.5";
+
+#[test]
+fn exclusive_task_shares_its_agent_only_with_services_on_every_agent() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("monitor", "service", MONITOR, 5);
+    cluster.submit("whole", "batch", "command='whole';queue.exclusive=true", 2);
+    assert_eq!(cluster.launched[1].resources.cpus().millis(), 3500);
+    cluster.submit("small", "batch", "command='small'", 1);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+    cluster.run(5);
+    assert_eq!(cluster.census(command), "monitor whole");
+    cluster.jobs.stop(&"monitor".into());
+    cluster.run(5);
+    cluster.fail_over();
+    cluster.run(1);
+    cluster.assert_explains("small", "another task has the whole agent");
+    cluster.submit("monitor", "service", MONITOR, 5);
+    assert_eq!(cluster.census(command), "monitor whole");
+}
+
+#[test]
+fn exclusive_task_leaves_room_for_a_service_on_every_agent_that_starts_later() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("whole", "batch", "command='whole';queue.exclusive=true", 0);
+    cluster.submit("monitor", "service", &format!("{MONITOR};after=['started:whole']"), 5);
+    assert_eq!(cluster.census(command), "monitor whole");
+}

@@ -146,3 +146,26 @@ fn sidecar_of_a_service_cannot_write_to_a_named_volume() {
         assert_eq!(JobSpec::parse(&file).is_ok(), is_valid, "{file}");
     }
 }
+
+#[test]
+fn kill_of_a_pod_is_a_failure_only_if_a_sidecar_has_caused_it() {
+    for kind in ["batch", "service"] {
+        for (may_fail, state, healthy, cause) in [
+            (false, TaskState::Killed, None, "external_kill"),
+            (true, TaskState::Failed, None, "external_kill"),
+            (false, TaskState::Failed, None, "failure"),
+            (false, TaskState::Killed, Some(false), "failure"),
+        ] {
+            let cluster = &mut ModelCluster::new(1);
+            let lines = format!("command='x';sidecars=[{{name='s',command='y',may_fail={may_fail}}}]");
+            cluster.submit("pod", kind, &lines, 5);
+            cluster.report(&cluster.running_ids()[1], state, |status| status.healthy = healthy);
+            cluster.run(1);
+            cluster.fail_over();
+            cluster.report(&cluster.first_task(), TaskState::Killed, |_| {});
+            cluster.run(1);
+            let end = cluster.jobs.tables.ended.values().next().unwrap().end().unwrap();
+            assert_eq!(end.cause.rule().name, cause, "{kind} {state}");
+        }
+    }
+}

@@ -402,3 +402,12 @@ fn gang_that_loses_a_race_keeps_its_other_agents() {
     cluster.run(5);
     assert_eq!(cluster.census(command), "gang gang");
 }
+
+#[test]
+fn large_service_that_cannot_start_takes_no_room_from_an_exclusive_job() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("gate", "batch", "command='exit 1'", 0);
+    cluster.submit("logs", "service", "command='x';every_agent=true;resources.cpus=2;after=['gate']", 5);
+    cluster.submit("sim", "batch", "command='x';queue.exclusive=true", 5);
+    assert_eq!(cluster.launched[1].resources.cpus().to_string(), "4");
+}

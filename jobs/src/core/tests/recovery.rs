@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::recovery::Confirmation;
 use protocol::recovery::{HoldCause, RecoveryHold};
 use protocol::store::StoreEntry;
-use protocol::{TaskState, UnixTime};
+use protocol::{Reason, TaskState, UnixTime};
 
 use super::{JobResult, ModelCluster, command, id, variable};
 
@@ -50,7 +50,7 @@ impl ModelCluster {
     }
 
     #[track_caller]
-    fn assert_reports(&self, part: &str) {
+    pub(super) fn assert_reports(&self, part: &str) {
         let differences = self.jobs.recovery().report().differences;
         assert!(
             differences.iter().any(|one| format!("{} {}", one.name, one.finding).contains(part)),
@@ -462,4 +462,258 @@ fn chosen_size_of_a_run_is_no_change_of_its_schedule() {
     cluster.run(200);
     assert_eq!(cluster.launched.len(), 4);
     assert_ne!(cluster.launched[3].resources.mem().to_string(), "128");
+}
+
+impl ModelCluster {
+    /// Submits a batch job `sim`, and returns a backup from before or after its first launch.
+    fn start_with_backup(&mut self, lines: &str, has_records: bool) -> BTreeMap<String, StoreEntry> {
+        self.draining = self.agents.keys().cloned().collect();
+        self.run(1);
+        self.submit("sim", "batch", lines, 2);
+        let early = self.store.clone();
+        assert!(self.running.is_empty());
+        self.draining.clear();
+        self.run(3);
+        if has_records { self.store.clone() } else { early }
+    }
+
+    fn superseded_attempts(&self) -> Vec<bool> {
+        self.jobs.tables.ended.values().map(crate::core::Attempt::is_superseded).collect()
+    }
+}
+
+#[test]
+fn failures_before_a_restore_use_retries() {
+    for has_records in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        let backup = cluster.start_with_backup("command='x';retries=1", has_records);
+        cluster.end_first(TaskState::Failed);
+        cluster.run(30);
+        cluster.restore(backup);
+        cluster.confirm();
+        cluster.end_first(TaskState::Failed);
+        assert_eq!(cluster.result("sim"), Some(JobResult::Failed));
+        assert_eq!(cluster.superseded_attempts(), [true, false]);
+    }
+}
+
+#[test]
+fn time_limit_before_a_restore_is_not_retried() {
+    let cluster = &mut ModelCluster::new(1);
+    let backup = cluster.start_with_backup("command='x';retries=3;time_limit='1h'", false);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
+        status.reason = Some(Reason::MaxCompletionTimeReached)
+    });
+    cluster.run(2);
+    cluster.restore(backup);
+    cluster.assert_untouched(ModelCluster::confirm);
+    assert_eq!(cluster.jobs.tables.jobs["sim"].result_reason(), "timed out after 1h");
+}
+
+#[test]
+fn only_the_last_attempt_before_a_restore_has_the_results() {
+    for stops in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        let backup = cluster.start_with_backup("command='x'", true);
+        cluster.jobs.requeue(&id("sim").into()).unwrap();
+        cluster.end_first(TaskState::Failed);
+        if stops {
+            cluster.jobs.stop(&id("sim"));
+        } else {
+            cluster.end_first(TaskState::Finished);
+        }
+        cluster.run(5);
+        let result = cluster.result("sim");
+        cluster.restore(backup);
+        cluster.assert_untouched(ModelCluster::confirm);
+        assert_eq!(cluster.result("sim"), result);
+        assert_eq!(cluster.superseded_attempts(), [true, false]);
+    }
+}
+
+#[test]
+fn gang_ends_alike_with_and_without_a_restore() {
+    use TaskState::{Failed, Finished, Gone, Killed};
+    let kinds = ["", ";steps={}", ";end_with_rank_0=true", ";retries=1"];
+    let ends = [Finished, Failed]
+        .into_iter()
+        .flat_map(|first| [Finished, Failed, Gone, Killed].map(|second| [first, second]));
+    for (kind, states) in ends.flat_map(|states| kinds.map(|kind| (kind, states))) {
+        // A ledger cannot distinguish this kill from a stop of the job.
+        if states == [Finished, Killed] && ["", ";retries=1"].contains(&kind) {
+            continue;
+        }
+        let outcome = |restores: bool, has_records: bool| {
+            let cluster = &mut ModelCluster::new(2);
+            let backup = cluster.start_with_backup(&format!("command='x';nodes=2{kind}"), has_records);
+            for (task, state) in cluster.running_ids().iter().zip(states) {
+                cluster.report(task, state, |_| {});
+            }
+            cluster.run(30);
+            if restores {
+                cluster.restore(backup);
+                cluster.confirm();
+            }
+            let restarts = cluster.jobs.tables.ended_runs(&id("sim"), 0);
+            (cluster.result("sim"), cluster.launched.len(), cluster.superseded_attempts(), restarts)
+        };
+        for has_records in [false, true] {
+            assert_eq!(outcome(true, has_records), outcome(false, true), "{kind} {states:?} {has_records}");
+        }
+    }
+}
+
+#[test]
+fn success_of_rank_0_does_not_count_if_another_rank_was_interrupted_or_has_left_no_trace() {
+    for has_trace in [false, true] {
+        let cluster = &mut ModelCluster::new(2);
+        let backup = cluster.start_with_backup("command='x';nodes=2;steps={}", false);
+        cluster.jobs.hold_job(&id("sim"), crate::core::Mandate::Member).unwrap();
+        cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+        cluster.end_first(TaskState::Gone);
+        if !has_trace {
+            cluster.witnesses.ledgers.remove(&cluster.launched[1].agent_id);
+        }
+        cluster.restore(backup);
+        cluster.confirm();
+        assert_eq!(cluster.result("sim"), None);
+        assert_eq!(cluster.running.len(), if has_trace { 2 } else { 0 });
+    }
+}
+
+const NAMED: &str = "command='db';volumes=[{path='data',name='data'}]";
+
+#[test]
+fn service_that_restarts_before_the_confirmation_has_its_named_volume() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", NAMED, 5);
+    let before = cluster.agents.clone();
+    cluster.restore(BTreeMap::new());
+    cluster.submit("db", "service", NAMED, 5);
+    cluster.end_first(TaskState::Failed);
+    cluster.run(20);
+    assert_eq!(cluster.launched.len(), 2);
+    assert_eq!(cluster.agents, before);
+}
+
+#[test]
+fn waiting_job_gets_its_volume_from_an_agent_that_reports_after_the_confirmation() {
+    for file in [NAMED, DATABASE] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("db", "service", file, 5);
+        cluster.jobs.stop(&id("db"));
+        cluster.run(20);
+        let late = std::mem::take(&mut cluster.agents);
+        cluster.restore(BTreeMap::new());
+        cluster.confirm();
+        cluster.submit("db", "service", file, 5);
+        cluster.agents.clone_from(&late);
+        cluster.run(5);
+        assert_eq!(cluster.running.len(), 1);
+        assert_eq!(cluster.agents, late);
+    }
+}
+
+#[test]
+fn only_a_running_task_chooses_between_two_generations_of_a_volume() {
+    for (file, runs) in [(NAMED, true), (NAMED, false), (DATABASE, true), (DATABASE, false)] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("db", "service", file, 5);
+        cluster.jobs.stop(&id("db"));
+        cluster.run(20);
+        let backup = cluster.store.clone();
+        cluster.agents.remove(&cluster.launched[0].agent_id);
+        cluster.jobs.tables.volumes.retain(|_| false);
+        cluster.run(1);
+        cluster.submit("db", "service", file, 5);
+        if !runs {
+            cluster.jobs.stop(&id("db"));
+            cluster.run(20);
+        }
+        cluster.restore(backup);
+        cluster.submit("db", "service", file, 5);
+        cluster.assert_untouched(ModelCluster::confirm);
+        if runs {
+            let claim = cluster.jobs.tables.volumes.values().next().unwrap();
+            assert_eq!(claim.agent_id, cluster.launched[1].agent_id);
+        } else {
+            cluster.assert_explains("db", "two generations");
+        }
+    }
+}
+
+#[test]
+fn unreadable_claim_of_a_named_volume_yields_no_empty_one() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", NAMED, 5);
+    cluster.jobs.scale(&id("db"), 0).unwrap();
+    cluster.run(20);
+    cluster.store.values_mut().find(|entry| entry.key.starts_with("jobs/volumes/")).unwrap().value =
+        "{".into();
+    cluster.fail_over_with_damage();
+    cluster.assert_untouched(|cluster| {
+        cluster.jobs.scale(&id("db"), 1).ok();
+        cluster.run(20);
+    });
+}
+
+#[test]
+fn adoption_skips_only_the_migration_of_the_running_version() {
+    let file = |version: &str| format!("command='{version}';before_update.command='exit 0'");
+    for (version, expected) in [("v1", "exit 0,v1"), ("v2", "exit 0,v1,exit 0,v2")] {
+        for confirms_first in [false, true] {
+            let cluster = &mut ModelCluster::new(2);
+            cluster.submit("api", "service", &file("v1"), 20);
+            cluster.restore(BTreeMap::new());
+            if confirms_first {
+                cluster.confirm();
+            }
+            cluster.submit("api", "service", &file(version), 20);
+            cluster.confirm();
+            assert_eq!(Vec::from_iter(cluster.launched.iter().map(command)).join(","), expected);
+        }
+    }
+}
+
+#[test]
+fn migration_does_not_start_beside_one_from_before_the_recovery() {
+    let cluster = &mut ModelCluster::new(2);
+    let file = "command='api';before_update.command='migrate'";
+    cluster.submit("api", "service", file, 5);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("api", "service", file, 5);
+    cluster.assert_untouched(ModelCluster::confirm);
+    cluster.assert_explains("api", "wait for its end");
+}
+
+#[test]
+fn second_restore_of_a_backup_repeats_no_job_number() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("first", "batch", "command='exit 0'", 5);
+    let backup = cluster.store.clone();
+    let numbers = ["second", "third"].map(|name| {
+        cluster.restore(backup.clone());
+        cluster.confirm();
+        cluster.submit(name, "batch", "command='exit 0'", 5);
+        cluster.jobs.current(&id(name)).job_number
+    });
+    assert!(numbers[0] < numbers[1]);
+}
+
+#[test]
+fn adopted_task_keeps_its_token_unless_its_agent_has_invented_it() {
+    for is_forged in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.jobs.inputs.issuer.contact.accepts_tokens = true;
+        cluster.submit("first", "batch", "command='exit 0'", 5);
+        let backup = cluster.start_with_backup("command='x';nodes=1;steps={}", false);
+        let hash =
+            |cluster: &ModelCluster| cluster.jobs.tables.tasks.values().next().unwrap().token_hash.clone();
+        let issued = hash(cluster).unwrap();
+        let origin = cluster.running.values_mut().next().unwrap().info.supervision.origin.as_mut().unwrap();
+        origin.grants.token.as_mut().unwrap().hash[0] ^= u8::from(is_forged);
+        cluster.restore(backup);
+        cluster.confirm();
+        assert_eq!(hash(cluster), (!is_forged).then_some(issued));
+    }
 }

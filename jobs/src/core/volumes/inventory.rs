@@ -114,7 +114,10 @@ impl VolumeView<'_> {
         let Some(version) = self.tables.find_current(job) else { return };
         for (number, (spec, size)) in version.spec.task.persistent_volumes().enumerate() {
             let address = address(&claim.agent_id, claim.reserver.role.clone(), volume_id(&claim.id, number));
-            if !claim.created && !volumes.contains_key(&address) {
+            if !claim.created
+                && self.fleet.agent(&claim.agent_id).is_some()
+                && !volumes.contains_key(&address)
+            {
                 continue;
             }
             let volume = volumes.entry(address.clone()).or_insert_with(|| VolumeSummary {
@@ -124,6 +127,7 @@ impl VolumeView<'_> {
             });
             volume.job = Some(job.clone());
             volume.instance = Some(position);
+            volume.backed_up_at = claim.backups.get(&number).and_then(|record| record.succeeded_at);
             volume.path.clone_from(&spec.path);
             if volume.state == VolumeState::Unclaimed {
                 volume.state = VolumeState::Idle;
@@ -143,6 +147,7 @@ impl VolumeView<'_> {
             ..self.new_summary(address, &claim.host, VolumeState::Missing)
         });
         volume.name = Some(name.clone());
+        volume.backed_up_at = claim.backups.get(&0).and_then(|record| record.succeeded_at);
         // Each job chooses its own path.
         volume.path.clear();
         if volume.state == VolumeState::Unclaimed {
@@ -171,6 +176,7 @@ impl VolumeView<'_> {
             profile: None,
             name: None,
             unlimited: false,
+            backed_up_at: None,
         }
     }
 

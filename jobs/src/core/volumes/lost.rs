@@ -72,14 +72,14 @@ impl VolumeEditor<'_> {
     pub(crate) fn read_probe(&mut self, status: &TaskStatus) {
         let is_probe = status.task_id.as_str() == PROBE_ID && status.source == Source::Master;
         let Some(id) = status.agent_id.as_ref().filter(|_| is_probe) else { return };
-        if matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
-            self.volumes.absent_agents.insert(id.clone());
-        } else if status.state == TaskState::GoneByOperator {
-            for key in self.tables.volumes.keys_where(|claim| claim.agent_id == *id) {
-                self.report_lost_volume(&key);
-                self.tables.volumes.remove(&key);
-            }
+        if matches!(status.state, TaskState::Unreachable | TaskState::Unknown | TaskState::GoneByOperator) {
+            self.note_absence(id);
         }
+    }
+
+    /// Records that an agent has left. Its claims remain even if it is gone, because only their teams may give up data.
+    pub(crate) fn note_absence(&mut self, id: &AgentId) {
+        self.volumes.absent_agents.insert(id.clone());
     }
 
     pub(crate) fn report_lost_volume(&mut self, key: &VolumeKey) {

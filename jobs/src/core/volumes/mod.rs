@@ -10,7 +10,9 @@
 //! | `disks` | network disks, which follow their instances |
 //! | `inventory`, `orders` | the list of volumes, and their growth and removal by users |
 //! | `lost` | volumes on agents that have left |
+//! | `backups`, `replacement` | the schedule and the results of backups; new volumes for a move or a restore |
 
+mod backups;
 mod borrowing;
 mod disks;
 mod inventory;
@@ -18,6 +20,7 @@ mod lost;
 mod named;
 mod orders;
 mod persistent;
+mod replacement;
 #[cfg(test)]
 mod tests;
 
@@ -30,11 +33,13 @@ use libactor::{Random, Time, Timers};
 use protocol::messages::Call;
 use protocol::{AgentId, Filters, OfferId, Operation, Role};
 
-pub(super) use disks::DiskMemory;
+pub use backups::{BackupCommand, BackupSeries, DueBackup};
 pub(crate) use disks::DiskStep;
 pub use disks::{DiskCall, DiskProfile, DiskReply};
+pub(super) use disks::{DiskMemory, ReportedDisk};
 pub(super) use named::{VolumeGroup, named_keys};
 pub(super) use persistent::{VolumePlan, claim_of, is_ordinary, plan_volumes};
+pub(super) use replacement::{Replacement, VolumeBundle};
 
 use super::alarms::Alarm;
 use super::fleet::Fleet;
@@ -47,10 +52,15 @@ use orders::VolumeOrder;
 pub(super) struct VolumeMemory {
     /// The changes of volumes that users wait for.
     orders: BTreeMap<VolumeAddress, VolumeOrder>,
+    /// The replacements in progress, by the volumes that their clients have named.
+    replacements: BTreeMap<VolumeAddress, Replacement>,
     /// The time of the last attempt to destroy released volumes.
     destroyed_at: Time,
     /// Agents with volumes that the master has reported as unreachable or unknown.
     absent_agents: BTreeSet<AgentId>,
+    /// Whether a master has asked this scheduler for due backups.
+    pub(super) has_backup_service: bool,
+    pub(super) disks: DiskMemory,
 }
 
 /// Answers where the volumes of a job are, and which agents can mount them.
@@ -89,7 +99,6 @@ pub(super) enum VolumeEffect {
 /// that wait for a disk.
 pub(super) struct VolumeEditor<'v> {
     pub(super) volumes: &'v mut VolumeMemory,
-    pub(super) disks: &'v mut DiskMemory,
     pub(super) tables: &'v mut Tables,
     pub(super) timers: &'v mut Timers<Alarm>,
     pub(super) random: &'v mut Random,
@@ -104,7 +113,7 @@ pub(super) struct VolumeEditor<'v> {
 
 impl VolumeEditor<'_> {
     fn view(&self) -> VolumeView<'_> {
-        VolumeView { tables: self.tables, fleet: self.fleet, disks: self.disks, policy: self.policy }
+        VolumeView { tables: self.tables, fleet: self.fleet, disks: &self.volumes.disks, policy: self.policy }
     }
 
     fn send(&mut self, offer_ids: Vec<OfferId>, operations: Vec<Operation>) {

@@ -54,7 +54,7 @@ pub(in crate::core) fn named_keys(spec: &JobSpec) -> Vec<VolumeKey> {
 }
 
 /// Returns the largest size that a job gives a volume.
-fn requested_size(spec: &JobSpec, name: &JobId) -> Option<Scalar> {
+pub(super) fn requested_size(spec: &JobSpec, name: &JobId) -> Option<Scalar> {
     spec.mounts_of(name).filter_map(|volume| Some(volume.size.as_ref()?.amount())).max()
 }
 
@@ -83,13 +83,14 @@ impl VolumeEditor<'_> {
         for name in spec.named_volumes() {
             let salt = self.random.next_u64() ^ stable_hash(&name);
             let agent = &self.fleet.agent(agent_id).expect("the agent must have been admitted").info;
-            let claim = self.view().named_claim(&name).cloned().unwrap_or_else(|| VolumeClaim {
-                id: new_claim_id(&name, salt),
-                agent_id: agent_id.clone(),
-                host: agent.hostname.clone(),
-                reserver: Reserver { principal: version.principal.clone(), role: spec.role() },
-                created: false,
-                released_at: None,
+            let claim = self.view().named_claim(&name).cloned().unwrap_or_else(|| {
+                let reserver = Reserver { principal: version.principal.clone(), role: spec.role() };
+                VolumeClaim::new(
+                    new_claim_id(&name, salt),
+                    agent_id.clone(),
+                    agent.hostname.clone(),
+                    reserver,
+                )
             });
             if self.view().named_resource(&claim).is_some() {
                 continue;
@@ -130,10 +131,8 @@ impl<'v> VolumeView<'v> {
         name: &'a JobId,
         agent_id: &AgentId,
     ) -> impl Iterator<Item = &'a JobSpec> + use<'a, 'v> {
-        let specs = self
-            .fleet
-            .tasks_on(agent_id)
-            .map(move |key| &self.tables.version(&key.job, self.tables.tasks[key].version).spec);
+        let tasks = self.fleet.tasks_on(agent_id);
+        let specs = tasks.map(move |key| &self.tables.version(&key.job, self.tables.tasks[key].version).spec);
         specs.filter(move |spec| spec.mounts_of(name).next().is_some())
     }
 
@@ -144,7 +143,7 @@ impl<'v> VolumeView<'v> {
     }
 
     /// Returns the active jobs that need a volume.
-    pub(super) fn volume_users(&self, name: &JobId) -> Vec<JobId> {
+    pub(in crate::core) fn volume_users(&self, name: &JobId) -> Vec<JobId> {
         let team = name.team();
         let active =
             self.tables.jobs.keys_in(&team).filter(|job| !job.is_run() && self.tables.is_active(job));
@@ -190,8 +189,8 @@ impl<'v> VolumeView<'v> {
             if self.named_resource(claim).is_none() {
                 if claim.created {
                     return Some(format!(
-                        "needs the volume '{name}', which {} has lost; to start with an empty one, stop its jobs and \
-                         run 'meseta volume rm {}'",
+                        "needs the volume '{name}', which {} has lost; run 'meseta volume restore {name}'. To start with \
+                         an empty one, stop its jobs and run 'meseta volume rm {}'",
                         claim.host,
                         volume_id(&claim.id, 0)
                     ));

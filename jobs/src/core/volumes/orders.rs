@@ -141,6 +141,9 @@ impl VolumeEditor<'_> {
         volume: &VolumeSummary,
         mut action: VolumeAction,
     ) -> Result<(), Refusal> {
+        if self.volumes.is_in_replacement(&volume.address) {
+            return Err(conflict(volume, "is being moved or restored"));
+        }
         if let VolumeAction::Remove { together_with } = &mut action {
             let together_with = &std::mem::take(together_with);
             if volume.state == VolumeState::Removing {
@@ -187,10 +190,8 @@ impl VolumeView<'_> {
     ) -> Result<Vec<ResourceChange>, Refusal> {
         let refuse = |problem: &str| Err(conflict(volume, problem));
         let address = &volume.address;
-        let agent = self
-            .fleet
-            .agent(&address.agent_id)
-            .filter(|agent| agent.connected && !agent.deactivated && !agent.draining);
+        let registered = self.fleet.agent(&address.agent_id);
+        let agent = registered.filter(|agent| agent.connected && !agent.deactivated && !agent.draining);
         let Some((agent, free)) = agent.zip(self.fleet.free_on(&address.agent_id)) else {
             return refuse(&format!("is on {}, which is away, drained or deactivated", volume.host));
         };
@@ -236,7 +237,7 @@ impl VolumeView<'_> {
 
 impl VolumeMemory {
     /// Returns the volumes whose changes users wait for.
-    pub(crate) fn ordered(&self) -> impl ExactSizeIterator<Item = &VolumeAddress> {
-        self.orders.keys()
+    pub(crate) fn ordered(&self) -> impl Iterator<Item = &VolumeAddress> {
+        self.orders.keys().chain(self.replacements.keys())
     }
 }

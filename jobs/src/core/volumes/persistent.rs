@@ -146,11 +146,16 @@ impl VolumeEditor<'_> {
     pub(crate) fn release_volume(&mut self, key: &VolumeKey) {
         self.release_disk(key);
         let Some(claim) = self.tables.volumes.remove(key) else { return };
-        self.effects.push(VolumeEffect::NeedRole(claim.reserver.role.clone()));
         if key.name().is_some() {
             self.effects.push(VolumeEffect::ReconsiderAgents);
         }
         self.effects.push(VolumeEffect::RequestPass);
+        self.discard_claim(claim);
+    }
+
+    /// Plans the destruction of volumes that belong to no job.
+    pub(super) fn discard_claim(&mut self, claim: VolumeClaim) {
+        self.effects.push(VolumeEffect::NeedRole(claim.reserver.role.clone()));
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }

@@ -4,6 +4,7 @@ use libactor::Pid;
 use protocol::messages::AgentEvent;
 use protocol::{AgentId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
+use super::silence::probe_of;
 use crate::core::tasks::Loss;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, PeerState, Timer};
@@ -15,6 +16,12 @@ impl Master {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.ponged = false;
         turn.send_to_agent(agent.pid.clone(), AgentEvent::Ping { connected: agent.connected });
+        if !agent.connected
+            && !self.silent_hosts.contains(id)
+            && let Some(probe) = probe_of(&agent.pid)
+        {
+            turn.link(probe);
+        }
         self.timers.set(Timer::Ping(id.clone()), turn.now + self.config.agent_ping_timeout);
         self.repeat_operations(turn, id);
         self.request_ledger(turn, id);
@@ -48,6 +55,7 @@ impl Master {
         agent.missed_pings = 0;
         let id = agent.id.clone();
         self.cancel_removal(&id);
+        self.silent_hosts.end(&id, &mut self.timers);
     }
 
     /// Handles the end of the link to an agent. The agent may return; until then nothing of it is offered. The

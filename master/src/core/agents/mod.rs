@@ -7,6 +7,7 @@
 //! | `takeover` | adopting the tasks and executors that a returning agent runs |
 //! | `history` | terminated tasks that a returning agent reports |
 //! | `health`, `unreachable`, `removal` | pings, timeouts, and how agents leave |
+//! | `silence` | the early opinion about hosts that do not respond |
 //! | `settings`, `drain`, `maintenance` | agents that operators deactivate, drain, mark gone, or take down |
 //! | `attributes` | descriptions that agents may not choose freely |
 //! | `executor_limit` | agents that are not offered because they run too many executors |
@@ -29,6 +30,7 @@ mod reregister;
 mod reregistration;
 mod resources;
 mod settings;
+pub(in crate::core) mod silence;
 pub(in crate::core) mod table;
 mod takeover;
 #[cfg(test)]

@@ -119,7 +119,7 @@ impl Harness {
 
     fn pick(&self, random: &mut Random) -> Option<FrameworkId> {
         let ids: Vec<_> = self.ids.iter().cloned().collect();
-        (!ids.is_empty()).then(|| ids[random.below(ids.len() as u64) as usize].clone())
+        random.pick(&ids)
     }
 
     fn step(&mut self, random: &mut Random) {

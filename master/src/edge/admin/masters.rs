@@ -15,11 +15,10 @@
 
 use std::sync::Arc;
 
-use actix::Actor;
 use api::masters::{AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
-use libactor::{Context, Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError};
+use libactor::{Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError, Stateless};
 use serde::Deserialize;
 
 use crate::edge::leader;
@@ -94,19 +93,12 @@ where
 /// The node already has such an actor, or is shutting down.
 pub(crate) fn serve_as_registrar(node: &Node, requests: &Arc<ReplicaRequests>) -> Result<Pid, SpawnError> {
     let requests = requests.clone();
-    let install = move |install: &mut Install<Registrar>| {
+    let install = move |install: &mut Install<Stateless>| {
         install.route(REGISTRY, "the current registry, as JSON", move |request| {
             read(requests.clone(), request, MembersRequest::Registry)
         });
     };
-    node.spawn_with(REGISTRAR, |_| Registrar, install)
-}
-
-/// An actor that serves only the registry.
-struct Registrar;
-
-impl Actor for Registrar {
-    type Context = Context<Self>;
+    node.spawn_with(REGISTRAR, |_| Stateless, install)
 }
 
 async fn read(requests: Arc<ReplicaRequests>, request: HttpRequest, wanted: MembersRequest) -> HttpResponse {

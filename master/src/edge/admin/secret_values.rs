@@ -127,10 +127,10 @@ impl SecretValues {
         sealed.map(SealedValue).ok_or(SealError::NoRandomness)
     }
 
-    /// Reports whether a stored secret has a value.
-    pub(crate) fn has_value(&self, name: &str, secret: &Secret, value: &[u8]) -> bool {
+    /// Reports whether a stored secret has a value, unless its key is lost.
+    pub(crate) fn has_value(&self, name: &str, secret: &Secret, value: &[u8]) -> Option<bool> {
         let keys = self.sealing_keys().unwrap_or_default();
-        keys.iter().find_map(|key| key.open(name, &secret.value.0)).is_some_and(|stored| stored == value)
+        keys.iter().find_map(|key| key.open(name, &secret.value.0)).map(|stored| stored == value)
     }
 
     /// Returns the active jobs that need a secret, unless the scheduler is not available.

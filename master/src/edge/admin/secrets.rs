@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use access::ActionKind;
 use api::secrets::{
-    LIST, REMOVE, SET, SecretDescription, SecretList, SecretName, SecretReceipt, SecretRemoval, SetSecret,
+    LIST, REMOVE, SET, SecretDescription, SecretEffect, SecretList, SecretName, SecretReceipt, SecretRemoval,
+    SetSecret,
 };
 use api::{ApiError, ErrorCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -71,16 +72,25 @@ pub(crate) async fn set_secret(
     let SetSecret { name, team, principals, .. } = request;
     let secrets = &client.api.secrets;
     let old = client.registry().await?.secrets.0.get(&id.key()).cloned();
-    let same = old.as_ref().filter(|old| secrets.has_value(&id.key(), old, &value));
+    let is_equal = old.as_ref().and_then(|old| secrets.has_value(&id.key(), old, &value));
+    let same = old.as_ref().filter(|_| is_equal == Some(true));
+    // A value whose key is lost is being repaired. The running tasks still have it, so its time stays the same.
+    let lost = old.as_ref().filter(|_| is_equal.is_none());
     let has_effect = same.is_none_or(|old| principals.as_ref().is_some_and(|new| *new != old.principals));
     if has_effect {
         let earliest = old.as_ref().map_or(0, |old| old.changed.0.saturating_add(MIN_CHANGE_NANOS));
-        let at = same.map_or(UnixTime(client.now().0.max(earliest)), |old| old.changed);
+        let at = same.or(lost).map_or(UnixTime(client.now().0.max(earliest)), |old| old.changed);
         let value = secrets.seal(&id.key(), &value).map_err(ApiError::invalid)?;
         client.commit(AccessChange::SetSecret { name: id.key(), value, principals, at }).await?;
     }
     let jobs = if same.is_some() { None } else { secrets.users_of(id).await };
-    Ok(Json(SecretReceipt { name, team, unchanged: same.is_some(), jobs: jobs.unwrap_or_default() }))
+    let mut jobs = jobs.unwrap_or_default();
+    if lost.is_some() {
+        for job in &mut jobs {
+            job.effect = SecretEffect::NextUse;
+        }
+    }
+    Ok(Json(SecretReceipt { name, team, unchanged: same.is_some(), jobs }))
 }
 
 /// Removes a secret. Tasks that are already running keep their copy of its value.

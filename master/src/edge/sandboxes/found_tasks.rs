@@ -58,7 +58,7 @@ fn started_at(task: &Task) -> Option<UnixTime> {
 }
 
 /// Returns the container that the newest status of a task names.
-pub(super) fn container_id(task: &Task) -> Option<v1::ContainerId> {
+pub(crate) fn container_id(task: &Task) -> Option<v1::ContainerId> {
     task.statuses
         .iter()
         .rev()

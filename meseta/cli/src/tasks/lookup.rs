@@ -67,6 +67,8 @@ pub(super) struct TaskHistory {
     pub(super) failed: bool,
     /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.
     pub(super) is_current: bool,
+    /// Whether another attempt counts in place of this one.
+    is_superseded: bool,
 }
 
 /// The place in a job that successive tasks fill.
@@ -160,7 +162,7 @@ pub(crate) fn search(client: &Client, query: &TaskQuery) -> anyhow::Result<Vec<F
 #[derive(Clone, Debug)]
 pub(super) struct NamedTasks {
     pub(super) name: String,
-    /// The newest first.
+    /// The newest first. An attempt that counts for its job precedes those that it has superseded.
     pub(super) all: Vec<TaskEntry>,
 }
 
@@ -246,8 +248,13 @@ impl NamedTasks {
             for report in reports {
                 let is_current =
                     !report.earlier && of_last_run.as_ref().is_none_or(|ids| ids.contains(&report.id));
-                let history =
-                    TaskHistory { index: report.index, rank: report.rank, failed: report.failed, is_current };
+                let history = TaskHistory {
+                    index: report.index,
+                    rank: report.rank,
+                    failed: report.failed,
+                    is_current,
+                    is_superseded: report.superseded,
+                };
                 histories.insert(report.id.to_string(), history);
                 if listed.insert(report.id.clone()) {
                     self.all.push(TaskEntry::of_report(&job, report));
@@ -259,6 +266,9 @@ impl NamedTasks {
         }
         let start = |entry: &TaskEntry| entry.task.started_at.or(entry.task.ended_at).unwrap_or(f64::MAX);
         self.all.sort_by(|one, other| start(other).total_cmp(&start(one)));
+        self.all.sort_by_key(|entry| {
+            entry.history.is_none_or(|history| history.is_superseded || !history.is_current)
+        });
     }
 
     /// Returns whether the name is the whole ID of a task.
@@ -401,6 +411,7 @@ pub(super) mod tests {
                 rank: 0,
                 failed: state == "failed",
                 is_current: state != "earlier",
+                is_superseded: false,
             };
             TaskEntry { task: serde_json::from_value(task).unwrap(), history: index.map(history) }
         };

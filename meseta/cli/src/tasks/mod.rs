@@ -111,7 +111,7 @@ pub enum TaskCommand {
     Why(why::WhyArgs),
     /// Report the resources that teams, users and jobs have used
     Usage(usage::UsageArgs),
-    /// List, describe, grow, export, import or remove persistent volumes
+    /// List, grow, copy, move, restore or remove persistent volumes
     #[command(subcommand)]
     Volume(volume::VolumeVerb),
     /// Provide Slurm's commands, as in 'meseta slurm sbatch job.sh'

@@ -164,6 +164,18 @@ impl<'a> ComposeMount<'a> {
             definition.unsupported(&["driver_opts"], remedy);
             self.volume.name = Some(shared_name.map_or_else(|| name.to_owned(), |name| format!("/{name}")));
         }
+        let of_volume = definition.get("x-meseta").get("backup");
+        let backup = self.key.long("x-meseta").get("backup").or(of_volume);
+        if backup.is_set() {
+            let command = backup.get("command").string();
+            let archive = backup.get("archive").string();
+            let every = backup.get("every");
+            self.volume.backup = Some(Box::new(api::job_file::BackupSpec {
+                every: every.convert(every.required()?)?,
+                command,
+                archive,
+            }));
+        }
         if external.is_used() {
             external.warn(
                 "names a volume of your team, which starts empty if it is new: Docker's data is not copied",
@@ -195,6 +207,7 @@ impl ComposeService<'_> {
             };
             for mut mount in ComposeMount::all(lender, self.project) {
                 mount.volume.read_only |= mode == "ro";
+                mount.volume.backup = None;
                 volumes.push(self.volume(mount, name, written));
             }
         }

@@ -92,3 +92,16 @@ fn a_database_without_a_volume_retains_its_data() {
         assert!(found.iter().all(|volume| volume.name.is_none()), "{keys}");
     }
 }
+
+#[test]
+fn one_key_of_a_volume_or_of_its_mount_schedules_backups() {
+    let key = "x-meseta: {backup: {every: 6h, command: sync}}";
+    let wanted =
+        expected("volumes = [{path = '/x', name = 'data', backup = {every = '6h', command = 'sync'}}]");
+    for text in [
+        with_keys("volumes: ['data:/x']") + &format!("volumes: {{data: {{{key}}}}}"),
+        with_keys(&format!("volumes: [{{source: data, target: /x, {key}}}]")) + "volumes: {data: }",
+    ] {
+        assert_eq!(jobs(&text)[0].volumes, wanted.volumes);
+    }
+}

@@ -17,11 +17,11 @@ use libactor::detect::Leader;
 use libactor::http::{HeaderMap, HttpRequest, HttpResponse, RelayTarget, relay};
 use libactor::login::Token;
 use libactor::sync::lock;
-use libactor::{Install, Node, SpawnError, Time};
+use libactor::{Install, Node, SpawnError, Stateless, Time};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::{LoginActor, LoginResponse, LoginService, body, finish, forbidden, unavailable, within_actor};
+use super::{LoginResponse, LoginService, body, finish, forbidden, unavailable, within_actor};
 
 /// Role of a client of [`HOST`]. Its principal is a Unix account. No other login has this role, so none can be
 /// exchanged for a longer one.
@@ -96,13 +96,13 @@ impl LoginService {
 /// The node is shutting down.
 pub fn serve_on_agent(node: &Node, leader: watch::Receiver<Option<Leader>>) -> Result<(), SpawnError> {
     let own = node.clone();
-    let install = move |install: &mut Install<LoginActor>| {
+    let install = move |install: &mut Install<Stateless>| {
         install.route(within_actor(HOST), "logs in a user of this host", move |request| {
             let vouched = vouch(own.clone(), leader.borrow().clone(), request);
             async move { finish(vouched.await) }
         });
     };
-    node.spawn_with(ACTOR, |_| LoginActor, install).map(drop)
+    node.spawn_with(ACTOR, |_| Stateless, install).map(drop)
 }
 
 async fn vouch(node: Node, leader: Option<Leader>, request: HttpRequest) -> LoginResponse {

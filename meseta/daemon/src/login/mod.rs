@@ -19,7 +19,7 @@ use api::login::{self, ACTOR, LoginMethods, Logout};
 use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, Method, forward};
 use libactor::login::{Fingerprint, Token};
-use libactor::{Context, Identity, Install, Node, SpawnError};
+use libactor::{Identity, Install, Node, SpawnError, Stateless};
 use master::GroupHandle;
 use registry::AccessChange;
 use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
@@ -58,12 +58,6 @@ const ROUTES: [(&str, LoginStep, &str); 8] = [
     (host::VOUCH, LoginStep::Vouch, "logs in a user of a login host"),
 ];
 
-struct LoginActor;
-
-impl actix::Actor for LoginActor {
-    type Context = Context<Self>;
-}
-
 /// The endpoints of a master.
 pub struct LoginService {
     node: Node,
@@ -88,7 +82,7 @@ impl LoginService {
         let advice =
             provider.is_some().then(|| format!("meseta login {} --authority={authority}", node.address()));
         let service = Arc::new(Self { node: node.clone(), master: master.clone(), policy, provider });
-        let install = |install: &mut Install<LoginActor>| {
+        let install = |install: &mut Install<Stateless>| {
             for (path, step, help) in ROUTES {
                 let service = service.clone();
                 install.route(within_actor(path), help, move |request| {
@@ -97,7 +91,7 @@ impl LoginService {
                 });
             }
         };
-        node.spawn_with(ACTOR, |_| LoginActor, install)?;
+        node.spawn_with(ACTOR, |_| Stateless, install)?;
         if let Some(advice) = advice {
             tracing::info!("people log in with: {advice}");
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use libactor::{Context, Install, Node, Pid, RequestOf};
+use libactor::{Install, Node, Pid, RequestOf, Stateless};
 use registry::{ClusterId, disk};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -25,12 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[serde(rename = "meseta.master.ClusterIdRequest")]
 pub(crate) struct ClusterIdRequest {}
 
-struct ClusterIdActor;
-
-impl actix::Actor for ClusterIdActor {
-    type Context = Context<Self>;
-}
-
 /// Completes an interrupted recovery, and starts to report the cluster. That must precede the authority, for which
 /// the empty masters wait.
 ///
@@ -46,12 +40,12 @@ pub fn prepare(node: &Node, work_dir: &Path) -> Result<()> {
             work_dir.display()
         );
     }
-    let install = |install: &mut Install<ClusterIdActor>| {
+    let install = |install: &mut Install<Stateless>| {
         install.request_with::<RequestOf<ClusterIdRequest, Option<ClusterId>>>(move |_, _, _, reply, _| {
             reply.send(disk::identity(&directory).and_then(|identity| identity.cluster));
         });
     };
-    node.spawn_with(ACTOR, |_| ClusterIdActor, install)?;
+    node.spawn_with(ACTOR, |_| Stateless, install)?;
     Ok(())
 }
 

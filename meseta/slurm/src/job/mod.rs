@@ -47,7 +47,7 @@ impl SlurmJob {
     pub(crate) fn of(options: &GivenOptions, program: &str) -> Result<Self> {
         let mut job = Self {
             hold: options.has(OptionKey::Hold),
-            export: options.parse(OptionKey::Export)?,
+            export: crate::step::exported_variables(options)?,
             warnings: options.warnings.clone(),
             ..Self::default()
         };

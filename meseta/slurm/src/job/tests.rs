@@ -144,3 +144,10 @@ fn denial_names_the_account() {
     assert!(message(ErrorCode::Forbidden).contains("--account=elsewhere"));
     assert_eq!(message(ErrorCode::Conflict), "failed");
 }
+
+#[test]
+fn variables_for_the_container_add_to_the_exported_ones() {
+    for directives in ["--export=ALL,LR=0.1 --container-env=FOO", "--container-env=FOO --export=ALL,LR=0.1"] {
+        assert_eq!(translate(directives).unwrap().export, Some("ALL,LR=0.1,FOO".parse().unwrap()));
+    }
+}

@@ -11,6 +11,7 @@ pub(crate) enum OptionKey {
     Brief,
     Comment,
     Constraint,
+    ContainerEnv,
     CpusPerGpu,
     CpusPerTask,
     Dead,

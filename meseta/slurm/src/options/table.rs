@@ -186,7 +186,7 @@ const TABLE: &[OptionRow] = &[
     works(JOB, "--container-image=IMAGE", Image, "Run the whole job in an image from a registry"),
     works(JOB, "--container-mounts=SOURCE:PATH,...", Mounts, "Host paths to mount in the image"),
     works(JOB, "--container-workdir=PATH", Directory, "Working directory in the image"),
-    works(JOB, "--container-env=NAME,...", Export, "Variables to pass into the image"),
+    works(JOB, "--container-env=NAME,...", ContainerEnv, "Variables to pass into the image"),
     works(JOB, "--container-readonly", ReadOnly, "Make the image read-only"),
     works(STREAMS, "--test-only", TestOnly, "Check the job, and estimate its start"),
     works(&[Srun, Salloc], "-I,--immediate[=SECONDS]", Immediate, "Give up if the resources are busy"),

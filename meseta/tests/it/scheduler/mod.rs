@@ -18,6 +18,7 @@ mod services;
 mod standby;
 mod store;
 mod usage;
+mod volume_backups;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -48,6 +48,7 @@ fn older_copy_waits_for_the_operator_and_a_resubmitted_service_keeps_its_task() 
             .collect()
     };
     let original = tasks("db");
+    let finished = tasks("bill");
     user.expect(&["recovery", "status"], 0, "not on hold");
     drop(master);
 
@@ -65,7 +66,7 @@ fn older_copy_waits_for_the_operator_and_a_resubmitted_service_keeps_its_task() 
     user.expect(&["wait", "bill"], 0, "succeeded");
     user.expect(&submit, 0, "adopted 1 running task");
     assert_eq!(tasks("db"), original);
-    assert!(tasks("bill").is_empty());
+    assert_eq!(tasks("bill"), finished);
     drop(agent);
 }
 

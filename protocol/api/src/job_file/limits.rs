@@ -61,3 +61,5 @@ pub const PATTERN_CACHE_BYTES: usize = 8 << 10;
 pub const PATTERN_CACHE_BYTES_PER_BYTE: usize = 256;
 /// Maximum number of nested brackets in TOML, and of dots in a key.
 pub const MAX_TOML_NESTING: usize = 10;
+/// Shortest time between two backups of a volume.
+pub(super) const MIN_BACKUP_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);

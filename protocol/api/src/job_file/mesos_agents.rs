@@ -89,6 +89,7 @@ impl VolumeSpec {
             || self.scratch
             || self.tmpfs
             || self.no_copy
+            || self.backup.is_some()
     }
 }
 

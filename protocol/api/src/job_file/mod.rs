@@ -57,7 +57,7 @@ mod written;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::notation::ByteSize;
+use protocol::notation::{ByteSize, Span};
 use protocol::upload::ChunkHash;
 use protocol::{JobClass, Resource, Resources, Role, Scalar};
 use serde::{Deserialize, Serialize};
@@ -324,6 +324,25 @@ pub struct VolumeSpec {
     /// Do not fill an empty named volume or scratch directory with the image's files at `path`.
     #[serde(skip_serializing_if = "is_default")]
     pub no_copy: bool,
+    /// Back this persistent volume up regularly, to the place where the backups of the cluster go.
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup: Option<Box<BackupSpec>>,
+}
+
+/// The schedule of the backups of a volume.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BackupSpec {
+    /// Required. The time between two backups, such as "6h".
+    pub every: Written<Span>,
+    /// A shell command that runs in the task's container before the files are copied, for example to save a snapshot.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub command: Option<String>,
+    /// A shell command in the task's container that writes a consistent copy of the volume to its standard output, as a
+    /// tar archive. That archive is stored instead of the files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archive: Option<String>,
 }
 
 /// The fields of a volume that is a network disk.
@@ -531,6 +550,9 @@ impl JobSpec {
             port.route = is_mapped.then(Box::default);
             port.service_port = None;
             port.loopback = false;
+        }
+        for volume in &mut spec.task.volumes {
+            volume.backup = None;
         }
         if self.rewrites_files() {
             for file in spec.task.files.iter_mut() {

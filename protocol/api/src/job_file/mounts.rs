@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::Scalar;
 use protocol::upload::{ChunkHash, MOUNT_PREFIX};
 
-use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
+use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES, MIN_BACKUP_INTERVAL};
 use super::validate::{Validity, is_word, require};
 use super::{JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
 
@@ -89,6 +89,21 @@ impl VolumeSpec {
         )?;
         require(self.upload.is_none() || is_local, &within("upload"), "needs 'local'")
     }
+
+    fn validate_backup(&self, field: &str) -> Validity {
+        let Some(backup) = &self.backup else { return Ok(()) };
+        require(
+            self.name.is_some() || (self.is_per_instance() && self.profile.is_none()),
+            field,
+            "needs a volume with a size or a name; for a network disk, use the snapshots of its storage system",
+        )?;
+        require(backup.every.0 >= MIN_BACKUP_INTERVAL, &format!("{field}.every"), "must be at least 10s")?;
+        require(
+            backup.archive.is_none() || (backup.command.is_none() && self.subpath.is_none()),
+            &format!("{field}.archive"),
+            "must write the whole volume, so it excludes 'command' and 'subpath'",
+        )
+    }
 }
 
 impl TaskTemplate {
@@ -129,6 +144,15 @@ impl JobSpec {
     }
 
     pub(super) fn validate_mounts(&self) -> Validity {
+        for (index, volume) in self.task.volumes.iter().enumerate() {
+            volume.validate_backup(&format!("volumes[{index}].backup"))?;
+        }
+        let mut of_sidecars = self.task.sidecars.iter().flat_map(|sidecar| &sidecar.volumes);
+        require(
+            of_sidecars.all(|volume| volume.backup.is_none()),
+            "sidecars",
+            "cannot have 'backup'; mount the volume in the job's own container, and set it there",
+        )?;
         if !self.task.has_named_volumes() {
             return Ok(());
         }

@@ -719,6 +719,10 @@ pub struct TaskReport {
     /// Whether the task belongs to an earlier job of the same name, which had ended when this one was
     /// submitted.
     pub earlier: bool,
+    /// Whether this ended attempt of a batch task does not count, because the task had to run again or another attempt
+    /// has succeeded. Its files are not the results of the job.
+    #[serde(default)]
+    pub superseded: bool,
     /// Whether the task is active and due to be replaced by an update. Scaling creates a new version but does
     /// not make tasks outdated.
     #[serde(default)]

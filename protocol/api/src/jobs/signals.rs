@@ -57,6 +57,14 @@ pub enum TaskSignal {
     WindowChange,
 }
 
+impl TaskSignal {
+    /// Reports whether the proxy of a Docker container passes the signal on. Other signals would affect the proxy itself.
+    pub fn reaches_docker(self) -> bool {
+        use TaskSignal::{CpuLimit, Hangup, Interrupt, Quit, Terminate, Urgent, User1, User2};
+        matches!(self, Terminate | Interrupt | Hangup | Quit | User1 | User2 | Urgent | CpuLimit)
+    }
+}
+
 /// Writes the name of the signal, such as `SIGUSR1`.
 impl std::fmt::Display for TaskSignal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -98,11 +98,13 @@ pub(super) fn task_info_for_agent(task: &TaskInfo) -> v1::TaskInfo {
 
 /// Returns the form in which an agent of Mesos stores an origin. A later release may append fields.
 pub fn origin_text(origin: &TaskOrigin) -> String {
-    let TaskOrigin { work, position, serial, ports } = origin;
-    let Work { job, tag, version, template, fingerprint, submitted_at, is_service, epoch } = work;
+    let TaskOrigin { work, position, serial, ports, grants } = origin;
+    let Work { job, tag, version, template, fingerprint, submitted_at, is_service, epoch, last_number } =
+        work;
+    let grants = serde_json::to_string(grants).expect("grants must have only numeric keys");
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     format!(
-        "{job} {tag} {version} {template} {fingerprint:x} {} {is_service} {} {position} {serial} {}",
+        "{job} {tag} {version} {template} {fingerprint:x} {} {is_service} {} {last_number} {position} {serial} {} {grants}",
         submitted_at.0,
         epoch.0,
         ports.join(",")
@@ -121,10 +123,12 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
             submitted_at: UnixTime(fields.next()?.parse().ok()?),
             is_service: fields.next()?.parse().ok()?,
             epoch: Epoch(fields.next()?.parse().ok()?),
+            last_number: fields.next()?.parse().ok()?,
         },
         position: fields.next()?.parse().ok()?,
         serial: fields.next()?.parse().ok()?,
         ports: fields.next()?.split_terminator(',').map(str::parse).collect::<Result<_, _>>().ok()?,
+        grants: serde_json::from_str(fields.next()?).ok()?,
     })
 }
 

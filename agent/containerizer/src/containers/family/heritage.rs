@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use protocol::container::{ProxyRequest, TaskRuntime};
+use protocol::container::ProxyRequest;
+use protocol::interactive::SessionStart;
 use serde::{Deserialize, Serialize};
 
 use super::origin::{ContainerKind, ContainerOrigin};
@@ -11,8 +12,8 @@ use crate::launch::server::ProcessKind;
 use crate::plan::LaunchPlan;
 
 /// Variables of executors that sessions do not inherit. Their values contain secrets.
-pub(super) const PRIVATE_VARIABLES: [&str; 3] =
-    ["MESOS_EXECUTOR_AUTHENTICATION_TOKEN", TaskRuntime::VARIABLE, ProxyRequest::VARIABLE];
+pub(super) const PRIVATE_VARIABLES: [&str; 2] =
+    ["MESOS_EXECUTOR_AUTHENTICATION_TOKEN", ProxyRequest::VARIABLE];
 
 /// The root file system of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,9 @@ pub(crate) struct Heritage {
     /// Whether the first process is process 1 of a PID namespace.
     pub(crate) has_pid_namespace: bool,
     pub(crate) terminal: Option<TerminalSize>,
+    /// Whether the terminal retains its first output for a client.
+    pub(crate) awaits_client: bool,
+    pub(crate) session_start: SessionStart,
     /// Whether it may use more than its resources.
     pub(crate) has_limits: bool,
     /// The steps of its launch that apply to each further process.

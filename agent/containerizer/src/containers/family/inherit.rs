@@ -172,6 +172,8 @@ pub(crate) fn inherit(
         has_init: launch.has_init(),
         has_pid_namespace: launch.plan.namespaces.pid,
         terminal: info.tty_info.map(Into::into),
+        awaits_client: spec.command_executor && spec.needs.awaits_client,
+        session_start: launch.session_start.clone(),
         has_limits: spec.limits != Default::default(),
         plan: of_each_process(&launch.plan),
         volumes: if root == RootKind::Host { shared_mounts(launch) } else { Vec::new() },

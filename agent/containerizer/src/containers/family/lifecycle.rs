@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use libactor::sync::lock;
 use protocol::ContainerId;
+use protocol::task::ContainerResult;
 use protocol::wire::v1::ContainerInfo;
 
 use super::directories;
 use super::inherit::{namespace_process, shares_ipc};
-use super::origin::{ContainerKind, ContainerResult};
+use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use super::table::descendants;
 use crate::containers::message::ContainerMessage;
@@ -85,7 +86,13 @@ pub(crate) fn share_isolation(
 pub(crate) fn create_sandbox(parts: &ContainerParts, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
     let id = &spec.container_id;
     let Some(new) = parts.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
-        return parts.reclaimer.while_creating(|| sandbox::create(&parts.config.work_dir, &spec.sandbox));
+        let path =
+            parts.reclaimer.while_creating(|| sandbox::create(&parts.config.work_dir, &spec.sandbox))?;
+        if spec.needs.has_results {
+            crate::sandbox_gc::mark_results(&path)
+                .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
+        }
+        return Ok(path);
     };
     if new.origin.kind != ContainerKind::Session {
         let ancestors = std::iter::successors(parent_of(parts, id), |child| parent_of(parts, &child.id));
@@ -141,12 +148,6 @@ pub(crate) fn instruct_monitor(
     let streams =
         parts.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
     let size = record.heritage.terminal.filter(|_| record.heritage.origin.kind != ContainerKind::Session);
-    let awaits_client = size.is_some()
-        && record
-            .heritage
-            .environment
-            .iter()
-            .any(|(name, _)| name == protocol::interactive::TERMINAL_VARIABLE);
     let spec = MonitorSpec {
         flags: clone_flags(&launch.plan) & !CLONE_PARENT,
         parent,
@@ -156,7 +157,7 @@ pub(crate) fn instruct_monitor(
         has_init: record.heritage.has_init,
         has_pod_link: record.heritage.is_pod_member,
         terminal: size,
-        awaits_client,
+        awaits_client: size.is_some() && record.heritage.awaits_client,
     };
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;
@@ -263,8 +264,9 @@ pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &
     let wait_status = stored.and_then(|text| text.parse().ok()).or(end.status.map(to_wait_status));
     let shared = || (wait_status != Some(0)).then(|| shared_limitation(parts, &relative)).flatten();
     let result = match end.limitation.clone().or_else(shared) {
-        Some(Limitation { reason, message, resources }) => {
-            ContainerResult { wait_status, message: Some(message), limitation: Some((reason, resources)) }
+        Some(limitation) => {
+            let message = Some(limitation.message.clone());
+            ContainerResult { wait_status, message, limitation: Some(limitation) }
         }
         None if stored == Some(NEVER_STARTED) => ContainerResult {
             message: Some("a restart of the agent has interrupted the launch".into()),

@@ -1,12 +1,10 @@
-//! The kinds of containers, their origins and their results.
+//! The kinds of containers and their origins.
 
 use std::os::fd::OwnedFd;
 
 use protocol::pod::MemberLaunch;
 use protocol::wire::v1::ContainerInfo;
-use protocol::{
-    CommandInfo, ContainerId, ExecutorId, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
-};
+use protocol::{CommandInfo, ContainerId, ExecutorId, FrameworkId, ResourceLimits, Resources, TeamName};
 use serde::{Deserialize, Serialize};
 
 /// How a container is related to others.
@@ -40,16 +38,6 @@ pub struct ContainerOrigin {
     pub user: Option<String>,
     /// Whether an operator has given this container, or one above it, another user or privileges.
     pub is_elevated: bool,
-}
-
-/// How a container has ended.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ContainerResult {
-    /// As `waitpid` reports it. Absent if it is unknown.
-    pub wait_status: Option<i32>,
-    pub message: Option<String>,
-    /// The limit that the container has exceeded.
-    pub limitation: Option<(Reason, Resources)>,
 }
 
 /// A container that a client requests.

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
+use protocol::task::ContainerResult;
 use protocol::{ContainerId, Resources};
 use tokio::sync::watch;
 
-use super::origin::{ContainerOrigin, ContainerResult};
+use super::origin::ContainerOrigin;
 use super::streams::Console;
 use crate::containers::records::ContainerRecord;
 use crate::plan::PreparationError;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use linux::procfs::{Environment, Stat};
-use protocol::interactive::{DIRECTORY_VARIABLE, SessionTool};
+use protocol::interactive::SessionTool;
 use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
 
 use super::error::InheritError;
@@ -28,12 +28,13 @@ pub(super) fn plan(
     launch: &mut LaunchSpec,
 ) -> Result<RootKind, InheritError> {
     launch.plan = parent.plan.clone();
+    launch.session_start = parent.session_start.clone();
     if parent.plan.runtime.is_some() && SessionTool::of(&spec.executor.command.command).is_some() {
         return Err(InheritError::ToolInRuntime);
     }
     let mut names = parent.secrets.clone();
     // The executor may have chosen another home directory for such a task.
-    if parent.environment.iter().any(|(name, _)| name == DIRECTORY_VARIABLE) {
+    if parent.session_start.directory.is_some() {
         names.push("HOME".to_owned());
     }
     launch.environment = [parent.environment.clone(), secret_values(pid, &names)].concat();

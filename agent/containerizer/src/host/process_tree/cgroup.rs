@@ -18,6 +18,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::frozen;
+use crate::host::files::directories;
 use crate::host::owner::Owner;
 use crate::host::{os, usage};
 use crate::plan::Usage;
@@ -187,12 +188,6 @@ impl ContainerCgroups {
         }
         Ok(())
     }
-}
-
-/// Returns the child cgroups of a cgroup.
-fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }
 
 /// Parses `cgroup.events`: whether neither the cgroup nor its descendants have processes.

@@ -91,7 +91,7 @@ pub(super) fn limitation(
         message += &format!("; the largest processes: {}", named.join(", "));
     }
     let resources = Resources::from_iter([Resource::scalar("mem", Scalar::from_units(used.div_ceil(MB)))]);
-    Limitation { reason: Reason::ContainerLimitationMemory, message, resources }
+    Limitation { reason: Reason::ContainerLimitationMemory, cause: None, message, resources }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use libactor::sync::lock;
 use linux::if_present;
 use protocol::gpus::{GpuStock, WHOLE_GPU, is_part};
 use protocol::resources::Resource;
+use protocol::task::StatusCause;
 use protocol::{ContainerId, Reason, Resources, Scalar};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -88,6 +89,7 @@ impl ManagedGpus {
         let one = Resource::scalar("gpus", Scalar::from_units(1));
         let limitation = Limitation {
             reason: Reason::ContainerLimitation,
+            cause: Some(StatusCause::GpuFailure),
             message,
             resources: [one].into_iter().collect(),
         };

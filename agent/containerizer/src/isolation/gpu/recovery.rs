@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::device::Device;
 use super::settings::GpuSettings;
+use crate::host::os::boot_id;
 
 /// Content of `gpus.json`, which is ignored after a reboot.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -27,7 +28,7 @@ impl GpuSettings {
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub fn recover(&mut self, runtime_dir: &Path) -> io::Result<()> {
         let path = runtime_dir.join("gpus.json");
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let boot_id = boot_id();
         let saved = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!(path = %path.display(), %error, "ignoring damaged GPU records");

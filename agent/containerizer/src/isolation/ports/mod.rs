@@ -221,7 +221,7 @@ impl PortWatch {
         }
         let port = Ranges::from_iter([(u64::from(port), u64::from(port))]);
         let resources = Resources::from_iter([Resource::new("ports", ResourceValue::Ranges(port))]);
-        let limitation = Limitation { reason: Reason::ContainerLimitation, message, resources };
+        let limitation = Limitation { reason: Reason::ContainerLimitation, cause: None, message, resources };
         // Fails only if the agent is shutting down.
         let _ = self.limitations.blocking_send((container_id, limitation));
     }

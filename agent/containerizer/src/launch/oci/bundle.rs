@@ -133,17 +133,16 @@ pub(in crate::launch) fn delegate(spec: &mut LaunchSpec, runtime: PathBuf) -> io
     let mut target = OciTarget { runtime, process, image: None };
     let proxy = Vec::from(PROXY.map(String::from));
     let Some(command) = spec.command.take() else {
-        let variable = spec.environment.iter_mut().rfind(|(name, _)| name == TaskRuntime::VARIABLE);
-        let (_, value) = variable.ok_or_else(|| io::Error::other("the executor has no image"))?;
-        if let TaskRuntime::Image(image) = serde_json::from_str(value)? {
-            target.image = Some(image);
-        }
+        let TaskRuntime::Image(image) = std::mem::take(&mut spec.task_runtime) else {
+            return Err(io::Error::other("the executor has no image"));
+        };
+        target.image = Some(image);
         // The executor treats both kinds of proxies alike.
-        *value = serde_json::to_string(&TaskRuntime::Docker {
+        spec.task_runtime = TaskRuntime::Docker {
             proxy,
             container: serde_json::to_string(&target)?,
             files: configuration_files(&spec.plan),
-        })?;
+        };
         return Ok(());
     };
     // Variables such as LD_PRELOAD must not reach the proxy, which runs outside of the image.

@@ -13,18 +13,20 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::stat::{Mode, umask};
 use protocol::Command;
-use protocol::interactive::{
-    DIRECTORY_VARIABLE, INPUT_PIPE, MAX_TUNNEL_RECORD_BYTES, SessionTool, UMASK_VARIABLE,
-};
+use protocol::interactive::{INPUT_PIPE, MAX_TUNNEL_RECORD_BYTES, SessionStart, SessionTool};
 
 use super::child::execute;
 use super::error::LaunchError;
 use crate::host::syscalls;
 
 /// Replaces this process by the command of a session. Returns only on failure.
-pub(super) fn run(command: Command, mut environment: Vec<(String, String)>) -> LaunchError {
+pub(super) fn run(
+    command: Command,
+    start: SessionStart,
+    mut environment: Vec<(String, String)>,
+) -> LaunchError {
     let sandbox = PathBuf::from(variable(&environment, "MESOS_SANDBOX").unwrap_or_default());
-    enter_workplace(&sandbox, &mut environment);
+    enter_workplace(&sandbox, start, &mut environment);
     match SessionTool::of(&command) {
         None => execute(command, environment),
         Some(SessionTool::Shell(arguments)) => run_shell(arguments, environment),
@@ -46,11 +48,11 @@ fn variable<'a>(environment: &'a [(String, String)], wanted: &str) -> Option<&'a
     environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
 }
 
-fn enter_workplace(sandbox: &Path, environment: &mut Vec<(String, String)>) {
-    if let Some(Ok(mask)) = variable(environment, UMASK_VARIABLE).map(|text| u32::from_str_radix(text, 8)) {
+fn enter_workplace(sandbox: &Path, start: SessionStart, environment: &mut Vec<(String, String)>) {
+    if let Some(mask) = start.umask {
         umask(Mode::from_bits_truncate(mask));
     }
-    let Some(directory) = variable(environment, DIRECTORY_VARIABLE) else { return };
+    let Some(directory) = start.directory else { return };
     let path: PathBuf = sandbox.join(directory).components().collect();
     match std::env::set_current_dir(&path) {
         Ok(()) => environment.push(("PWD".to_owned(), path.to_string_lossy().into_owned())),

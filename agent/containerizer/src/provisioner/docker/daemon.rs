@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::api::{self, DockerLimits, ImageDetails, ListFilters, PullEvent, Summary};
 use crate::host::files;
 use crate::host::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
+use crate::host::os::boot_id;
 use crate::host::owner::Owner;
 use crate::host::process_tree::identity;
 use crate::host::retry::{RETRY_TIME, Retries, Trouble};
@@ -112,11 +113,6 @@ pub(super) fn address(owner: &str, container_id: &ContainerId) -> String {
 /// Returns the ID in an [`address`], unless the container belongs to another agent.
 fn own_id(owner: &str, address: &str) -> Option<ContainerId> {
     Some(address.strip_prefix(owner)?.strip_prefix('/')?.into())
-}
-
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-pub(super) fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
 
 /// Returns the first process of a running container, given the provisioner's directory for it.

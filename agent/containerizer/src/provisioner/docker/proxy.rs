@@ -21,10 +21,11 @@ use protocol::{Carried, Command};
 use serde_json::Value;
 
 use super::api::{self, ContainerDetails, ExecRequest, ExecStart, ProcessState, Summary};
-use super::daemon::{PROCESS_FILE, boot_id, first_process};
+use super::daemon::{PROCESS_FILE, first_process};
 use super::description::DockerContainer;
 use crate::host::context::{During, StepError};
 use crate::host::http::{Reply, SocketClient};
+use crate::host::os::boot_id;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use crate::launch::proxies::{FORWARDED, RUNTIME_FAILED, report, run_proxy};

@@ -9,10 +9,9 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::ffi::{CString, OsStr, OsString};
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
-use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
@@ -20,6 +19,7 @@ use std::path::{Component, Path, PathBuf};
 use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, UtimensatFlags, umask, utimensat};
 use nix::sys::time::TimeSpec;
+use rustix::fs::{XattrFlags, fsetxattr};
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use tar::{Entry, EntryType};
@@ -28,7 +28,7 @@ use super::digest::{Digest, Hashing};
 use super::puller::Puller;
 use crate::host::namespace::{self, ID_COUNT, NOBODY};
 use crate::host::os::DiskSpace;
-use crate::host::{files, rootless, syscalls};
+use crate::host::{files, rootless};
 use crate::plan::Overlay;
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
@@ -250,11 +250,8 @@ impl NewLayer<'_> {
         for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
             let name = extension.key_bytes().strip_prefix(b"SCHILY.xattr.");
             let Some(name) = name.filter(|name| is_retained_attribute(name)) else { continue };
-            match syscalls::set_attribute(
-                File::open(path)?.as_fd(),
-                &CString::new(name)?,
-                extension.value_bytes(),
-            ) {
+            let set = fsetxattr(File::open(path)?, name, extension.value_bytes(), XattrFlags::empty());
+            match set.map_err(io::Error::from) {
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
                 set => set?,
             }

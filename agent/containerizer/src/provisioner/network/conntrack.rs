@@ -19,10 +19,14 @@ const IPCTNL_MSG_CT_DELETE: u16 = 2;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
+const CTA_PROTOINFO: u16 = 4;
 const CTA_ZONE: u16 = 18;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_PROTO_NUM: u16 = 1;
+const CTA_PROTOINFO_TCP: u16 = 1;
+const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+const TCP_CONNTRACK_ESTABLISHED: u8 = 3;
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 
 /// The numbers of the attributes that describe one end of a tuple.
@@ -57,6 +61,8 @@ pub(super) struct TrackedFlow {
     /// The destination after the translation.
     pub(super) responder: SocketAddr,
     pub(super) has_reply: bool,
+    /// Whether the flow is a TCP connection that neither side has closed.
+    pub(super) is_established: bool,
     /// The attributes that identify the entry.
     key: Vec<u8>,
 }
@@ -69,12 +75,15 @@ impl TrackedFlow {
         if let Some(zone) = find(attributes, CTA_ZONE) {
             key.extend(attribute(CTA_ZONE, zone));
         }
+        let tcp = find(attributes, CTA_PROTOINFO).and_then(|info| find(info, CTA_PROTOINFO_TCP));
+        let state = tcp.and_then(|tcp| find(tcp, CTA_PROTOINFO_TCP_STATE)?.first().copied());
         Some(Self {
             protocol: *find(find(tuple, CTA_TUPLE_PROTO)?, CTA_PROTO_NUM)?.first()?,
             source: TupleEnd::SOURCE.parse(tuple)?,
             destination: TupleEnd::DESTINATION.parse(tuple)?,
             responder: TupleEnd::SOURCE.parse(find(attributes, CTA_TUPLE_REPLY)?)?,
             has_reply: u32::from_be_bytes(field(find(attributes, CTA_STATUS)?, 0)?) & IPS_SEEN_REPLY != 0,
+            is_established: state == Some(TCP_CONNTRACK_ESTABLISHED),
             key,
         })
     }
@@ -104,15 +113,23 @@ pub(super) fn delete_udp_flows(version: IpVersion, ports: &BTreeSet<u16>) -> io:
     })
 }
 
-/// Deletes the entries that meet a condition.
-pub(super) fn delete_flows(version: IpVersion, is_affected: impl Fn(&TrackedFlow) -> bool) -> io::Result<()> {
+/// Returns the entries that meet a condition.
+pub(super) fn find_flows(
+    version: IpVersion,
+    is_affected: impl Fn(&TrackedFlow) -> bool,
+) -> io::Result<Vec<TrackedFlow>> {
     let mut flows = Vec::new();
     let all = message(version, IPCTNL_MSG_CT_GET, DUMP, Vec::new());
     netlink::query(Family::Netfilter, &all, |body| {
         flows.extend(TrackedFlow::parse(body).filter(&is_affected));
         Ok(())
     })?;
-    for flow in flows {
+    Ok(flows)
+}
+
+/// Deletes the entries that meet a condition.
+pub(super) fn delete_flows(version: IpVersion, is_affected: impl Fn(&TrackedFlow) -> bool) -> io::Result<()> {
+    for flow in find_flows(version, is_affected)? {
         // The entry has expired meanwhile.
         if_present(netlink::request(
             Family::Netfilter,

@@ -110,3 +110,17 @@ fn full_host_is_announced_despite_losses_and_then_costs_only_heartbeats() {
     world.run(10_000);
     assert!(world.datagrams < 80, "{}", world.datagrams);
 }
+
+#[test]
+fn subnet_is_lost_only_while_the_scheduler_and_this_host_agree() {
+    use HostCondition::{CutOff, Running};
+    let mut world = with_database();
+    for (is_given_up, condition, lost) in [(false, CutOff, 0), (true, CutOff, 1), (true, Running, 0)] {
+        let mut directory = directory(3);
+        directory.lost_subnets.extend(is_given_up.then(|| super::subnet(2)));
+        world.hosts[0].deliver(world.millis, Input::Directory(catalog(0, directory)));
+        world.hosts[2].condition = condition;
+        world.run(12_000);
+        assert_eq!(world.hosts[0].view.desired_state([0; 32], None).unwrap().lost_subnets.len(), lost);
+    }
+}

@@ -168,8 +168,8 @@ impl UpdateStreams {
         self.held_ends.entry(container_id.clone()).or_insert(status);
     }
 
-    pub(crate) fn holds_end(&self, container_id: &ContainerId) -> bool {
-        self.held_ends.contains_key(container_id)
+    pub(crate) fn held_end(&self, container_id: &ContainerId) -> Option<&TaskStatus> {
+        self.held_ends.get(container_id)
     }
 
     pub(crate) fn release_end(&mut self, container_id: &ContainerId) -> Option<TaskStatus> {

@@ -106,7 +106,11 @@ impl ConfigurationMemory {
         let names = teams.flat_map(|own| tables.jobs.keys_in(own));
         names.filter(|name| tables.is_active(name)).filter_map(move |name| {
             let of_fallback = || effect(tables.fallback(name)?).map(|_| SecretEffect::NextUse);
-            Some(SecretUse { job: name.clone(), effect: effect(tables.current(name)).or_else(of_fallback)? })
+            let mut effect = effect(tables.current(name)).or_else(of_fallback)?;
+            if effect == SecretEffect::Rewrite && tables.tasks(name).any(|task| task.keeps_files) {
+                effect = SecretEffect::NextUse;
+            }
+            Some(SecretUse { job: name.clone(), effect })
         })
     }
 }

@@ -132,11 +132,8 @@ impl TemplateView<'_> {
     }
 
     fn template_service(&self, name: &JobId) -> TemplateService {
-        let ports = self
-            .tables
-            .find_current(name)
-            .map(|version| version.spec.task.ports.as_slice())
-            .unwrap_or_default();
+        let current = self.tables.find_current(name);
+        let ports = current.map(|version| version.spec.task.ports.as_slice()).unwrap_or_default();
         let numbers = inner_numbers(ports);
         TemplateService {
             host: full_name(name),

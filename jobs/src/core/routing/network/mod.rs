@@ -27,6 +27,7 @@ pub(in crate::core) use services::{full_name, is_listed};
 use crate::core::alarms::Alarm;
 use crate::core::fleet::Fleet;
 use crate::core::store::Tables;
+use crate::limits::SUBNET_GRACE;
 
 /// The state of the network that a new leader derives from the records.
 #[derive(Debug, Default)]
@@ -82,7 +83,10 @@ impl ClusterNetwork {
         if self.users.is_empty() && tables.subnets.is_empty() {
             return false;
         }
-        let has_joined = self.update_subnets(tables, fleet, timers, now);
+        let has_joined = self.update_subnets(tables, fleet, now);
+        if !self.absent.is_empty() {
+            timers.set(Alarm::Subnets, now + SUBNET_GRACE);
+        }
         self.publication.set(&self.directory);
         has_joined
     }

@@ -5,13 +5,12 @@ use std::net::SocketAddr;
 
 use api::cluster::AgentCapacity;
 use ipnet::Ipv4Net;
-use libactor::{Time, Timers};
+use libactor::Time;
 use protocol::AgentId;
 use protocol::directory::ListedHost;
 
 use super::ClusterNetwork;
-use crate::core::alarms::Alarm;
-use crate::core::fleet::{Fleet, Obstacle};
+use crate::core::fleet::{Fleet, Host, Obstacle};
 use crate::core::store::{SubnetLease, Tables};
 use crate::limits::{SUBNET_GRACE, SUBNET_REST};
 
@@ -40,25 +39,32 @@ impl ClusterNetwork {
         if has_room { Ok(()) } else { Err(Obstacle::NoSubnet) }
     }
 
-    pub(super) fn update_subnets(
-        &mut self,
-        tables: &mut Tables,
-        fleet: &Fleet,
-        timers: &mut Timers<Alarm>,
-        now: Time,
-    ) -> bool {
+    /// Lets the other hosts reset their connections to an agent's containers, unless they still reach these.
+    pub(crate) fn give_up_host(&mut self, tables: &mut Tables, id: &AgentId) {
+        if tables.subnets.get(id).is_some_and(|lease| !lease.is_lost) {
+            tables.subnets.edit(id).is_lost = true;
+            self.is_outdated = true;
+        }
+    }
+
+    pub(super) fn update_subnets(&mut self, tables: &mut Tables, fleet: &Fleet, now: Time) -> bool {
         let mut has_joined = false;
         let range = self.cluster_range(tables);
-        let entry = |id: &AgentId| Some((id.clone(), self.applicant(tables, fleet.agent(id)?).ok()?));
-        let applicants: BTreeMap<AgentId, ListedHost> = fleet.agent_ids().filter_map(entry).collect();
-        self.release_subnets(tables, fleet, timers, now, &applicants);
+        let entry = |host: &Host| Some((host.id.clone(), self.applicant(tables, &host.capacity).ok()?));
+        let applicants: BTreeMap<AgentId, ListedHost> = fleet.all().filter_map(entry).collect();
+        self.release_subnets(tables, fleet, now, &applicants);
         let mut taken: BTreeSet<Ipv4Net> = tables.subnets.values().map(|lease| lease.host.subnet).collect();
         for (id, host) in applicants {
             let old = tables.subnets.get(&id);
             let unused = || range.subnets_for(id.as_str()).find(|subnet| taken.insert(*subnet));
             let Some(subnet) = old.map(|lease| lease.host.subnet).or_else(unused) else { continue };
-            let lease =
-                SubnetLease { range: range.0, host: ListedHost { subnet, ..host }, released_at: None };
+            let is_lost = old.is_some_and(|lease| lease.is_lost) && !fleet.is_connected(&id);
+            let lease = SubnetLease {
+                range: range.0,
+                host: ListedHost { subnet, ..host },
+                released_at: None,
+                is_lost,
+            };
             if old != Some(&lease) {
                 tracing::info!(agent_id = %id, %subnet, "agent added to the network 'cluster'");
                 tables.subnets.insert(id, lease);
@@ -66,6 +72,8 @@ impl ClusterNetwork {
             }
         }
         let listed = tables.subnets.iter().filter(|(_, lease)| lease.released_at.is_none());
+        let lost = listed.clone().map(|(_, lease)| lease).filter(|lease| lease.is_lost);
+        self.directory.lost_subnets = lost.map(|lease| lease.host.subnet).collect();
         self.directory.hosts = listed.map(|(id, lease)| (id.clone(), lease.host.clone())).collect();
         self.directory.range = range.0;
         has_joined
@@ -75,7 +83,6 @@ impl ClusterNetwork {
         &mut self,
         tables: &mut Tables,
         fleet: &Fleet,
-        timers: &mut Timers<Alarm>,
         now: Time,
         applicants: &BTreeMap<AgentId, ListedHost>,
     ) {
@@ -105,7 +112,6 @@ impl ClusterNetwork {
                 Some(_) | None => {}
             }
             self.absent.insert(id, since);
-            timers.set(Alarm::Subnets, now + SUBNET_GRACE);
         }
     }
 }

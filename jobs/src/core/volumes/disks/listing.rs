@@ -17,13 +17,14 @@ impl VolumeEditor<'_> {
             && self.tables.jobs.contains_key(job)
         {
             // A restored backup may repeat this deletion, so the next disk needs another name.
-            *self.tables.jobs.edit(job).disk_generations.entry(*position).or_default() += 1;
+            let generation = self.tables.jobs.edit(job).disk_generations.entry(*position).or_default();
+            *generation = generation.wrapping_add(1);
         }
-        if let Some(launch) = self.disks.launches.get_mut(key) {
+        if let Some(launch) = self.volumes.disks.launches.get_mut(key) {
             launch.publish_context = None;
         }
         let released = VolumeKey::Released(disk.id.clone());
-        self.disks.due.extend([key.clone(), released.clone()]);
+        self.volumes.disks.due.extend([key.clone(), released.clone()]);
         self.tables.disks.insert(released, disk);
         self.effects.push(VolumeEffect::ReconsiderAgents);
     }

@@ -10,8 +10,10 @@
 //! |---|---|
 //! | `profiles` | the operator's kinds of disks, and the jobs and agents that may use them |
 //! | `steps` | the next call for a disk, and the launch that waits for it |
+//! | `adoption` | the disks that agents report after a recovery |
 //! | `listing` | disks in the list of volumes, and their removal |
 
+mod adoption;
 mod listing;
 mod profiles;
 mod steps;
@@ -20,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{OfferId, Operation, TeamName};
 
+pub(in crate::core) use adoption::ReportedDisk;
 pub(super) use listing::DISK_AGENT;
 pub use profiles::DiskProfile;
 

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use api::job_file::JobId;
-use protocol::recovery::Work;
+use protocol::recovery::DiskOrigin;
 use protocol::{OfferId, Operation, TaskState};
 use ring::digest::{SHA256, digest};
 
 use super::{DeferredLaunch, DiskCall, DiskMemory, DiskReply, DiskStep};
 use crate::core::alarms::Alarm;
-use crate::core::store::{DiskClaim, DiskZone, Reserver, Tables, TaskKey, VolumeKey};
+use crate::core::store::{DiskClaim, DiskZone, JobVersion, Reserver, Tables, TaskKey, VolumeKey};
 use crate::core::volumes::{VolumeEditor, VolumeEffect, VolumeView};
-use crate::launch::fingerprint;
+use crate::launch::stable_hash;
 use crate::limits::{
     DISK_ATTEMPTS, MAX_DISK_CALLS, MAX_DISK_PAUSE, MAX_MESSAGE_CHARS, MAX_TEAM_DISK_CALLS, RETRY_INTERVAL,
 };
@@ -59,19 +59,19 @@ impl VolumeEditor<'_> {
         let disk = VolumeKey::of_instance(name, task.position);
         self.cancel_launch(&disk, TaskState::Dropped, "another task needs its disk");
         let launch = DeferredLaunch { task: key, offer_ids, operations, node, zone, publish_context: None };
-        self.disks.due.insert(disk.clone());
-        self.disks.launches.insert(disk, launch);
+        self.volumes.disks.due.insert(disk.clone());
+        self.volumes.disks.launches.insert(disk, launch);
     }
 
     fn pause_disk(&mut self, key: &VolumeKey, length: Duration) {
-        self.disks.paused.insert(key.clone());
+        self.volumes.disks.paused.insert(key.clone());
         self.timers.set(Alarm::Disk(key.clone()), self.now + length);
     }
 
     fn cancel_useless_launch(&mut self, key: &VolumeKey) {
-        let Some(launch) = self.disks.launches.get(key) else { return };
+        let Some(launch) = self.volumes.disks.launches.get(key) else { return };
         let Some(task) = self.tables.tasks.get(&launch.task).filter(|task| task.awaits_disk) else {
-            self.disks.launches.remove(key);
+            self.volumes.disks.launches.remove(key);
             return;
         };
         if task.is_stopping() {
@@ -85,23 +85,22 @@ impl VolumeEditor<'_> {
 
     /// Ends the task that waits for a disk. The master has never received that task.
     fn cancel_launch(&mut self, key: &VolumeKey, state: TaskState, message: &str) {
-        let Some(launch) = self.disks.launches.remove(key) else { return };
+        let Some(launch) = self.volumes.disks.launches.remove(key) else { return };
         if self.tables.tasks.get(&launch.task).is_some_and(|task| task.awaits_disk) {
-            let task = self.tables.tasks.edit(&launch.task);
-            task.state = state;
-            task.message = message.chars().take(MAX_MESSAGE_CHARS).collect();
+            self.tables.tasks.edit(&launch.task).state = state;
+            self.tables.tasks.edit(&launch.task).message = message.chars().take(MAX_MESSAGE_CHARS).collect();
             self.effects.push(VolumeEffect::CancelLaunch(launch.task));
         }
     }
 
     /// Records a new disk for a launch whose instance has none.
     fn claim_disk(&mut self, key: &VolumeKey) {
-        let Some(launch) = self.disks.launches.get(key).filter(|_| !self.tables.disks.contains_key(key))
+        let Some(launch) =
+            self.volumes.disks.launches.get(key).filter(|_| !self.tables.disks.contains_key(key))
         else {
             return;
         };
-        let VolumeKey::Instance { job, .. } = key else { return };
-        let claim = self.view().new_claim(&launch.task, &self.tables.jobs[job].tag, &launch.zone);
+        let claim = self.view().new_claim(&launch.task, &launch.zone);
         if self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone())) {
             self.describe_wait(key, format!("waiting for the deletion of the previous disk {}", claim.id));
             return self.pause_disk(key, RETRY_INTERVAL);
@@ -116,50 +115,14 @@ impl VolumeEditor<'_> {
             }
             return self.cancel_launch(key, TaskState::Dropped, &refusal.to_string());
         }
-        self.disks.fresh.insert(claim.id.clone());
+        self.volumes.disks.fresh.insert(claim.id.clone());
         self.tables.disks.insert(key.clone(), claim);
-    }
-
-    /// Records that a task which was adopted after a restore has its disk. Since the backup, the disk may have been
-    /// created or moved.
-    pub(crate) fn adopt_disk(&mut self, task_key: &TaskKey, work: &Work) {
-        let task = &self.tables.tasks[task_key];
-        let spec = &self.tables.version(&task_key.job, task.version).spec;
-        if spec.task.disk().is_none() {
-            return;
-        }
-        let key = VolumeKey::of_instance(&task_key.job, task.position);
-        let recorded = self.tables.disks.get(&key).cloned();
-        let Some(mut claim) = recorded.or_else(|| self.rebuild_claim(task_key, work)) else { return };
-        if let Some(profile) = self.view().profile_of(spec)
-            && let Some(agent) = self.fleet.agent(&task.agent_id)
-            && let Some(node) = profile.node_of(&agent.info)
-        {
-            claim.node = Some(node);
-        }
-        claim.task_id = Some(task.id.clone());
-        self.tables.disks.insert(key, claim);
-    }
-
-    /// Returns the lost claim of an adopted task. Its profile and size are known only if the job file is unchanged.
-    fn rebuild_claim(&self, task_key: &TaskKey, work: &Work) -> Option<DiskClaim> {
-        let task = &self.tables.tasks[task_key];
-        let spec = &self.tables.version(&task_key.job, task.version).spec;
-        let zone = self.view().profile_of(spec)?.zone_of(&self.fleet.agent(&task.agent_id)?.info);
-        let tag = match task_key.job.parent() {
-            Some(parent) => &self.tables.jobs.get(&parent)?.tag,
-            None => &work.tag,
-        };
-        let claim = self.view().new_claim(task_key, tag, &zone);
-        let is_released = self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone()));
-        // The reports of an agent must not take a team beyond its quota.
-        let is_allowed = self.view().check_new_disks(&claim.team, spec.task.disk()?, 1).is_ok();
-        (fingerprint(spec) == work.fingerprint && is_allowed && !is_released).then_some(claim)
     }
 
     /// Returns the call that a disk needs now. Sends its launch instead if the disk is ready.
     fn next_step(&mut self, key: &VolumeKey) -> Option<DiskStep> {
-        let disk = self.tables.disks.get(key).filter(|disk| !self.disks.calls.contains_key(&disk.id))?;
+        let disk =
+            self.tables.disks.get(key).filter(|disk| !self.volumes.disks.calls.contains_key(&disk.id))?;
         let is_released = matches!(key, VolumeKey::Released(_));
         if self.view().holder_of(disk).is_some() {
             if is_released {
@@ -172,7 +135,7 @@ impl VolumeEditor<'_> {
         let Some(volume) = disk.volume.clone() else {
             return Some(DiskStep::Create { size_bytes: disk.size_bytes, zones: disk.zones.clone() });
         };
-        let launch = self.disks.launches.get(key);
+        let launch = self.volumes.disks.launches.get(key);
         if let Some(node) = disk.node.clone().filter(|node| launch.is_none_or(|launch| launch.node != *node))
         {
             return Some(DiskStep::Detach { volume, node });
@@ -191,26 +154,32 @@ impl VolumeEditor<'_> {
         const READY: &str = "the disk must be attached for a launch";
         self.describe_wait(key, String::new());
         let DeferredLaunch { task, offer_ids, mut operations, publish_context, .. } =
-            self.disks.launches.remove(key).expect(READY);
+            self.volumes.disks.launches.remove(key).expect(READY);
         let spec = &self.tables.version(&task.job, self.tables.tasks[&task].version).spec;
         let disk = &self.tables.disks[key];
         let attached = crate::launch::AttachedDisk {
             path: spec.task.disk().expect(READY).path,
-            profile: &self.disks.profiles[&disk.profile],
+            profile: &self.volumes.disks.profiles[&disk.profile],
             volume: disk.volume.as_ref().expect(READY),
             publish_context: &publish_context.expect(READY),
         };
         for operation in &mut operations {
             attached.add_to(operation);
+            if let Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. } = operation
+                && let Some(origin) = &mut tasks[0].supervision.origin
+            {
+                origin.grants.disk = Some(disk.origin);
+            }
         }
-        let task = self.tables.tasks.edit_in_memory(&task);
-        task.awaits_disk = false;
-        self.tables.disks.edit(key).task_id = Some(task.id.clone());
+        self.tables.tasks.edit_in_memory(&task).awaits_disk = false;
+        self.tables.disks.edit(key).task_id = Some(self.tables.tasks[&task].id.clone());
         self.send(offer_ids, operations);
     }
 
     fn describe_wait(&mut self, key: &VolumeKey, message: String) {
-        let Some(task) = self.disks.launches.get(key).map(|launch| launch.task.clone()) else { return };
+        let Some(task) = self.volumes.disks.launches.get(key).map(|launch| launch.task.clone()) else {
+            return;
+        };
         self.tables.tasks.edit_in_memory(&task).message = message;
         self.effects.push(VolumeEffect::ShowTask(task));
     }
@@ -219,7 +188,7 @@ impl VolumeEditor<'_> {
         let disk = &self.tables.disks[&key];
         let disk_id = disk.id.clone();
         let team = disk.team.clone();
-        let Some(profile) = self.disks.profiles.get(&disk.profile).cloned() else {
+        let Some(profile) = self.volumes.disks.profiles.get(&disk.profile).cloned() else {
             tracing::warn!(
                 disk_id,
                 profile = disk.profile,
@@ -227,21 +196,21 @@ impl VolumeEditor<'_> {
             );
             return self.pause_disk(&key, MAX_DISK_PAUSE);
         };
-        if !self.disks.failures.contains_key(&disk_id) {
+        if !self.volumes.disks.failures.contains_key(&disk_id) {
             self.describe_wait(&key, format!("waiting for the plugin to {}", step.describe(&disk_id)));
         }
-        let team_calls = self.disks.calls.values().filter(|other| **other == team).count();
-        if team_calls >= MAX_TEAM_DISK_CALLS || self.disks.calls.len() >= MAX_DISK_CALLS {
+        let team_calls = self.volumes.disks.calls.values().filter(|other| **other == team).count();
+        if team_calls >= MAX_TEAM_DISK_CALLS || self.volumes.disks.calls.len() >= MAX_DISK_CALLS {
             return self.pause_disk(&key, RETRY_INTERVAL);
         }
-        self.disks.calls.insert(disk_id.clone(), team);
+        self.volumes.disks.calls.insert(disk_id.clone(), team);
         self.effects.push(VolumeEffect::CallPlugin(Box::new(DiskCall { key, disk_id, profile, step })));
     }
 
     fn retry_call(&mut self, key: &VolumeKey, call: &DiskCall, reason: &str) {
         let message = format!("cannot {}: {reason}", call.step.describe(&call.disk_id));
         tracing::warn!(instance = %key, error = message, "disk call failed; retrying");
-        let count = self.disks.failures.entry(call.disk_id.clone()).or_default();
+        let count = self.volumes.disks.failures.entry(call.disk_id.clone()).or_default();
         *count = count.saturating_add(1);
         let count = *count;
         self.pause_disk(key, MAX_DISK_PAUSE.min(RETRY_INTERVAL * 2_u32.saturating_pow(count - 1)));
@@ -256,11 +225,11 @@ impl VolumeEditor<'_> {
     /// Records the result of a call.
     pub(crate) fn record_reply(&mut self, call: &DiskCall, reply: DiskReply) {
         let id = &call.disk_id;
-        self.disks.calls.remove(id);
-        let is_first_call = self.disks.fresh.remove(id);
+        self.volumes.disks.calls.remove(id);
+        let is_first_call = self.volumes.disks.fresh.remove(id);
         let released = VolumeKey::Released(id.clone());
         let key = if self.tables.disks.contains_key(&released) { &released } else { &call.key };
-        self.disks.due.insert(key.clone());
+        self.volumes.disks.due.insert(key.clone());
         self.cancel_useless_launch(key);
         // The disk of an adopted task has a node before its creation is repeated.
         let is_new = matches!(call.step, DiskStep::Create { .. }) && self.tables.disks[key].node.is_none();
@@ -274,7 +243,7 @@ impl VolumeEditor<'_> {
             DiskReply::Attached(context) => {
                 let node = self.tables.disks[key].node.as_ref();
                 if let Some(launch) =
-                    self.disks.launches.get_mut(key).filter(|launch| Some(&launch.node) == node)
+                    self.volumes.disks.launches.get_mut(key).filter(|launch| Some(&launch.node) == node)
                 {
                     launch.publish_context = Some(context);
                 }
@@ -285,7 +254,7 @@ impl VolumeEditor<'_> {
                 // Without a claim, the next task can have another zone or size.
                 self.tables.disks.remove(key);
                 self.effects.push(VolumeEffect::ReconsiderAgents);
-                self.disks.failures.remove(id);
+                self.volumes.disks.failures.remove(id);
                 return self.cancel_launch(
                     key,
                     TaskState::Dropped,
@@ -300,14 +269,14 @@ impl VolumeEditor<'_> {
             }
         }
         tracing::info!(instance = %key, step = call.step.describe(id), "disk call finished");
-        self.disks.failures.remove(id);
+        self.volumes.disks.failures.remove(id);
     }
 
     /// Starts the next step of a disk, unless it is uncertain which tasks use the disk.
     pub(crate) fn advance_disk(&mut self, key: VolumeKey, is_uncertain: bool) {
         self.cancel_useless_launch(&key);
-        let exists = self.tables.disks.contains_key(&key) || self.disks.launches.contains_key(&key);
-        if !exists || self.disks.paused.contains(&key) {
+        let exists = self.tables.disks.contains_key(&key) || self.volumes.disks.launches.contains_key(&key);
+        if !exists || self.volumes.disks.paused.contains(&key) {
             return;
         }
         if is_uncertain || !self.subscription.is_connected() {
@@ -358,34 +327,45 @@ impl VolumeView<'_> {
         users
     }
 
-    /// Describes the disk of a task before the plugin has confirmed it. `tag` is that of the job that owns the disk.
-    fn new_claim(&self, task_key: &TaskKey, tag: &str, zone: &DiskZone) -> DiskClaim {
+    /// Describes the disk of a task whose instance has none.
+    fn new_claim(&self, task_key: &TaskKey, zone: &DiskZone) -> DiskClaim {
         let task = &self.tables.tasks[task_key];
-        let key = VolumeKey::of_instance(&task_key.job, task.position);
         let version = self.tables.version(&task_key.job, task.version);
         let disk = version.spec.task.disk().expect("the task must have a disk");
-        let generation = self.disk_generation(&key, tag).unwrap_or(0);
+        let owner = &self.tables.jobs[&task_key.job.parent().unwrap_or_else(|| task_key.job.clone())];
+        let generation = owner.disk_generations.get(&task.position).copied().unwrap_or(0);
         // The name is not random, so that the plugin returns the same disk if a restored backup lacks its record.
-        let hash = digest(&SHA256, format!("{} {tag} {key} {generation}", task.framework_id).as_bytes());
+        let seed = stable_hash(&format!("{} {} {generation}", task.framework_id, owner.tag));
+        let origin =
+            DiskOrigin { seed, generation, profile: stable_hash(disk.profile), size_bytes: disk.size_bytes };
+        DiskClaim::unconfirmed(version, task.position, origin, zone)
+    }
+}
+
+impl DiskClaim {
+    /// Describes the disk of an instance before the plugin has confirmed it.
+    pub(super) fn unconfirmed(
+        version: &JobVersion,
+        position: u32,
+        origin: DiskOrigin,
+        zone: &DiskZone,
+    ) -> Self {
+        let spec = &version.spec;
+        let key = VolumeKey::of_instance(&spec.name, position);
+        let hash = digest(&SHA256, format!("{} {key}", origin.seed).as_bytes());
         let number =
             hash.as_ref()[..12].iter().fold(0_u128, |number, byte| (number << 8) | u128::from(*byte));
-        DiskClaim {
+        Self {
             id: format!("meseta-{number:024x}"),
-            team: task_key.job.team(),
-            reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
-            profile: disk.profile.to_owned(),
-            size_bytes: disk.size_bytes,
+            origin,
+            team: spec.name.team(),
+            reserver: Reserver { principal: version.principal.clone(), role: spec.role() },
+            profile: spec.task.disk().expect("the job must have a disk").profile.to_owned(),
+            size_bytes: origin.size_bytes,
             zones: Vec::from_iter((!zone.segments.is_empty()).then(|| zone.clone())),
             volume: None,
             node: None,
             task_id: None,
         }
-    }
-
-    /// Returns the number of disks that an instance of the job with this tag has released, if any.
-    fn disk_generation(&self, key: &VolumeKey, tag: &str) -> Option<u64> {
-        let VolumeKey::Instance { job, position } = key else { return None };
-        let record = self.tables.jobs.get(job).filter(|record| record.tag == tag)?;
-        record.disk_generations.get(position).copied()
     }
 }

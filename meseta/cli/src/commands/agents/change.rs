@@ -7,10 +7,11 @@ use api::ErrorCode;
 use api::mesos::DrainPhase;
 use api::tasks::TaskQuery;
 use client::{Client, ClientError};
+use protocol::notation::counted;
 
 use super::inventory::{Inventory, InventoryScope, KnownAgent};
 use crate::exit::not_found;
-use crate::output::{Progress, single_line};
+use crate::output::{Progress, single_line, units};
 
 /// A change that an operator requests for an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,19 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
     }
     let is_drain = matches!(change, AgentChange::Drain { .. });
     let agent = &if is_drain { without_resident_tasks(client, agent) } else { agent.clone() };
+    let volumes = match change {
+        AgentChange::Drain { mark_gone: true, .. } => describe_volumes(client, agent, change)?,
+        // These changes give up no data, so they must also work without the scheduler.
+        AgentChange::Drain { .. } | AgentChange::Gone => {
+            describe_volumes(client, agent, change).unwrap_or_default()
+        }
+        AgentChange::Deactivate | AgentChange::Reactivate => String::new(),
+    };
+    if matches!(change, AgentChange::Drain { mark_gone: true, .. }) && !volumes.is_empty() {
+        bail!(
+            "agent {agent} has volumes, which --mark_gone would lose; drain it without that flag, move them, and then mark it gone"
+        );
+    }
     let result = match change {
         AgentChange::Drain { max_grace_period, mark_gone } => {
             client.drain_agent(&agent.id, max_grace_period, mark_gone)
@@ -62,7 +76,7 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
         AgentChange::Gone => client.mark_agent_gone(&agent.id),
     };
     match result {
-        Ok(()) => Ok(describe_effect(agent, change)),
+        Ok(()) => Ok(describe_effect(agent, change) + &volumes),
         // Mesos's API has one status for several reasons, so the present state of the agent must show which
         // one applies.
         Err(error) if error.code() == ErrorCode::InvalidRequest => {
@@ -82,6 +96,31 @@ fn without_resident_tasks(client: &Client, agent: &KnownAgent) -> KnownAgent {
     KnownAgent { tasks: agent.tasks.map(|tasks| tasks.saturating_sub(resident as u64)), ..agent.clone() }
 }
 
+/// Names the volumes of jobs that remain on an agent.
+fn describe_volumes(client: &Client, agent: &KnownAgent, change: AgentChange) -> Result<String, ClientError> {
+    // A cluster need not have a scheduler of jobs.
+    let mut volumes = client::if_served(client.clone().with_team(None).volumes(None))?.unwrap_or_default();
+    volumes.retain(|one| one.address.agent_id == agent.id && (one.job.is_some() || one.name.is_some()));
+    let mut text = String::new();
+    for volume in volumes {
+        let id = &volume.address.volume_id;
+        let advice = match volume.backed_up_at {
+            _ if change != AgentChange::Gone => {
+                format!("stays there; if the host is retired, run 'meseta volume move {id}'")
+            }
+            Some(at) => format!(
+                "is lost; its jobs wait for 'meseta volume restore {id}' (backup of {})",
+                units::date(Some(at as f64))
+            ),
+            None => "is lost, and has no backup; its jobs wait for 'meseta restart --replace_lost_volumes'"
+                .to_owned(),
+        };
+        text.push('\n');
+        text += &single_line(&format!("the volume {} {advice}", volume.label()));
+    }
+    Ok(text)
+}
+
 fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
     match change {
         AgentChange::Drain { .. } if !agent.is_registered() => {
@@ -89,7 +128,7 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
         }
         AgentChange::Drain { .. } => match agent.tasks.unwrap_or_default() {
             0 => format!("agent {agent} is draining; it has no tasks to end"),
-            tasks => format!("agent {agent} is draining; {} to end", count_tasks(tasks)),
+            tasks => format!("agent {agent} is draining; {} to end", counted(tasks as usize, "task")),
         },
         AgentChange::Deactivate => {
             format!("agent {agent} is deactivated; its tasks continue, and it is no longer offered")
@@ -100,10 +139,6 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
             format!("agent {agent} is marked gone; its tasks are lost, and its ID can't be reused")
         }
     }
-}
-
-fn count_tasks(tasks: u64) -> String {
-    if tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
 }
 
 /// Interprets a change that the master calls invalid. `now` is the state of the agent afterwards.
@@ -187,8 +222,8 @@ fn drain_progress(agent: &KnownAgent) -> String {
         None => "not connected, drains when it reregisters".to_owned(),
         Some(0) => "all tasks have ended, waiting for frameworks to acknowledge it".to_owned(),
         Some(tasks) => match &agent.awaited_move {
-            Some(service) => format!("{} left; {}", count_tasks(tasks), single_line(service)),
-            None => format!("{} left", count_tasks(tasks)),
+            Some(service) => format!("{} left; {}", counted(tasks as usize, "task"), single_line(service)),
+            None => format!("{} left", counted(tasks as usize, "task")),
         },
     }
 }

@@ -79,6 +79,12 @@ impl DownArgs {
         let client = self.report.connect()?;
         let mut volumes = Vec::new();
         if let Some(status) = client.find_application(&name)? {
+            if self.volumes {
+                crate::tasks::volume::announce_loss(&client, status.name.team(), |volume| {
+                    volume.name.as_ref().is_some_and(|name| status.volumes.contains(name))
+                        || status.jobs.iter().any(|job| volume.job.as_ref() == Some(&job.name))
+                })?;
+            }
             stop_in_order(&client, &status)?;
             volumes = status.volumes;
         } else if self.target.is_some() {

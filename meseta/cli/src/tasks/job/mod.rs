@@ -364,6 +364,7 @@ impl JobChangeArgs {
         let format = self.report.format();
         let mut awaited = Vec::new();
         for name in names {
+            super::volume::announce_loss_by(&client, name, action)?;
             let receipt = client.change_job(name, action)?;
             if !self.wait {
                 let subject = selected_tasks(name, &receipt.name, receipt.number)

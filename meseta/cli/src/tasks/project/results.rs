@@ -205,11 +205,11 @@ impl<'a> ResultTransfer<'a> {
         is_complete
     }
 
-    /// Returns the last attempt for each place, if that has ended.
+    /// Returns the attempt that counts for each place, if that has ended.
     fn ended_tasks(&mut self) -> BTreeMap<TaskPlace, &'a TaskReport> {
         let JobDetails { spec, summary, tasks, .. } = self.job;
         let mut newest = BTreeMap::new();
-        for task in tasks.iter().filter(|task| !task.earlier) {
+        for task in tasks.iter().filter(|task| !task.earlier && !task.superseded) {
             let element = if spec.array().is_some() { task.index } else { 0 };
             newest.entry(TaskPlace { element, rank: task.rank }).or_insert(task);
         }
@@ -217,11 +217,17 @@ impl<'a> ResultTransfer<'a> {
         let absent = self.expected_tasks.saturating_sub(newest.len());
         if absent > 0 {
             let reason = if summary.state.has_ended() {
-                "that never started, or that the job no longer lists"
+                "that never started, that waited to run again, or that the job no longer lists"
             } else {
                 "still waiting or running; 'meseta cp' copies from a running task"
             };
             self.problems.add(format!("no results from {} {reason}", counted(absent, "task")));
+            if newest.is_empty()
+                && let Some(last) = tasks.iter().find(|task| !task.earlier && task.superseded)
+            {
+                self.problems
+                    .add(format!("the attempt {} did not complete; 'meseta cp' copies its files", last.id));
+            }
         }
         newest
     }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use api::jobs::TaskReport;
 use client::TaskSandbox;
+use protocol::status::exit_message;
 use protocol::{Reason, TaskId, TaskState};
 
 use crate::tasks::follower::TaskEnd;
@@ -20,6 +21,7 @@ pub(super) struct ContainerChange {
     pub(super) sandbox: TaskSandbox,
     state: TaskState,
     reason: Option<Reason>,
+    exit_status: Option<i32>,
     message: String,
     /// Present if the container writes nothing more.
     pub(super) end: Option<TaskEnd>,
@@ -29,7 +31,7 @@ impl ContainerChange {
     /// Returns the states of a task's own container and of its sidecars.
     fn of(report: &TaskReport) -> Vec<Self> {
         let is_pod = !report.sidecars.is_empty();
-        let change = |id: &TaskId, state, reason, message: &str| Self {
+        let change = |id: &TaskId, state, reason, exit_status, message: &str| Self {
             sandbox: TaskSandbox {
                 framework_id: report.framework_id.clone(),
                 task_id: id.clone(),
@@ -39,11 +41,15 @@ impl ContainerChange {
             },
             state,
             reason,
+            exit_status,
             message: message.to_owned(),
             end: end_of(state, report.ended_at.is_some()),
         };
-        let own = change(&report.id, report.state, report.reason, &report.message);
-        let sidecars = report.sidecars.iter().map(|one| change(&one.id, one.state, one.reason, &one.message));
+        let own = change(&report.id, report.state, report.reason, report.exit_status, &report.message);
+        let sidecars = report
+            .sidecars
+            .iter()
+            .map(|one| change(&one.id, one.state, one.reason, one.exit_status, &one.message));
         std::iter::once(own).chain(sidecars).collect()
     }
 
@@ -75,10 +81,9 @@ impl ContainerChange {
 
     /// Reports whether the change only repeats the exit status of the container's command.
     pub(super) fn is_plain_exit(&self) -> bool {
-        let status = self.message.strip_prefix("Command exited with status ");
         self.reason.is_none()
             && self.state == TaskState::Failed
-            && status.is_some_and(|text| text.parse::<u8>().is_ok())
+            && self.exit_status.is_some_and(|status| self.message == exit_message(status))
     }
 
     /// Reports whether the container is killed on request, and not because of a fault.
@@ -162,6 +167,7 @@ impl ContainerStates {
             sandbox: own.sandbox.clone(),
             state: TaskState::Running,
             reason: None,
+            exit_status: None,
             message: String::new(),
             end: None,
         })

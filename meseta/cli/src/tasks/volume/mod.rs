@@ -1,15 +1,18 @@
-//! `meseta volume`: lists and changes persistent volumes. The module `transfer` copies their files.
+//! `meseta volume`: lists and changes persistent volumes. The modules `transfer` and `replace` copy their files.
 
+mod replace;
 mod transfer;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use api::job_file::Written;
+use api::job_file::{JobId, Written};
+use api::jobs::JobAction;
 use api::volumes::{VolumeAction, VolumeState, VolumeSummary, VolumeUsage, to_bytes};
 use clap::{Args, Subcommand};
 use client::{Client, VolumeFiles, if_found};
+use protocol::TeamName;
 use protocol::notation::{ByteSize, counted};
 use serde::Serialize;
 
@@ -20,7 +23,7 @@ use crate::output::{ListArgs, Listing, print, print_progress, single_line, units
 /// Time for the result of a change to appear in the list.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const COLUMNS: [&str; 8] = ["ID", "TEAM", "JOB", "INSTANCE", "PATH", "SIZE", "STATE", "HOST"];
-const WIDE_COLUMNS: [&str; 5] = ["AGENT", "ROLE", "CREATOR", "USED_BY", "PROFILE"];
+const WIDE_COLUMNS: [&str; 6] = ["AGENT", "ROLE", "CREATOR", "USED_BY", "PROFILE", "BACKUP"];
 
 /// The verbs of `meseta volume`.
 #[derive(Debug, Subcommand)]
@@ -56,6 +59,10 @@ pub enum VolumeVerb {
     Export(transfer::VolumeExportArgs),
     /// Replace an unused volume's contents with a tar archive
     Import(transfer::VolumeImportArgs),
+    /// Move a volume to another agent; its tasks pause meanwhile
+    Move(replace::VolumeMoveArgs),
+    /// Replace a volume by its backup, on another agent if its own is lost
+    Restore(replace::VolumeRestoreArgs),
     /// Destroy unused volumes and their files
     Rm {
         /// The IDs of the volumes
@@ -120,13 +127,15 @@ impl VolumeVerb {
             Self::Grow { volume, size, scope } => grow(&scope, &volume, to_bytes(size.amount()))?,
             Self::Export(arguments) => arguments.run()?,
             Self::Import(arguments) => arguments.run()?,
+            Self::Move(arguments) => arguments.run()?,
+            Self::Restore(arguments) => arguments.run()?,
             Self::Rm { ids, scope } => remove(&scope, &ids)?,
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn cells(volume: &VolumeSummary) -> [String; 13] {
+fn cells(volume: &VolumeSummary) -> [String; 14] {
     [
         volume.address.volume_id.clone(),
         volume.team.to_string(),
@@ -141,6 +150,7 @@ fn cells(volume: &VolumeSummary) -> [String; 13] {
         units::optional(volume.creator.as_ref()),
         volume.used_by.join(","),
         units::optional(volume.profile.as_ref()),
+        units::date(volume.backed_up_at.map(|at| at as f64)),
     ]
 }
 
@@ -258,4 +268,36 @@ fn remove(scope: &VolumeScope, ids: &[String]) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Names the volumes of a team whose data the next request gives up.
+pub(super) fn announce_loss(
+    client: &Client,
+    team: TeamName,
+    is_affected: impl Fn(&VolumeSummary) -> bool,
+) -> anyhow::Result<()> {
+    for volume in client.clone().with_team(Some(team)).volumes(None)?.into_iter().filter(is_affected) {
+        print_progress(
+            "volume",
+            &format!("this gives up the data of the volume {} on {}", volume.label(), volume.host),
+        );
+    }
+    Ok(())
+}
+
+/// Names the volumes whose data an action on a job gives up.
+pub(super) fn announce_loss_by(client: &Client, job: &JobId, action: JobAction) -> anyhow::Result<()> {
+    if !matches!(action, JobAction::ReplaceLostVolumes | JobAction::Remove { volumes: true }) {
+        return Ok(());
+    }
+    let Some(job) = client.find_job(job)? else { return Ok(()) };
+    let is_own = |volume: &VolumeSummary| volume.job.as_ref() == Some(&job.name);
+    if !matches!(action, JobAction::ReplaceLostVolumes) {
+        return announce_loss(client, job.name.team(), is_own);
+    }
+    let named = client.job(&job.name.exact())?.spec.named_volumes();
+    announce_loss(client, job.name.team(), |volume| {
+        let is_mounted = is_own(volume) || volume.name.as_ref().is_some_and(|name| named.contains(name));
+        is_mounted && volume.agent_address.is_none() && volume.profile.is_none()
+    })
 }

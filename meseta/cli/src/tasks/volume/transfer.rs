@@ -128,7 +128,10 @@ fn require_unused(volume: &VolumeSummary, alternative: &str) -> anyhow::Result<(
 }
 
 /// Repeats a call while the agent is busy: a container exists a little longer than its task.
-fn when_unmounted<T>(client: &Client, call: impl Fn() -> Result<T, ClientError>) -> Result<T, ClientError> {
+pub(super) fn when_unmounted<T>(
+    client: &Client,
+    call: impl Fn() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
     let is_busy = |error: &ClientError| error.code() == ErrorCode::Unavailable;
     client.poll(UNMOUNT_TIMEOUT, call, |result| result.as_ref().is_err_and(is_busy))
 }
@@ -156,7 +159,7 @@ fn save(archive: impl Read, path: &Path) -> io::Result<u64> {
 }
 
 /// Shows the progress of a reader, and explains its failure.
-struct MeteredReader<R> {
+pub(super) struct MeteredReader<R> {
     input: R,
     done: u64,
     /// Zero if the size is unknown.
@@ -166,7 +169,7 @@ struct MeteredReader<R> {
 }
 
 impl<R> MeteredReader<R> {
-    fn new(input: R, total: u64, failure: String) -> Self {
+    pub(super) fn new(input: R, total: u64, failure: String) -> Self {
         Self { input, done: 0, total, failure, progress: Progress::transient() }
     }
 }

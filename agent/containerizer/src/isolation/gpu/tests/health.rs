@@ -1,6 +1,7 @@
 //! Effects of an unhealthy GPU on its container and on the others.
 
 use protocol::Reason;
+use protocol::task::StatusCause;
 
 use super::fake_driver::{FakeDriver, uuid};
 use super::harness::GpuHarness;
@@ -17,6 +18,7 @@ async fn unhealthy_gpu_kills_only_its_container() {
     let (killed, limitation) = harness.killed().await;
     assert_eq!(killed, "b");
     assert_eq!(limitation.reason, Reason::ContainerLimitation);
+    assert_eq!(limitation.cause, Some(StatusCause::GpuFailure));
     let gpu = format!("GPU 1 (Fake_H200, {})", uuid(1));
     let expected =
         format!("{gpu}, which the container owns, is unhealthy: XID 79 (the GPU has fallen off the bus)");

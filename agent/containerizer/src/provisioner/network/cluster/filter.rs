@@ -33,6 +33,7 @@ const TEAMS: &str = "teams";
 const MEMBERS: &str = "members";
 const PUBLIC_MEMBERS: &str = "public_members";
 const SUBNETS: &str = "subnets";
+const LOST_SUBNETS: &str = "lost_subnets";
 const VXLAN_HOSTS: &str = "vxlan_hosts";
 /// Marks the packets that the kernel encapsulates. They keep the socket of their sender, who cannot set such a priority.
 const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
@@ -49,6 +50,7 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
         of_teams.filter(|address| network.virtual_addresses.get(address).is_none_or(Vec::is_empty));
     rules.set(ENTRANCES, exclusive.chain(host.addresses.iter().copied()));
     reject_forgeries(rules, network, host);
+    refuse_lost_hosts(rules, network);
     check_forwarded(rules, network, host);
     check_outsiders(rules, network);
     add_teams(rules, network);
@@ -99,6 +101,15 @@ fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundi
         Chain::LEAVING,
         &[&[Term::OutputInterface(&tunnels, true), Term::SetPriority(TUNNEL_PRIORITY)]],
     );
+}
+
+/// Without an answer, a client would repeat its packets to a dead host for a quarter of an hour.
+fn refuse_lost_hosts(rules: &mut Ruleset, network: &HostNetwork) {
+    rules.set(LOST_SUBNETS, network.lost_subnets.iter().map(|subnet| subnet.address));
+    let to_lost = Term::InSubnets(Destination, LOST_SUBNETS, network.subnet.prefix);
+    for chain in [Chain::FORWARD, Chain::LOCAL] {
+        rules.hook(chain, &[&[to_lost, Term::Jump(REFUSE)]]);
+    }
 }
 
 fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {

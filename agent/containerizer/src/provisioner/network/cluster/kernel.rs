@@ -15,6 +15,7 @@ use nix::libc;
 use super::conflict::NetworkConflict;
 use super::diagnosis::{PROBLEMS, RECORD, recorded_problems};
 use super::flows::Frontends;
+use super::half_open::ChallengeRounds;
 use super::hub::{RootlessHub, seen_from_hub};
 use super::state::{HostNetwork, PeerHost};
 use super::surroundings::Surroundings;
@@ -55,6 +56,7 @@ struct ClaimedSubnet {
     installed: Option<InstalledRules>,
     /// The backends that the tracked flows have.
     frontends: Frontends,
+    challenges: ChallengeRounds,
 }
 
 /// The content of the table, and the inputs from which it follows.
@@ -124,6 +126,9 @@ impl ClusterKernel {
         let claimed = self.claimed.insert(claimed);
         // The rules come first, because they guard the tunnels.
         claimed.set_rules(network, host)?;
+        if let Some(installed) = &claimed.installed {
+            claimed.challenges.send_next(&installed.network);
+        }
         if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record, &mut conflicts) {
             conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
         }
@@ -184,6 +189,7 @@ impl ClusterKernel {
             turn: 0,
             installed: None,
             frontends: Frontends::default(),
+            challenges: ChallengeRounds::default(),
         })
     }
 }
@@ -206,14 +212,15 @@ impl ClaimedSubnet {
         let mut rules = Ruleset::default();
         filter::add_rules(&mut rules, &network, &host);
         translation::add_rules(&mut rules, &network, &host);
-        let current = self.installed.take().map(|installed| installed.rules);
+        let previous = self.installed.take();
         rules
-            .install(&table, current.as_ref())
+            .install(&table, previous.as_ref().map(|installed| &installed.rules))
             .during("cannot set the rules (with nftables of Linux 5.10 or later)")?;
         let frontends = Frontends::of(&network);
         frontends
             .move_flows(&self.frontends, &host)
             .during("cannot delete tracked connections (with the kernel's nf_conntrack_netlink)")?;
+        self.challenges.plan(&network, previous.as_ref().map(|installed| &installed.network));
         self.frontends = frontends;
         self.installed = Some(InstalledRules { network, host, rules });
         Ok(())

@@ -10,6 +10,7 @@
 //! | `hub` | the replacement of the host's network for agents without root |
 //! | `filter` | the rules that separate teams and reject forged packets |
 //! | `translation`, `flows` | the rules for virtual addresses and service ports, and the connections that they have translated |
+//! | `half_open` | the end of connections whose other side has died |
 //!
 //! Each object in the kernel is named after the agent's subnet, so agents and clusters on one host share nothing.
 
@@ -19,6 +20,7 @@ mod diagnosis;
 mod filter;
 mod firewall;
 mod flows;
+mod half_open;
 mod hub;
 mod kernel;
 pub(super) mod layout;

@@ -23,6 +23,8 @@ pub struct HostNetwork {
     pub mtu: Option<u32>,
     /// The other agents, including those on this host.
     pub peers: Vec<PeerHost>,
+    /// The subnets of the peers that have died. Connections with their containers are reset.
+    pub lost_subnets: BTreeSet<Subnet>,
     /// The containers of all agents, ready or not.
     pub members: BTreeMap<Ipv4Addr, NetworkMember>,
     /// The ready containers behind each virtual address, for all ports. Without any, connections are refused.

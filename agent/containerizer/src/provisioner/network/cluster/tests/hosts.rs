@@ -213,6 +213,7 @@ impl TestSwitch {
             private_key: None,
             mtu: None,
             peers: Vec::new(),
+            lost_subnets: [].into(),
             members: [].into(),
             virtual_addresses: [].into(),
             team_ports: Vec::new(),

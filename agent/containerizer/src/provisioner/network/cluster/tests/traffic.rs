@@ -1,6 +1,7 @@
 //! The paths on which connections reach containers.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::io::{ErrorKind, Read};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -178,4 +179,39 @@ fn every_source_port_of_vxlan_is_accepted() {
             assert_eq!(web.receive(), "flow");
         }
     });
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn connections_with_a_lost_host_are_reset_even_if_they_only_wait() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let survivor = site.start(0, "shop", "survivor");
+    let victim = site.start(1, "shop", "victim");
+    site.desired.service_ports = vec![victim.published_at(8080)];
+    site.balance(&[&victim]);
+    let streams = [
+        survivor.network.connect(VIRTUAL, PORT),
+        survivor.network.connect(victim.address, PORT),
+        site.router.connect(host_address(0), 8080),
+        site.hosts[0].as_user().connect(Ipv4Addr::LOCALHOST, 8080),
+    ]
+    .map(Result::unwrap);
+    let listener = survivor.network.run(|| TcpListener::bind((survivor.address, 81))).unwrap();
+    let _client = victim.network.connect(survivor.address, 81).unwrap();
+    let (accepted, _) = listener.accept().unwrap();
+    // Lost announcements alone must not end a connection.
+    site.desired.members.remove(&victim.address);
+    site.balance(&[]);
+    assert_eq!(streams.each_ref().map(exchange), ["victim"; 4]);
+    accepted.set_read_timeout(streams[0].read_timeout().unwrap()).unwrap();
+    for network in [&survivor.network, &site.router, &site.hosts[0]] {
+        // By default, TCP answers only two challenges in a second.
+        network.shell("echo 0 >/proc/sys/net/ipv4/tcp_invalid_ratelimit");
+    }
+    site.hosts[1].shell("ip link set eth0 down");
+    site.desired.lost_subnets.insert(site.agents[1].entry.subnet);
+    site.apply_on(0);
+    for mut stream in streams.iter().chain([&accepted]) {
+        assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset, "{stream:?}");
+    }
 }

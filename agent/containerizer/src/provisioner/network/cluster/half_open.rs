@@ -1,0 +1,112 @@
+//! Ends the connections whose other side has died with its host.
+//!
+//! The rules answer each packet for a dead container with a reset. A program that only waits for data sends no packet, and this
+//! host lacks the sequence number for a reset of its own. So the host sends a SYN-ACK in the name of the other side, which
+//! TCP answers with an acknowledgement (RFC 5961, section 4). If the other side is alive after all, the connection continues.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, SocketAddrV4, UdpSocket};
+
+use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
+
+use super::state::HostNetwork;
+use crate::network::conntrack::{self, TrackedFlow};
+use crate::network::nftables::{IpVersion, TCP};
+
+const TCP_HEADER_BYTES: u8 = 20;
+const SYN_ACK: u8 = 0x12;
+/// Number of challenges after a change. Linux ignores one that follows another within half a second.
+const ROUNDS: u8 = 5;
+
+/// A packet that makes the surviving side of a connection send one.
+struct Challenge {
+    from: SocketAddrV4,
+    to: SocketAddrV4,
+}
+
+impl Challenge {
+    /// Returns the packet for a connection with a container that another host no longer has.
+    fn of(flow: &TrackedFlow, network: &HostNetwork) -> Option<Self> {
+        let (SocketAddr::V4(client), SocketAddr::V4(server), IpAddr::V4(responder)) =
+            (flow.source, flow.destination, flow.responder.ip())
+        else {
+            return None;
+        };
+        if !flow.is_established {
+            return None;
+        }
+        if network.lost_subnets.iter().any(|subnet| subnet.contains(*client.ip())) {
+            return Some(Self { from: client, to: server });
+        }
+        let is_missing = !network.members.contains_key(&responder)
+            && network.peers.iter().any(|peer| peer.subnet.contains(responder));
+        is_missing.then_some(Self { from: server, to: client })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let addresses = [self.from.ip().octets(), self.to.ip().octets()].concat();
+        let mut tcp = [0; TCP_HEADER_BYTES as usize];
+        tcp[0..2].copy_from_slice(&self.from.port().to_be_bytes());
+        tcp[2..4].copy_from_slice(&self.to.port().to_be_bytes());
+        tcp[12] = (TCP_HEADER_BYTES / 4) << 4;
+        tcp[13] = SYN_ACK;
+        let sum = checksum(&[&addresses[..], &[0, TCP, 0, TCP_HEADER_BYTES], &tcp].concat());
+        tcp[16..18].copy_from_slice(&sum.to_be_bytes());
+        // Version 4, no options, and 64 hops. The kernel fills in the length, the ID and the checksum.
+        let ip = [0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0];
+        [&ip[..], &addresses, &tcp].concat()
+    }
+}
+
+/// Returns the Internet checksum of an even number of bytes. Source: RFC 1071.
+fn checksum(bytes: &[u8]) -> u16 {
+    let mut sum = 0_u16;
+    for word in bytes.as_chunks().0 {
+        let (next, carry) = sum.overflowing_add(u16::from_be_bytes(*word));
+        sum = next + u16::from(carry);
+    }
+    !sum
+}
+
+/// The number of passes in which connections remain to be challenged.
+#[derive(Default)]
+pub(super) struct ChallengeRounds(u8);
+
+impl ChallengeRounds {
+    /// Plans challenges if a host was given up, or if a service has other instances than before.
+    pub(super) fn plan(&mut self, network: &HostNetwork, previous: Option<&HostNetwork>) {
+        if previous.is_none_or(|old| {
+            old.lost_subnets != network.lost_subnets || old.virtual_addresses != network.virtual_addresses
+        }) {
+            self.0 = ROUNDS;
+        }
+    }
+
+    pub(super) fn send_next(&mut self, network: &HostNetwork) {
+        let Some(remaining) = self.0.checked_sub(1) else { return };
+        self.0 = remaining;
+        match challenge(network) {
+            Ok(0) => self.0 = 0,
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "cannot end the idle connections with a lost container"),
+        }
+    }
+}
+
+/// Challenges the connections with missing containers, and returns their number.
+fn challenge(network: &HostNetwork) -> io::Result<usize> {
+    let flows = conntrack::find_flows(IpVersion::V4, |flow| Challenge::of(flow, network).is_some())?;
+    if flows.is_empty() {
+        return Ok(0);
+    }
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    // A raw socket sends like a socket for datagrams.
+    let sender = UdpSocket::from(socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Raw)?);
+    let mut outcome = Ok(flows.len());
+    for packet in flows.iter().filter_map(|flow| Challenge::of(flow, network)) {
+        if let Err(error) = sender.send_to(&packet.encode(), packet.to) {
+            outcome = Err(error);
+        }
+    }
+    outcome
+}

@@ -1,0 +1,306 @@
+//! Draws jobs and the actions of their users. A job file sets only the fields that its features need.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use libactor::Random;
+use serde_json::{Value, json};
+
+use crate::JobFeature::{self, *};
+use crate::workload::{DrawnJob, DrawnWorkload, Prerequisite, SCHEDULE_INTERVAL, SCHEDULED_RUNS, UserAction};
+use crate::{HostNumber, PROGRAM_VARIABLE, Program, ProgramPart, SECRET_VARIABLE};
+
+/// The command that executes a [`Program`]. A cluster of real processes needs it in the `PATH` of its tasks.
+const COMMAND: &str = "exec comparison-program";
+/// The name of the jobs that preempt others starts with this text.
+pub(crate) const URGENT: &str = "urgent";
+/// The shortest work of a batch task or a migration, in seconds.
+pub(crate) const MIN_WORK_SECS: u64 = 12;
+/// Probability of each further feature of a job, in thousandths.
+const FEATURE_THOUSANDTHS: u64 = 250;
+
+/// A job has at most one feature of each group. Other combinations are invalid, or have no predictable result.
+const ALTERNATIVES: &[&[JobFeature]] = &[
+    &[Gang, Steps, Retries],
+    &[Failure, TimeLimit, Retries, Schedule, NoRequeue],
+    &[Schedule, NoRequeue, Dependency, Removal, NameReuse],
+    &[Exclusive, Retries],
+    &[Schedule, Results],
+    &[Schedule, Exclusive],
+    &[EveryAgent, Replicas, NamedVolume],
+    &[EveryAgent, Single, Volume, NamedVolume],
+    &[Secret, Template],
+    &[Single, Replicas],
+];
+
+pub(crate) fn seconds(random: &mut Random, range: Range<u64>) -> Duration {
+    Duration::from_secs(range.start + random.below(range.end - range.start))
+}
+
+pub(crate) fn one_of<T: Clone>(random: &mut Random, items: &[T]) -> T {
+    random.pick(items).expect("there must be a choice")
+}
+
+fn environment(program: &Program) -> Value {
+    json!({ PROGRAM_VARIABLE: json!(program).to_string() })
+}
+
+fn plain_fields(program: &Program, kind: &str) -> Value {
+    json!({ "name": program.job, "type": kind, "command": COMMAND, "env": environment(program) })
+}
+
+/// Returns a job that leaves no room for other batch tasks on a host.
+pub(crate) fn urgent_job(number: usize, host: HostNumber) -> DrawnJob {
+    let work = Some(Duration::from_secs(5));
+    let program = Program { job: format!("{URGENT}{number}"), work, ..Program::default() };
+    let mut fields = plain_fields(&program, "batch");
+    fields["class"] = json!("urgent");
+    fields["resources"] = json!({ "cpus": 12, "mem": 128 });
+    fields["constraints"] = json!([format!("hostname == {host}")]);
+    DrawnJob { program, fields, size: 1, ..DrawnJob::default() }
+}
+
+/// Draws a workload whose first job has a feature.
+pub(crate) fn draw_workload(random: &mut Random, wanted: JobFeature) -> DrawnWorkload {
+    let mut leading = vec![wanted];
+    leading.push(one_of(random, JobFeature::OF_BATCH_JOBS));
+    leading.push(one_of(random, JobFeature::OF_SERVICES));
+    let sets: Vec<_> = leading.iter().map(|first| draw_features(random, *first)).collect();
+    let spares_hosts = sets.iter().any(|features| features.contains(&Exclusive));
+    let mut generator = JobGenerator { random, spares_hosts };
+    let mut workload = DrawnWorkload::default();
+    for (number, features) in sets.into_iter().enumerate() {
+        let mut script = vec![generator.pause(0..15)];
+        if JobFeature::OF_SERVICES.contains(&leading[number]) {
+            script.extend(generator.service_script(&format!("service{number}"), &features));
+        } else {
+            script.extend(generator.batch_script(&format!("batch{number}"), features));
+        }
+        workload.scripts.push(script);
+    }
+    workload
+}
+
+fn draw_features(random: &mut Random, first: JobFeature) -> BTreeSet<JobFeature> {
+    let is_service = JobFeature::OF_SERVICES.contains(&first);
+    let mut candidates =
+        if is_service { JobFeature::OF_SERVICES } else { JobFeature::OF_BATCH_JOBS }.to_vec();
+    random.shuffle(&mut candidates);
+    let mut features = BTreeSet::from([first]);
+    for candidate in candidates {
+        let mut rivals = ALTERNATIVES.iter().filter(|group| group.contains(&candidate)).copied().flatten();
+        // An exclusive job confines all services to one host, and followers make a trial long.
+        let is_rare = matches!(candidate, Exclusive | Dependency | Removal | NameReuse);
+        let thousandths = if is_rare { FEATURE_THOUSANDTHS / 5 } else { FEATURE_THOUSANDTHS };
+        if random.chance(thousandths) && !rivals.any(|rival| features.contains(rival)) {
+            features.insert(candidate);
+        }
+    }
+    features
+}
+
+struct JobGenerator<'r> {
+    random: &'r mut Random,
+    /// Whether services must leave two hosts to exclusive jobs.
+    spares_hosts: bool,
+}
+
+impl JobGenerator<'_> {
+    fn pause(&mut self, range: Range<u64>) -> UserAction {
+        UserAction::Pause(seconds(self.random, range))
+    }
+
+    fn program(&mut self, name: &str) -> Program {
+        Program {
+            job: name.to_owned(),
+            release: 1,
+            work: Some(seconds(self.random, MIN_WORK_SECS..40)),
+            time_to_stop: Duration::from_millis(one_of(self.random, &[10, 2_000, 2_000, 8_000, 60_000])),
+            ..Program::default()
+        }
+    }
+
+    fn batch_script(&mut self, name: &str, features: BTreeSet<JobFeature>) -> Vec<UserAction> {
+        use UserAction::{Await, Remove, Submit};
+        let program = self.program(name);
+        let first = Rc::new(self.batch_job(program, features));
+        if ![Dependency, Removal, NameReuse].iter().any(|feature| first.has(*feature)) {
+            return vec![Submit(first.clone()), Await(first)];
+        }
+        // The follower still waits when the first job has ended: for its own elements, or for a job between the two.
+        let is_by_element = first.has(Array) && !first.has(Retries) && first.exit_status() == 0;
+        let mut after = vec![Prerequisite { job: first.clone(), is_by_element }];
+        let mut followers = Vec::new();
+        if !is_by_element {
+            let between = self.follower(&format!("{name}-next"), &after);
+            after.push(Prerequisite { job: between.clone(), is_by_element });
+            followers.push(between);
+        }
+        followers.push(self.follower(&format!("{name}-last"), &after));
+        let mut script = vec![Submit(first.clone())];
+        script.extend(followers.iter().cloned().map(Submit));
+        script.extend([Await(first.clone()), self.pause(0..8)]);
+        if first.has(Removal) {
+            script.push(Remove(first));
+        } else if first.has(NameReuse) {
+            let program = Program { release: 2, ..self.program(name) };
+            let opposite = (first.exit_status() == 0).then_some(Failure);
+            let second = Rc::new(self.batch_job(program, opposite.into_iter().chain([NameReuse]).collect()));
+            script.extend([Submit(second.clone()), Await(second)]);
+        }
+        script.extend(followers.into_iter().map(Await));
+        script
+    }
+
+    fn follower(&mut self, name: &str, after: &[Prerequisite]) -> Rc<DrawnJob> {
+        let program = Program { work: Some(Duration::from_secs(MIN_WORK_SECS)), ..self.program(name) };
+        let mut job = self.batch_job(program, [Dependency].into());
+        if let Some(array) = after.iter().find(|one| one.is_by_element) {
+            job.size = array.job.size;
+            job.fields["array"] = json!(format!("0-{}%1", job.size - 1));
+        }
+        Rc::new(DrawnJob { after: after.to_vec(), ..job })
+    }
+
+    fn batch_job(&mut self, mut program: Program, features: BTreeSet<JobFeature>) -> DrawnJob {
+        let mut fields = plain_fields(&program, "batch");
+        fields["resources"] = json!({ "cpus": 6, "mem": 128 });
+        let mut size = 1;
+        for feature in &features {
+            match feature {
+                Array => {
+                    size = 3;
+                    fields["array"] = json!(one_of(self.random, &["0-2", "0-2%2"]));
+                }
+                Gang => {
+                    fields["nodes"] = json!(2);
+                    fields["end_with_rank_0"] = json!(self.random.chance(300));
+                }
+                Steps => {
+                    fields["nodes"] = json!(2);
+                    fields["steps"] = json!({});
+                }
+                Results => fields["results"] = json!(["out"]),
+                BatchSidecars => fields["sidecars"] = sidecars(&program),
+                Failure => program.exit_status = 3,
+                TimeLimit => {
+                    program.work = None;
+                    fields["time_limit"] = json!("20s");
+                }
+                Retries => {
+                    // The array fills the cluster, so that only the unfit host is free.
+                    size = 6;
+                    program.unfit_host = Some(one_of(self.random, &HostNumber::ALL));
+                    fields["array"] = json!("0-5");
+                    fields["retries"] = json!(2);
+                }
+                NoRequeue => fields["queue"]["no_requeue"] = json!(true),
+                Exclusive => fields["queue"]["exclusive"] = json!(true),
+                Schedule => {
+                    let interval = format!("R{SCHEDULED_RUNS}//PT{}S", SCHEDULE_INTERVAL.as_secs());
+                    fields["type"] = json!("scheduled");
+                    fields["schedule"] = json!({ "interval": interval, "overlap": "allow" });
+                }
+                // The other features are actions, or belong to services.
+                _ => {}
+            }
+        }
+        fields["env"] = environment(&program);
+        DrawnJob { program, features, size, fields, ..DrawnJob::default() }
+    }
+
+    fn service_script(&mut self, name: &str, features: &BTreeSet<JobFeature>) -> Vec<UserAction> {
+        use UserAction::{Await, Crash, SetSecret, Submit};
+        let mut program = Program { work: None, ..self.program(name) };
+        let mut text = u32::from(features.contains(&Template));
+        let mut job = self.service(&program, features, text);
+        let has_secret = job.has(Secret) || job.has(Template);
+        let set_secret = |value| SetSecret { service: name.to_owned(), value };
+        let mut script = Vec::from_iter(has_secret.then(|| set_secret(1)));
+        script.extend([Submit(job.clone()), Await(job.clone())]);
+        let mut changes = Vec::from_iter(has_secret.then_some(Secret));
+        changes.extend(job.has(Template).then_some(Template));
+        changes.extend((job.has(Update) || job.has(Migration)).then_some(Update));
+        changes.extend([Crashes; 3].into_iter().filter(|_| job.has(Crashes)));
+        self.random.shuffle(&mut changes);
+        for change in changes {
+            script.push(self.pause(3..25));
+            if change == Secret {
+                script.push(set_secret(2));
+            } else if change == Crashes {
+                script.push(Crash(job.clone()));
+            } else {
+                text += u32::from(change == Template);
+                program.release += u32::from(change == Update);
+                job = self.service(&program, features, text);
+                script.push(Submit(job.clone()));
+            }
+            script.push(Await(job.clone()));
+        }
+        script
+    }
+
+    fn service(&self, program: &Program, features: &BTreeSet<JobFeature>, text: u32) -> Rc<DrawnJob> {
+        let name = &program.job;
+        let mut fields = plain_fields(program, "service");
+        let mut size = 1;
+        if self.spares_hosts && !features.contains(&EveryAgent) {
+            fields["constraints"] = json!([format!("hostname == {}", HostNumber::ALL[0])]);
+        }
+        for feature in features {
+            match feature {
+                Replicas => {
+                    size = 2;
+                    fields["instances"] = json!(size);
+                }
+                Single => fields["single"] = json!(true),
+                EveryAgent => {
+                    size = HostNumber::ALL.len() as u32;
+                    fields["every_agent"] = json!(true);
+                }
+                Volume => fields["volumes"] = json!([{ "path": "data", "size": "10MB" }]),
+                NamedVolume => fields["volumes"] = json!([{ "path": "data", "name": name }]),
+                ServiceSidecars => fields["sidecars"] = sidecars(program),
+                Checks => {
+                    fields["health"] = json!({ "command": "true" });
+                    fields["readiness"] = json!({ "command": "true" });
+                }
+                Network => {
+                    fields["network"] = json!("cluster");
+                    fields["ports"] = json!([{ "container_port": 8080 }]);
+                }
+                Secret => fields["secrets"] = json!({ SECRET_VARIABLE: name }),
+                Template => {
+                    let content = format!(r#"{{ "text": {text}, "secret": {{{{ secret('{name}') }}}} }}"#);
+                    fields["files"] =
+                        json!([{ "path": "settings.json", "template": true, "content": content }]);
+                    fields["on_change"] = json!("SIGHUP");
+                }
+                Migration => {
+                    let work = Some(Duration::from_secs(MIN_WORK_SECS));
+                    let migration = Program { part: ProgramPart::Migration, work, ..program.clone() };
+                    fields["before_update"] = json!({ "command": COMMAND, "env": environment(&migration) });
+                }
+                // The other features are actions, or belong to batch jobs.
+                _ => {}
+            }
+        }
+        let program = program.clone();
+        let features = features.clone();
+        Rc::new(DrawnJob { program, features, is_service: true, size, text, after: Vec::new(), fields })
+    }
+}
+
+/// Returns an init container and a sidecar.
+fn sidecars(main: &Program) -> Value {
+    let second = Duration::from_secs(1);
+    let part = ProgramPart::Companion;
+    let sidecar = Program { job: main.job.clone(), part, time_to_stop: second, ..Program::default() };
+    let init = Program { work: Some(second), ..sidecar.clone() };
+    json!([
+        { "name": "prepare", "init": true, "command": COMMAND, "env": environment(&init) },
+        { "name": "ship", "command": COMMAND, "env": environment(&sidecar) },
+    ])
+}

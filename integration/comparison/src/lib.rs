@@ -1,0 +1,38 @@
+//! Runs random jobs once without faults and once with them, and compares what their users see.
+//!
+//! The crate knows a cluster only as a [`Testbed`], which can be simulated or consist of real processes.
+//! `docs/internals/comparison.md` explains how to run and to extend the comparison.
+//!
+//! | module | content |
+//! |---|---|
+//! | `program` | the behavior of a command, and the record of each of its runs |
+//! | `workload`, `generator` | jobs, and the actions of their users |
+//! | `scenario` | the workload and the faults of a seed |
+//! | `testbed` | the interface of a cluster |
+//! | `trial` | users and an operator, who carry out a scenario |
+//! | `observation` | everything that they have seen |
+//! | `rules` | one check for each promise in `docs/faults.md` |
+
+#![warn(missing_docs)]
+
+mod generator;
+mod observation;
+mod program;
+mod rules;
+mod scenario;
+mod testbed;
+#[cfg(test)]
+mod tests;
+mod trial;
+mod workload;
+
+pub use observation::Observation;
+pub use program::{
+    Configuration, Ending, LoadedConfiguration, PROGRAM_VARIABLE, Program, ProgramEnd, ProgramPart,
+    ProgramRun, SECRET_VARIABLE,
+};
+pub use rules::{Anomaly, compare};
+pub use scenario::{Encounter, Mishap, Scenario};
+pub use testbed::{AGENT_RESOURCES, HostNumber, Intervention, RequestFailure, ResultFile, Testbed};
+pub use trial::run_trial;
+pub use workload::JobFeature;

@@ -1,0 +1,84 @@
+//! The promises about the time that the cluster needs to react to a silent host.
+
+use std::time::Duration;
+
+use super::{Breach, JobRun, TrialFacts, require};
+use crate::observation::{DeedKind, InjectedFault, StaleTask};
+use crate::{JobFeature, Mishap};
+
+/// Time after which a service without a volume runs again. It is usually 30 seconds.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(45);
+/// Time after which no instance on a silent host is shown as ready.
+const DETECTION_TIME: Duration = Duration::from_secs(30);
+/// Time after which a batch task is given up: Mesos's 75 seconds, one interval between pings, and an election.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(105);
+
+impl TrialFacts<'_> {
+    /// Reports whether no other fault takes a host or the leader between the start of a fault and some time.
+    fn is_alone(&self, fault: &InjectedFault, until: Duration) -> bool {
+        let present = self.trial.faults.iter().filter(|other| other.affects(fault.span.from, until));
+        present.filter(|other| other.mishap != Mishap::Preemption).count() == 1
+    }
+
+    /// Returns the tasks that are still shown as running some time after their host went silent.
+    fn stale_after(&self, time: Duration) -> impl Iterator<Item = &StaleTask> {
+        let late = self.trial.stale_tasks.iter().filter(move |task| task.fault.span.from + time < task.at);
+        late.filter(|task| self.is_alone(&task.fault, task.at))
+    }
+}
+
+pub(super) fn replacement(facts: &TrialFacts<'_>) -> Result<(), Breach> {
+    let has_room = !facts.workload.jobs().any(|job| job.has(JobFeature::Exclusive));
+    for fault in facts.trial.faults.iter().filter(|fault| fault.mishap.silences_host() && has_room) {
+        let from = fault.span.from;
+        let due = from + REPLACEMENT_TIME;
+        if fault.span.until < due || !facts.is_alone(fault, due) {
+            continue;
+        }
+        let is_hit = |own: &JobRun<'_>| {
+            Some(own.run.host) == fault.host && own.run.started_at <= from && from <= own.run.ended_at()
+        };
+        for JobRun { job, run } in facts.instances().filter(is_hit) {
+            let is_changing = [DeedKind::Replacement, DeedKind::Crash]
+                .iter()
+                .any(|kind| facts.trial.has_deed(job.name(), *kind, from, due));
+            if is_changing || job.is_single() || job.has(JobFeature::EveryAgent) {
+                continue;
+            }
+            let elsewhere =
+                facts.instances_of(job).filter(|other| other.host != run.host && other.runs_at(due));
+            require(elsewhere.count() >= job.size as usize, job, || {
+                format!("{run} has no replacement {REPLACEMENT_TIME:?} after {:?}", fault.mishap)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn readiness(facts: &TrialFacts<'_>) -> Result<(), Breach> {
+    for StaleTask { job, at, fault, is_ready } in facts.stale_after(DETECTION_TIME) {
+        require(!job.is_service || !is_ready, job, || {
+            format!(
+                "{} is shown as ready {} s after {:?}",
+                job.name(),
+                (*at - fault.span.from).as_secs(),
+                fault.mishap
+            )
+        })?;
+    }
+    Ok(())
+}
+
+pub(super) fn batch_timeout(facts: &TrialFacts<'_>) -> Result<(), Breach> {
+    for StaleTask { job, at, fault, .. } in facts.stale_after(BATCH_TIMEOUT) {
+        require(job.is_service, job, || {
+            format!(
+                "{} is not given up {} s after {:?}",
+                job.name(),
+                (*at - fault.span.from).as_secs(),
+                fault.mishap
+            )
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! Shows with made-up histories that the rules object, and that only the right fault excuses a difference.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::Ending::{Completed, Stopped, UnfitHost, Vanished};
+use crate::observation::{DeedKind, InjectedFault, StaleTask, TimeSpan};
+use crate::rules::RULES;
+use crate::workload::{DrawnJob, Prerequisite, UserAction};
+use crate::{Ending, HostNumber, JobFeature, Mishap, Observation, ProgramEnd, ProgramRun, Scenario, compare};
+
+const NONE: [&str; 0] = [];
+
+/// The history of one job, whose runs each last 100 seconds on the first host.
+struct MadeUp {
+    job: DrawnJob,
+    trial: Observation,
+}
+
+impl MadeUp {
+    fn new(feature: JobFeature) -> Self {
+        let is_service = JobFeature::OF_SERVICES.contains(&feature);
+        let job = DrawnJob { features: [feature].into(), is_service, size: 1, ..DrawnJob::default() };
+        Self { job, trial: Observation::default() }
+    }
+
+    fn run(&mut self, start: u64, how: Ending) -> &mut ProgramRun {
+        self.trial.runs.push(ProgramRun {
+            program: self.job.program.clone(),
+            task: start.to_string().into(),
+            run_name: String::new(),
+            element: 0,
+            rank: 0,
+            retries_used: 0,
+            host: HostNumber(1),
+            started_at: Duration::from_secs(start),
+            end: Some(ProgramEnd { at: Duration::from_secs(start + 100), how }),
+            rows_found: Some(0),
+            loads: Vec::new(),
+        });
+        self.trial.runs.last_mut().unwrap()
+    }
+
+    /// Returns the rules that object if a fault lasts from second 10 to 100.
+    fn objections(&mut self, mishap: Mishap, host: u8) -> Vec<&'static str> {
+        let span = TimeSpan { from: Duration::from_secs(10), until: Duration::from_secs(100) };
+        let host = mishap.hits_one_host().then_some(HostNumber(host));
+        self.trial.faults = vec![InjectedFault { mishap, host, span }];
+        self.trial.hold = mishap.needs_recovery().then_some(span);
+        let mut scenario = Scenario::draw(0);
+        scenario.workload.scripts = vec![vec![UserAction::Submit(Rc::new(self.job.clone()))]];
+        compare(&scenario, &self.trial, &self.trial).iter().map(|anomaly| anomaly.rule).collect()
+    }
+}
+
+#[test]
+fn table_of_promises_lists_exactly_the_rules() {
+    let page = include_str!("../../../../docs/faults.md");
+    let rows = page.lines().skip_while(|line| !line.starts_with("| rule |")).skip(2);
+    let listed: Vec<_> = rows.map_while(|row| row.strip_prefix("| `")?.split('`').next()).collect();
+    assert_eq!(listed, RULES.iter().map(|rule| rule.name).collect::<Vec<_>>());
+}
+
+#[test]
+fn only_a_long_partition_of_its_own_host_excuses_two_copies_of_a_task() {
+    let mut history = MadeUp::new(JobFeature::Array);
+    history.run(0, Completed);
+    history.run(90, Completed).host = HostNumber(2);
+    assert_eq!(history.objections(Mishap::LongPartition, 1), NONE);
+    assert_eq!(history.objections(Mishap::LongPartition, 3), ["reruns", "overlaps"]);
+    assert_eq!(history.objections(Mishap::ShortPartition, 1), ["reruns", "overlaps"]);
+    assert_eq!(history.objections(Mishap::Drain, 1), ["overlaps"]);
+    assert_eq!(history.objections(Mishap::Restore, 1), ["reruns", "overlaps", "hold"]);
+}
+
+#[test]
+fn retry_needs_a_failure_of_the_program_and_another_host() {
+    let mut history = MadeUp::new(JobFeature::Retries);
+    history.run(0, Vanished);
+    history.run(200, Completed).retries_used = 1;
+    assert_eq!(history.objections(Mishap::Reboot, 1), ["retries"]);
+    history.trial.runs.clear();
+    history.run(0, UnfitHost);
+    history.run(200, UnfitHost).retries_used = 1;
+    assert_eq!(history.objections(Mishap::Reboot, 2), ["retry-host"]);
+}
+
+#[test]
+fn follower_must_not_start_before_the_work_is_done() {
+    let mut history = MadeUp::new(JobFeature::Dependency);
+    let mut first = history.job.clone();
+    first.program.job = "first".to_owned();
+    history.run(0, Completed).program = first.program.clone();
+    history.job.after.push(Prerequisite { job: Rc::new(first), is_by_element: false });
+    history.run(100, Completed);
+    assert_eq!(history.objections(Mishap::Reboot, 1), NONE);
+    history.trial.runs[1].started_at = Duration::from_secs(99);
+    assert_eq!(history.objections(Mishap::Reboot, 1), ["order"]);
+}
+
+#[test]
+fn no_fault_excuses_company_for_single_and_exclusive_tasks() {
+    let mut service = MadeUp::new(JobFeature::Single);
+    service.run(0, Stopped);
+    service.run(90, Stopped);
+    assert_eq!(service.objections(Mishap::LongPartition, 1), ["single"]);
+    let mut batch = MadeUp::new(JobFeature::Exclusive);
+    batch.run(0, Completed);
+    batch.run(90, Completed).element = 1;
+    assert_eq!(batch.objections(Mishap::LongPartition, 1), ["exclusive"]);
+}
+
+#[test]
+fn empty_volume_needs_a_lost_host_and_the_request_of_the_team() {
+    let mut history = MadeUp::new(JobFeature::Volume);
+    history.run(0, Vanished);
+    history.run(200, Stopped).end = None;
+    assert_eq!(history.objections(Mishap::GoneHost, 1), ["volumes"]);
+    history.trial.add_deed(Duration::from_secs(150), "", DeedKind::VolumesGivenUp);
+    assert_eq!(history.objections(Mishap::GoneHost, 1), NONE);
+    assert_eq!(history.objections(Mishap::DeadHost, 1), ["volumes"]);
+}
+
+#[test]
+fn instance_needs_its_migration_a_reason_to_stop_and_a_replacement() {
+    let mut history = MadeUp::new(JobFeature::Migration);
+    history.run(0, Stopped);
+    assert_eq!(history.objections(Mishap::NewLeader, 1), ["migration", "restarts"]);
+    assert_eq!(history.objections(Mishap::DeadHost, 1), ["migration", "replacement"]);
+}
+
+#[test]
+fn status_may_trust_a_silent_host_longer_for_a_batch_task_than_for_an_instance() {
+    let objections = |feature, seconds| {
+        let mut history = MadeUp::new(feature);
+        assert_eq!(history.objections(Mishap::DeadHost, 1), NONE);
+        let fault = history.trial.faults[0];
+        let at = fault.span.from + Duration::from_secs(seconds);
+        history.trial.stale_tasks.push(StaleTask {
+            job: Rc::new(history.job.clone()),
+            at,
+            fault,
+            is_ready: true,
+        });
+        history.objections(Mishap::DeadHost, 1)
+    };
+    assert_eq!(objections(JobFeature::Replicas, 20), NONE);
+    assert_eq!(objections(JobFeature::Replicas, 40), ["readiness"]);
+    assert_eq!(objections(JobFeature::Array, 90), NONE);
+    assert_eq!(objections(JobFeature::Array, 110), ["batch-timeout"]);
+}

@@ -1,0 +1,295 @@
+//! A user who follows a script, and the advice of the manual after a fault.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use api::jobs::exit_status::NOT_STARTED;
+use api::jobs::{JobAction, JobDetails, JobState, WaitReason};
+use protocol::TaskState;
+
+use super::{TURN, Trial};
+use crate::observation::{DeedKind, SeenJob, StaleTask, StoryLine};
+use crate::scenario::RecoveryHabit;
+use crate::workload::{DrawnJob, SCHEDULE_INTERVAL, SCHEDULED_RUNS, UserAction};
+use crate::{
+    Configuration, Intervention, JobFeature, Mishap, PROGRAM_VARIABLE, Program, ProgramPart, ProgramRun,
+    RequestFailure,
+};
+
+/// Time between two looks at the status of all jobs.
+const WATCH_INTERVAL: Duration = Duration::from_secs(4);
+
+#[derive(Default)]
+pub(super) struct TrialUser {
+    script: VecDeque<UserAction>,
+    paused_until: Duration,
+    next_watch: Duration,
+    /// The current file of each job that the user has not removed, in the order of submission.
+    files: Vec<Rc<DrawnJob>>,
+    secrets: BTreeMap<String, u32>,
+    /// Number of acknowledged submissions, from which their tokens are made.
+    submissions: u32,
+    /// Whether the masters have lost state, and the user has yet to submit the files again.
+    is_interrupted: bool,
+    last_failure: Option<RequestFailure>,
+}
+
+/// Reports whether a status belongs to a job, and not to an earlier one with its name.
+fn describes(details: &JobDetails, job: &DrawnJob) -> bool {
+    let text = details.spec.task.env.get(PROGRAM_VARIABLE);
+    text.and_then(|text| serde_json::from_str::<Program>(text).ok()).as_ref() == Some(&job.program)
+}
+
+fn describe(details: &JobDetails) -> String {
+    let job = &details.summary;
+    let attempts = details.tasks.iter().rev().map(|task| {
+        let cause = task.cause.clone().unwrap_or_else(|| task.state.to_string());
+        format!("{} on {}: {cause}", task.index, task.host)
+    });
+    let attempts = attempts.collect::<Vec<_>>().join(", ");
+    format!("{} is {} with status {} '{}' [{attempts}]", job.name, job.state, job.exit_status, job.message)
+}
+
+impl TrialUser {
+    pub(super) fn new(script: &[UserAction]) -> Self {
+        Self { script: script.iter().cloned().collect(), ..Self::default() }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.script.is_empty()
+    }
+
+    pub(super) fn look_again(&mut self) {
+        self.script.extend(self.files.iter().cloned().map(UserAction::Await));
+    }
+
+    pub(super) fn interrupt(&mut self) {
+        self.is_interrupted = true;
+    }
+
+    /// Adds the status of all jobs to the story, unless the user is done with them.
+    pub(super) fn note_open_jobs(&self, trial: &mut Trial<'_>) {
+        for job in self.files.iter().filter(|_| self.is_interrupted || !self.is_done()) {
+            if let Ok(details) = trial.cluster.status(job.name()) {
+                trial.note(job.name(), format!("status: {}", describe(&details)));
+            }
+        }
+    }
+
+    /// Describes the action that the user cannot finish.
+    pub(super) fn complaint(&self, trial: &Trial<'_>) -> Option<StoryLine> {
+        let job = match self.script.front()? {
+            UserAction::Pause(_) => "",
+            UserAction::SetSecret { service, .. } => service,
+            UserAction::Submit(job)
+            | UserAction::Await(job)
+            | UserAction::Remove(job)
+            | UserAction::Crash(job) => job.name(),
+        };
+        let status = self.last_failure.clone().map_or_else(|| trial.cluster.status(job), Err);
+        let text = status.map_or_else(|failure| format!("{job}: {failure}"), |details| describe(&details));
+        let text =
+            format!("the user waits in vain for an end, or for the current release and settings: {text}");
+        Some(StoryLine { at: trial.cluster.now(), job: job.to_owned(), text })
+    }
+
+    pub(super) fn act(&mut self, trial: &mut Trial<'_>) {
+        if self.is_interrupted {
+            return;
+        }
+        if self.next_watch <= trial.cluster.now() && !trial.record.faults.is_empty() {
+            self.next_watch = trial.cluster.now() + WATCH_INTERVAL;
+            // The next look repeats a request that has failed.
+            self.last_failure = self.files.iter().filter_map(|job| watch(trial, job).err()).last();
+        }
+        while self.paused_until <= trial.cluster.now()
+            && let Some(action) = self.script.front().cloned()
+        {
+            let result = self.perform(trial, &action);
+            self.last_failure = result.clone().err();
+            if result != Ok(true) {
+                return;
+            }
+            self.script.pop_front();
+        }
+    }
+
+    /// Returns whether the action is finished.
+    fn perform(&mut self, trial: &mut Trial<'_>, action: &UserAction) -> Result<bool, RequestFailure> {
+        let now = trial.cluster.now();
+        match action {
+            UserAction::Pause(time) => self.paused_until = now + *time,
+            UserAction::Submit(job) => self.submit(trial, job)?,
+            UserAction::Await(job) => return self.look_at(trial, job),
+            UserAction::Remove(job) => {
+                // A recovery may have revived the job, and its removal would then stop it.
+                match trial.cluster.status(job.name()) {
+                    Ok(details) if !details.summary.state.has_ended() => return Ok(false),
+                    Ok(_) => trial.change(job.name(), JobAction::Remove { volumes: false })?,
+                    Err(RequestFailure::NotFound) => {}
+                    Err(failure) => return Err(failure),
+                }
+                self.files.retain(|own| own.name() != job.name());
+            }
+            UserAction::SetSecret { service, value } => {
+                if self.files.iter().any(|job| job.has(JobFeature::Secret)) {
+                    trial.record.add_deed(now, service, DeedKind::Replacement);
+                }
+                self.secrets.insert(service.clone(), *value);
+                self.set_secrets(trial)?;
+            }
+            UserAction::Crash(job) => {
+                trial.record.add_deed(now, job.name(), DeedKind::Crash);
+                trial.cluster.intervene(&Intervention::CrashService(job.name().to_owned()))?;
+                self.paused_until = now + WATCH_INTERVAL;
+            }
+        }
+        Ok(true)
+    }
+
+    fn submit(&mut self, trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure> {
+        let name = job.name();
+        let exists = |other: &DrawnJob| self.files.iter().any(|own| own.program == other.program);
+        if job.is_service && !exists(job) {
+            trial.record.add_deed(trial.cluster.now(), name, DeedKind::Replacement);
+        }
+        trial.submit(job.file(exists), format!("submission-{}", self.submissions))?;
+        self.submissions += 1;
+        trial.note(name, format!("user: submit {name}, release {}, {:?}", job.program.release, job.features));
+        match self.files.iter_mut().find(|own| own.name() == name) {
+            Some(own) => *own = job.clone(),
+            None => self.files.push(job.clone()),
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_secrets(&self, trial: &mut Trial<'_>) -> Result<(), RequestFailure> {
+        for (name, value) in &self.secrets {
+            trial.cluster.intervene(&Intervention::SetSecret { name: name.clone(), value: *value })?;
+            trial.note(name, format!("user: set the secret to {value}"));
+        }
+        Ok(())
+    }
+
+    /// Records the status of a job if the wait for it is over, and returns whether it is.
+    fn look_at(&mut self, trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<bool, RequestFailure> {
+        let at = trial.cluster.now();
+        let details = trial.cluster.status(job.name())?;
+        let is_over = if job.is_service {
+            details.summary.state == JobState::Running
+                && details.summary.healthy == u64::from(job.size)
+                && self.is_up_to_date(&trial.record.runs, job)
+        } else if job.has(JobFeature::Schedule) {
+            let first = trial.record.runs.iter().find(|run| job.owns(run));
+            first.is_some_and(|run| run.started_at + SCHEDULE_INTERVAL * SCHEDULED_RUNS < at)
+                && details.runs.iter().all(|run| run.state.has_ended())
+                && details.summary.waiting != Some(WaitReason::Recovery)
+        } else {
+            details.summary.state.has_ended()
+        };
+        if !is_over {
+            // A migration fails for good if its only suitable agent is broken.
+            let was_broken = trial.record.faults.iter().any(|fault| fault.mishap == Mishap::BrokenAgent);
+            let has_failed = details.runs.last().is_some_and(|run| run.exit_status == NOT_STARTED);
+            if job.is_service && was_broken && has_failed && trial.is_calm() {
+                if describes(&details, job) {
+                    trial.change(job.name(), JobAction::Restart)?;
+                } else {
+                    self.submit(trial, job)?;
+                }
+            }
+            return Ok(false);
+        }
+        for deed in trial.record.deeds.iter_mut().filter(|deed| deed.job == job.name()) {
+            deed.span.until = deed.span.until.min(at);
+        }
+        trial.note(job.name(), format!("status: {}", describe(&details)));
+        let results = if job.is_service { Vec::new() } else { trial.cluster.results(&details) };
+        trial.record.seen.push(SeenJob { job: job.clone(), at, details, results });
+        Ok(true)
+    }
+
+    /// Reports whether a service has exactly the wanted processes, with the current release and settings.
+    fn is_up_to_date(&self, runs: &[ProgramRun], job: &DrawnJob) -> bool {
+        let wanted =
+            Configuration { text: job.text, secret: self.secrets.get(job.name()).copied().unwrap_or(0) };
+        let is_instance =
+            |run: &&ProgramRun| run.program.job == job.name() && run.program.part == ProgramPart::Main;
+        let live: Vec<_> = runs.iter().filter(|run| run.end.is_none()).filter(is_instance).collect();
+        live.len() == job.size as usize
+            && live
+                .iter()
+                .all(|run| job.owns(run) && run.loads.last().is_some_and(|load| load.content == wanted))
+    }
+
+    /// Sets the secrets and submits the files again, as `docs/recovery.md` demands.
+    pub(super) fn resubmit(
+        &mut self,
+        trial: &mut Trial<'_>,
+        habit: RecoveryHabit,
+        is_confirmed: bool,
+    ) -> Result<(), RequestFailure> {
+        let has_service = self.files.iter().any(|job| job.is_service);
+        if !self.is_interrupted || (has_service && habit == RecoveryHabit::LateFiles && !is_confirmed) {
+            return Ok(());
+        }
+        self.set_secrets(trial)?;
+        let next = self.script.iter().position(|action| matches!(action, UserAction::Submit(_)));
+        if let Some(position) = next.filter(|_| has_service && habit == RecoveryHabit::NextFiles) {
+            self.perform(trial, &self.script[position].clone())?;
+            self.script.drain(..=position);
+        } else {
+            for job in self.files.clone() {
+                match trial.cluster.status(job.name()) {
+                    Ok(_) if job.is_service => {}
+                    Ok(details) if describes(&details, &job) => continue,
+                    // An earlier job has the name, and can end only after the confirmation.
+                    Ok(details) if !details.summary.state.has_ended() && !is_confirmed => return Ok(()),
+                    Ok(_) | Err(RequestFailure::NotFound) => {}
+                    Err(failure) => return Err(failure),
+                }
+                if is_confirmed && !job.is_service {
+                    trial.record.add_deed(trial.cluster.now(), job.name(), DeedKind::FreshStart);
+                }
+                self.submit(trial, &job)?;
+            }
+        }
+        if let Some(service) =
+            self.files.first().filter(|_| has_service && habit == RecoveryHabit::FilesAndCrash)
+        {
+            self.script.push_front(UserAction::Await(service.clone()));
+            self.script.push_front(UserAction::Crash(service.clone()));
+            self.paused_until = trial.cluster.now() + TURN;
+        }
+        self.is_interrupted = false;
+        Ok(())
+    }
+}
+
+/// Records the tasks that the status shows on silent hosts, and gives up volumes that are certainly lost.
+fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure> {
+    let at = trial.cluster.now();
+    let details = trial.cluster.status(job.name())?;
+    let record = &mut trial.record;
+    for fault in
+        record.faults.iter().filter(|fault| fault.mishap.silences_host() && fault.span.touches(at, at))
+    {
+        for task in details
+            .tasks
+            .iter()
+            .filter(|task| task.state != TaskState::Unreachable && task.ended_at.is_none())
+        {
+            if fault.host.is_some_and(|host| host.to_string() == task.host) {
+                let is_ready = task.healthy == Some(true);
+                record.stale_tasks.push(StaleTask { job: job.clone(), at, fault: *fault, is_ready });
+            }
+        }
+    }
+    let has_lost_host = record.faults.iter().any(|fault| fault.mishap == Mishap::GoneHost);
+    if has_lost_host && trial.is_calm() && details.summary.waiting == Some(WaitReason::VolumeAgent) {
+        trial.record.add_deed(at, job.name(), DeedKind::VolumesGivenUp);
+        trial.change(job.name(), JobAction::ReplaceLostVolumes)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! Passes the ends that have happened before a recovery to the code that handles every end.
+
+use api::job_file::{JobId, JobKind};
+use libactor::Time;
+use protocol::{Source, TaskState, TaskStatus};
+
+use crate::core::Jobs;
+use crate::core::attempts::has_ended;
+use crate::core::recovery::{PastLaunch, PastTask};
+use crate::core::store::{ClusterFault, StopCause};
+use crate::limits::MAX_RETRYING;
+
+impl Jobs {
+    pub(super) fn replay(&mut self, name: &JobId, launches: Vec<PastLaunch>) {
+        for mut launch in launches {
+            self.replay_start(name, &mut launch);
+            self.replay_ends(launch);
+        }
+    }
+
+    /// Records the ended tasks of a launch as active attempts.
+    pub(super) fn replay_start(&mut self, name: &JobId, launch: &mut PastLaunch) {
+        let is_service = self.current(name).spec.kind() == JobKind::Service;
+        // No scheduler has this many retries at once, and the job's record must fit into a value of the store.
+        if self.tables.jobs[name].retries.len() > 9 * MAX_RETRYING {
+            launch.ended.retain(|task| task.attempt.is_none());
+        }
+        for task in &mut launch.ended {
+            if let Some(attempt) = task.attempt.take() {
+                task.key = self.recovery().free_key(task.key.clone());
+                self.tables.add_task(task.key.clone(), *attempt);
+                self.note_earlier_start(name);
+            }
+        }
+        let Some(first) = launch.ended.first() else { return };
+        if is_service && launch.is_followed {
+            self.stop_task(&first.key, StopCause::Update);
+        } else if launch.is_followed || launch.has_gap {
+            for member in self.tables.members_beside(&first.key, first.position) {
+                self.tables.tasks.edit(&member).element.is_repeated = true;
+            }
+        }
+    }
+
+    pub(super) fn replay_ends(&mut self, launch: PastLaunch) {
+        for task in launch.ended {
+            self.replay_end(task);
+        }
+    }
+
+    fn replay_end(&mut self, PastTask { key, entry, .. }: PastTask) {
+        let now = self.clock.now();
+        let version = self.current(&key.job).clone();
+        let task = self.tables.tasks.edit_in_memory(&key);
+        let mut status = match entry {
+            Some(entry) => entry.status(task.id.clone()),
+            None => TaskStatus::new(task.id.clone(), TaskState::Gone, Source::Master),
+        };
+        let exit = status.exit_status.map(|code| format!(" with status {code}")).unwrap_or_default();
+        status.message = Some(format!("ended{exit} before the recovery of the cluster"));
+        let started_at = entry.and_then(|entry| entry.started_at);
+        task.started_at = task.started_at.or(started_at.map(|at| Time::from_nanos(at.0).min(now)));
+        task.note_end(&status);
+        task.update(&version.spec, &status, now);
+        if entry.is_none_or(|entry| entry.is_ordered_kill() && !task.is_stopping()) {
+            task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
+        }
+        // A ledger has no sidecars.
+        for sidecar in task.sidecars.iter_mut().filter(|sidecar| !has_ended(sidecar.state)) {
+            sidecar.state = status.state;
+        }
+        self.end_task(&key);
+    }
+
+    /// Records that the current version of a job has had a task, so that it had met its conditions.
+    pub(super) fn note_earlier_start(&mut self, name: &JobId) {
+        let is_batch = self.current(name).spec.kind() == JobKind::Batch;
+        let job = self.tables.jobs.edit(name);
+        job.released = true;
+        if is_batch {
+            job.tally.has_started = true;
+        }
+    }
+}
