@@ -31,6 +31,25 @@ pub(in crate::core) struct EndCircumstances<'a> {
     pub(crate) now: Time,
 }
 
+/// The evidence that the end of one container gives about the start of its command.
+#[derive(PartialEq)]
+enum ContainerLaunch {
+    Failed,
+    /// The executor has ended the container before its turn, as it does after the failed launch of another one.
+    Skipped,
+    Possible,
+}
+
+impl ContainerLaunch {
+    fn of(state: TaskState, reason: Option<Reason>, exit_status: Option<i32>) -> Self {
+        match reason {
+            Some(Reason::ContainerLaunchFailed | Reason::ExecutorRegistrationTimeout) => Self::Failed,
+            None if state == TaskState::Killed && exit_status.is_none() => Self::Skipped,
+            _ => Self::Possible,
+        }
+    }
+}
+
 /// Returns the fault of the cluster that the state and the reason of a container prove.
 fn proven_fault(verdict: &DecidingEnd) -> Option<ClusterFault> {
     match verdict.reason {
@@ -210,10 +229,15 @@ impl Attempt {
 
     /// Reports whether no command of an ended task can have run.
     pub(super) fn has_never_run(&self) -> bool {
-        let lacks_container =
-            matches!(self.reason, Some(Reason::ContainerLaunchFailed | Reason::ExecutorRegistrationTimeout));
+        let mut launches = vec![ContainerLaunch::of(self.state, self.reason, self.exit_status)];
+        launches.extend(
+            self.sidecars.iter().map(|one| ContainerLaunch::of(one.state, one.reason, one.exit_status)),
+        );
+        let has_started = self.started_at.is_some() || self.sidecars.iter().any(|sidecar| sidecar.started);
         self.was_never_delivered()
-            || (lacks_container && self.started_at.is_none() && self.sidecars.is_empty())
+            || (!has_started
+                && launches.contains(&ContainerLaunch::Failed)
+                && !launches.contains(&ContainerLaunch::Possible))
     }
 
     /// Reports whether an ended task is known not to have reached its agent.

@@ -1,9 +1,9 @@
 //! Tasks with sidecars.
 
 use api::job_file::JobSpec;
-use protocol::TaskState;
 use protocol::pod::{MemberPolicy, Purpose, Readiness};
 use protocol::wire::v1::linux_info::IpcMode;
+use protocol::{Reason, TaskState};
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{ModelCluster, id};
@@ -167,5 +167,32 @@ fn kill_of_a_pod_is_a_failure_only_if_a_sidecar_has_caused_it() {
             let end = cluster.jobs.tables.ended.values().next().unwrap().end().unwrap();
             assert_eq!(end.cause.rule().name, cause, "{kind} {state}");
         }
+    }
+}
+
+#[test]
+fn pod_with_no_requeue_is_launched_again_only_if_none_of_its_commands_has_run() {
+    let not_launched = Some(Reason::ContainerLaunchFailed);
+    for (state, reason, exit_status, result) in [
+        (TaskState::Failed, not_launched, None, None),
+        (TaskState::Killed, None, None, None),
+        (TaskState::Killed, None, Some(143), Some(Failed)),
+        (TaskState::Finished, None, Some(0), Some(Failed)),
+    ] {
+        let cluster = &mut ModelCluster { pulls_hang: true, ..ModelCluster::new(2) };
+        cluster.submit(
+            "pod",
+            "batch",
+            "command='x';queue.no_requeue=true;sidecars=[{name='s',command='y'}]",
+            1,
+        );
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.reason = not_launched);
+        cluster.report(&cluster.first_task(), state, |status| {
+            status.reason = reason;
+            status.exit_status = exit_status;
+        });
+        cluster.run(5);
+        assert_eq!(cluster.result("pod"), result, "{state} {exit_status:?}");
+        assert_eq!(cluster.running.is_empty(), result.is_some());
     }
 }
