@@ -69,20 +69,27 @@ impl<'t> TrialFacts<'t> {
                 .any(leaves_too_few)
     }
 
+    /// Reports whether a task was preempted or lost with its agent during its launch. The scheduler cannot know whether
+    /// the command of such a task has started.
+    fn has_lost_launch(&self, job: &DrawnJob) -> bool {
+        let own = self.ended_jobs().filter(|seen| seen.job.program == job.program);
+        own.flat_map(|seen| &seen.details.tasks).filter(|task| task.started_at.is_none()).any(|task| {
+            let is_there =
+                |fault: &&InjectedFault| fault.host.is_some_and(|host| host.to_string() == task.host);
+            self.trial.faults.iter().filter(is_there).any(|fault| match task.cause.as_deref() {
+                Some("agent_lost") => fault.mishap.silences_host(),
+                Some("agent_restart") => fault.mishap.cuts_power(),
+                Some("drain") => fault.mishap == Mishap::Drain,
+                Some("preemption") => fault.mishap == Mishap::Preemption,
+                _ => false,
+            })
+        })
+    }
+
     /// Reports whether the manual allows a job to fail because of the faults.
     fn may_fail(&self, job: &DrawnJob) -> bool {
-        // The scheduler cannot know whether a task has started on a host that went silent during its launch.
-        let is_lost = self.runs_of(job).any(|run| self.is_disturbed(JobRun { job, run }))
-            || self.ended_jobs().filter(|seen| seen.job.program == job.program).any(|seen| {
-                let mut unstarted = seen.details.tasks.iter().filter(|task| task.started_at.is_none());
-                unstarted.any(|task| {
-                    self.trial
-                        .faults
-                        .iter()
-                        .filter_map(|fault| fault.host)
-                        .any(|host| host.to_string() == task.host)
-                })
-            });
+        let is_lost =
+            self.runs_of(job).any(|run| self.is_disturbed(JobRun { job, run })) || self.has_lost_launch(job);
         (job.has(JobFeature::NoRequeue) && is_lost)
             || self.has_failed_everywhere(job)
             || self.runs_of(job).any(|run| run.has_ended(Ending::UnfitHost) && self.had_no_other_host(run))

@@ -32,6 +32,8 @@ pub(super) struct TrialUser {
     submissions: u32,
     /// Whether the masters have lost state, and the user has yet to submit the files again.
     is_interrupted: bool,
+    /// Whether the masters may have taken the new value of a secret for the lost one.
+    must_restart: bool,
     last_failure: Option<RequestFailure>,
 }
 
@@ -133,11 +135,19 @@ impl TrialUser {
                 self.files.retain(|own| own.name() != job.name());
             }
             UserAction::SetSecret { service, value } => {
-                if self.files.iter().any(|job| job.has(JobFeature::Secret)) {
+                // The manual demands a restart if a lost secret gets another value.
+                let mut losses = trial.record.faults.iter().filter(|fault| fault.mishap == Mishap::LostKeys);
+                self.must_restart |= !self.files.is_empty()
+                    && losses.any(|fault| fault.span.touches(now.saturating_sub(WATCH_INTERVAL), now));
+                if self.must_restart || self.files.iter().any(|job| job.has(JobFeature::Secret)) {
                     trial.record.add_deed(now, service, DeedKind::Replacement);
                 }
                 self.secrets.insert(service.clone(), *value);
                 self.set_secrets(trial)?;
+                if self.must_restart {
+                    trial.change(service, JobAction::Restart)?;
+                    self.must_restart = false;
+                }
             }
             UserAction::Crash(job) => {
                 trial.record.add_deed(now, job.name(), DeedKind::Crash);

@@ -61,8 +61,10 @@ pub(crate) struct SimulatedSecrets(BTreeMap<String, SealedSecret>);
 
 impl SimulatedSecrets {
     pub(super) fn set(&mut self, name: &str, value: u32, now: Time) {
-        if self.0.get(name).is_none_or(|old| old.value != Some(value)) {
-            self.0.insert(name.to_owned(), SealedSecret { value: Some(value), changed_at: now });
+        let secret = self.0.entry(name.to_owned()).or_insert(SealedSecret { value: None, changed_at: now });
+        // A master takes any value of a lost secret for the old one.
+        if secret.value.replace(value).is_some_and(|old| old != value) {
+            secret.changed_at = now;
         }
     }
 
