@@ -131,7 +131,7 @@ class Job:
 
     def read_file(self, path: str, *, index: int = 0) -> bytes:
         """Returns a file from the sandbox of the attempt that counts for an index, or raises `NotFoundError`."""
-        for task in sorted(reversed(self._snapshot().tasks), key=lambda task: task.rank):
+        for task in sorted(reversed(self._snapshot().tasks), key=lambda task: task.rank or 0):
             if task.index == index and not task.superseded:
                 return self._transport.request(sandbox_target("download", task, path=path))
         raise NotFoundError(
