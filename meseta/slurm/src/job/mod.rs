@@ -45,9 +45,17 @@ pub struct SlurmJob {
 impl SlurmJob {
     /// Returns a job without a command. By default, it is named after `program`.
     pub(crate) fn of(options: &GivenOptions, program: &str) -> Result<Self> {
+        // By itself, `--export=ALL` passes no variables into an image.
+        let names_variables =
+            options.has(OptionKey::ContainerEnv) && options.text(OptionKey::Export) == Some("ALL");
+        let export = if names_variables {
+            options.parse(OptionKey::ContainerEnv)?
+        } else {
+            crate::step::exported_variables(options)?
+        };
         let mut job = Self {
             hold: options.has(OptionKey::Hold),
-            export: crate::step::exported_variables(options)?,
+            export,
             warnings: options.warnings.clone(),
             ..Self::default()
         };
