@@ -75,7 +75,7 @@ impl MasterShelves {
     fn ask_majority(&self, path: &str, operation: ShelfOperation) -> io::Result<Vec<ShelfResponse>> {
         let masters = self.working.take();
         let mut responses = Vec::new();
-        let mut failure = io::Error::other("most masters have failed");
+        let mut failures = Vec::new();
         for (result, master) in self.ask_each(&masters, path, operation)?.into_iter().zip(masters) {
             match result {
                 Ok(response) => {
@@ -84,11 +84,16 @@ impl MasterShelves {
                 }
                 Err(error) => {
                     tracing::warn!(path, %error, "continuing without the backups of a master");
-                    failure = error;
+                    failures.push(error);
                 }
             }
         }
-        if responses.len() >= self.majority { Ok(responses) } else { Err(failure) }
+        if responses.len() >= self.majority {
+            return Ok(responses);
+        }
+        // Old backups are removed for a lack of space, so any other reason takes precedence.
+        let failure = failures.into_iter().min_by_key(|error| error.kind() == io::ErrorKind::StorageFull);
+        Err(failure.unwrap_or_else(|| io::Error::other("most masters have failed")))
     }
 }
 

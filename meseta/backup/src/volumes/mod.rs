@@ -77,7 +77,11 @@ fn expired_after(
         expired.extend(former.iter().filter(|name| name.time < written.time - ORPHAN_AGE));
     } else if is_full {
         // A recent backup is worth more than a long history.
-        let spare = own.iter().rev().skip(RECENT_VOLUME_BACKUPS).chain(former.iter().rev().skip(1));
+        let spare = own
+            .iter()
+            .rev()
+            .skip(RECENT_VOLUME_BACKUPS)
+            .chain(former.iter().rev().skip(RECENT_VOLUME_BACKUPS));
         expired.extend(spare.min());
     }
     expired
@@ -175,7 +179,9 @@ impl VolumeBackups {
         };
         let path = format!("{}/{name}", folder_of(&backup.series));
         let started = self.bridge.node.clock().now();
-        let source = BackupSource { bridge: self.bridge.clone(), backup, agent, container, started };
+        let leadership = master.leadership();
+        let source =
+            BackupSource { bridge: self.bridge.clone(), backup, agent, container, started, leadership };
         self.with_shelf(move |shelf| shelf::store(shelf, &path, &keys, |out| source.copy_to(out))).await?;
         Ok(name)
     }

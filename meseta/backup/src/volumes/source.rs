@@ -18,6 +18,7 @@ use protocol::wire::v1::ContainerId;
 use protocol::wire::v1::agent::process_io::data;
 use protocol::wire::v1::agent::{Call, ProcessIo, Response, call};
 use protocol::wire::{self, Format, convert, recordio};
+use registry::replication::Leadership;
 use tar::{EntryType, Header};
 
 use super::bridge::NodeBridge;
@@ -39,6 +40,7 @@ pub(super) struct BackupSource {
     /// The container of the task that runs the command.
     pub(super) container: Option<ContainerId>,
     pub(super) started: Time,
+    pub(super) leadership: tokio::sync::watch::Receiver<Leadership>,
 }
 
 impl BackupSource {
@@ -129,6 +131,10 @@ impl BackupSource {
             }
             let chunks = chunks.clone();
             let chunk = self.bridge.wait(async move { chunks.lock().await.recv().await })?;
+            // The next leader runs the command again, which may change the files during this copy.
+            if *self.leadership.borrow() != Leadership::Leading {
+                return Err(io::Error::other("this master no longer leads"));
+            }
             chunk.transpose().map_err(|error| {
                 io::Error::other(format!("the agent has stopped sending; see its log: {error}"))
             })

@@ -57,6 +57,7 @@ fn new_volume_and_full_disk_displace_neither_the_newest_backup_nor_those_of_a_fo
     let full = || Err(BackupError::Copy(std::io::ErrorKind::StorageFull.into()));
     assert_eq!(expired(Ok(at(6)), 3), [at(3)]);
     assert_eq!(expired(full(), 2), [at(2)]);
+    assert_eq!(expired(full(), 4), []);
     assert_eq!(expired(full(), 6), [at(1)]);
     assert_eq!(expired(Err(BackupError::NotLeading), 1), []);
 }
