@@ -330,3 +330,6 @@ pub(crate) const PATTERN_BYTES_PER_STORED_BYTE: u64 = 16;
 pub(crate) const REPLACEMENT_LEASE: Duration = Duration::from_secs(60);
 /// Longest pause after the backup of a volume has failed.
 pub(crate) const BACKUP_RETRY_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Maximum number of released network disks that are recorded, so that no recovery adopts them again.
+pub const MAX_DISK_RELEASES: usize = 1000;

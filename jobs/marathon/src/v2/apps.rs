@@ -140,7 +140,11 @@ impl ApiCall<'_> {
         }
         let mut base = json!({});
         let mut default_user = DefaultUser::Submitter(None);
-        if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
+        let is_partial = self.is_app(name) && (is_patch || self.switch("partialUpdate", true));
+        // Clients also send whole apps as partial updates.
+        let is_derived =
+            is_partial && ["cmd", "args", "container"].iter().all(|field| body.get(field).is_none());
+        if is_partial {
             let current = self.caller.jobs.current(name);
             if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {
                 return Ok(self.scaled(name, instances)?);
@@ -153,7 +157,8 @@ impl ApiCall<'_> {
                 _ => {}
             }
         }
-        self.read_app(&merged(merged(base, body), json!({ "id": name.base() })), "", "", default_user)
+        let app = merged(merged(base, body), json!({ "id": name.base() }));
+        Ok(Submission { is_derived, ..self.read_app(&app, "", "", default_user)? })
     }
 
     pub(super) fn scaled(&self, name: &JobId, instances: u64) -> Result<Submission, Refusal> {

@@ -101,7 +101,6 @@ impl Admission<'_> {
 
     pub(in crate::core) fn scaled(&self, name: &JobId, instances: u32) -> Result<Submission, Refusal> {
         self.tables.check_readable(name)?;
-        self.recovery.require_recovered(name)?;
         let mut submission = Submission::from(&**self.tables.current(name));
         if let Some(rules) = submission.spec.autoscale() {
             return Err(Refusal::Conflict(format!(

@@ -34,6 +34,8 @@ pub struct Submission {
     /// Attaches a new job to its client. An update of an attached job needs no lease, and retains the present
     /// one.
     pub lease: Option<Duration>,
+    /// Whether the description builds on a stored one, which may be outdated after a restore.
+    pub is_derived: bool,
 }
 
 impl From<&JobVersion> for Submission {
@@ -46,6 +48,7 @@ impl From<&JobVersion> for Submission {
             environment: version.environment.clone(),
             is_size_open: version.is_size_open,
             lease: None,
+            is_derived: true,
         }
     }
 }

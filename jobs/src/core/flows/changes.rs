@@ -19,7 +19,7 @@ impl Jobs {
     /// # Errors
     /// The job is neither a service nor an active array, or the number is not allowed.
     pub fn scale(&mut self, name: &JobId, instances: u32) -> Result<(), Refusal> {
-        self.submit_derived(vec![self.admission().scaled(name, instances)?])
+        self.submit(vec![self.admission().scaled(name, instances)?])
     }
 
     /// Replaces all instances of a service, or starts an ended job again. That job is no longer attached.
@@ -37,6 +37,12 @@ impl Jobs {
     /// There is no such version, or it would be refused as a submission.
     pub fn roll_back(&mut self, name: &JobId, number: Option<u64>) -> Result<(), Refusal> {
         let version = self.admission().rolled_back(name, number)?;
+        let keeps_files = self.tasks(name).any(|task| task.keeps_files && task.template == version.template);
+        if keeps_files && version.spec.task.files != self.current(name).spec.task.files {
+            let problem =
+                "gets no new files since the recovery of the cluster; submit the file that you want instead";
+            return Err(Refusal::Conflict(format!("'{name}' {problem}")));
+        }
         let note = version.note.clone();
         // The database is ahead of an older version, whose migration would reject it.
         let skips_preparation = self.is_active(name)

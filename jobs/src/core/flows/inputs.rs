@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use api::scaling::{ScalingStatus, ServiceTraffic};
-use api::secrets::SecretUse;
+use api::secrets::{SecretEffect, SecretUse};
 use protocol::container::ResolvedImage;
 use protocol::idle::LoadSample;
 use protocol::task_files::{FilesReceipt, TemplateNeeds};
@@ -252,13 +252,25 @@ impl Jobs {
 
     /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
     pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
+        for name in self.inputs.configuration.users_of_repaired(&self.tables, &secrets) {
+            if !self.tables.is_frozen(&name) {
+                self.reset_backoff(&name);
+            }
+        }
         self.stale.extend(self.inputs.configuration.replace_secrets(&secrets));
         self.is_due = true;
     }
 
     /// Returns the active jobs that need a secret, also for the rollback of an unfinished update.
     pub fn secret_users(&self, team: &TeamName, secret: &str) -> impl Iterator<Item = SecretUse> {
-        self.inputs.configuration.uses_of_secret(&self.tables, team, secret)
+        self.inputs.configuration.uses_of_secret(&self.tables, team, secret).map(move |mut one| {
+            let stamp =
+                self.tables.jobs[&one.job].inputs.as_ref().and_then(|inputs| inputs.secrets.get(secret));
+            if stamp.is_some_and(|stamp| self.recovery().has_newer_secret(&one.job, secret, *stamp)) {
+                one.effect = SecretEffect::NextUse;
+            }
+            one
+        })
     }
 
     /// Records the digests that a task or one of its sidecars reports. Returns whether a record has changed.

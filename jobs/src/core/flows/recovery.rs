@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::cluster::ClusterUpdate;
+use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
 use protocol::messages::Call;
@@ -53,6 +54,13 @@ impl Jobs {
         } else if self.recovery.last_recovery().is_some() {
             for name in self.recovery().owners_of_volumes_on(&arrived) {
                 self.settle(&name, None);
+            }
+            for id in &arrived {
+                for (name, warning) in self.recovery().displaced_volumes_on(id) {
+                    if !self.tables.is_frozen(&name) {
+                        self.record_event_as(&name, EventKind::Degraded, &warning);
+                    }
+                }
             }
         }
     }

@@ -5,6 +5,7 @@ use libactor::Time;
 use protocol::{Source, TaskState, TaskStatus};
 
 use crate::core::Jobs;
+use crate::core::alarms::Alarm;
 use crate::core::attempts::has_ended;
 use crate::core::recovery::{PastLaunch, PastTask};
 use crate::core::store::{ClusterFault, StopCause};
@@ -32,12 +33,20 @@ impl Jobs {
                 self.note_earlier_start(name);
             }
         }
-        let Some(first) = launch.ended.first() else { return };
+        for task in launch.abandoned.drain(..) {
+            self.tables.abandoned.insert(task.id.clone(), task);
+            self.timers.set(Alarm::Reconcile, self.clock.now());
+        }
+        let Some(first) = launch.ended.first().or(launch.running.first()) else { return };
         if is_service && launch.is_followed {
             self.stop_task(&first.key, StopCause::Update);
         } else if launch.is_followed || launch.has_gap {
             for member in self.tables.members_beside(&first.key, first.position) {
                 self.tables.tasks.edit(&member).element.is_repeated = true;
+            }
+            // Otherwise an end stops the members that still run.
+            if launch.ended.is_empty() {
+                self.abort_gang(&first.key, first.position);
             }
         }
     }

@@ -148,7 +148,7 @@ impl Jobs {
     }
 
     /// Stops the remaining members of a gang, so that all start again.
-    fn abort_gang(&mut self, key: &TaskKey, position: u32) {
+    pub(super) fn abort_gang(&mut self, key: &TaskKey, position: u32) {
         let spec = &self.current(&key.job).spec;
         let positions = positions_of(spec, &only(spec.element(position)));
         let tally = &mut self.tables.jobs.edit(&key.job).tally;

@@ -147,6 +147,9 @@ impl Jobs {
         for (key, claim) in volumes.adoptable {
             self.adopt_claim(name, key, claim);
         }
+        if volumes.has_doubtful_copies {
+            self.edit_recovery(name).has_doubtful_copies = true;
+        }
         volumes.problem
     }
 

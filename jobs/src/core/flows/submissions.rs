@@ -21,9 +21,22 @@ impl Jobs {
     /// # Errors
     /// As [`crate::core::Admission::check_submissions`].
     pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
-        let names: BTreeSet<JobId> =
-            submissions.iter().map(|submission| submission.spec.name.clone()).collect();
-        self.submit_derived(submissions)?;
+        let mut names = BTreeSet::new();
+        for submission in &submissions {
+            let name = &submission.spec.name;
+            if !submission.is_derived {
+                names.insert(name.clone());
+            } else if self.tables.jobs.contains_key(name) {
+                self.recovery().require_recovered(name)?;
+            }
+        }
+        let versions = self.admission().next_versions(submissions)?.into_iter();
+        let (unchanged, changed): (Vec<_>, Vec<_>) =
+            versions.partition(|version| self.admission().is_current(version));
+        self.install(self.admission().admit(changed)?);
+        for version in unchanged {
+            self.adopt_at_submission(&version.spec.name, false);
+        }
         for name in &names {
             self.resume_rewrites(name);
             // Jobs that are submitted together wait for each other, and not for earlier jobs with these names.
@@ -31,18 +44,6 @@ impl Jobs {
                 self.tables.jobs.edit(name).unsettle(|other| names.contains(other));
                 self.stale.insert(name.clone());
             }
-        }
-        Ok(())
-    }
-
-    /// Submits descriptions that were derived from the stored ones, which may be outdated after a restore.
-    pub(super) fn submit_derived(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
-        let versions = self.admission().next_versions(submissions)?.into_iter();
-        let (unchanged, changed): (Vec<_>, Vec<_>) =
-            versions.partition(|version| self.admission().is_current(version));
-        self.install(self.admission().admit(changed)?);
-        for version in unchanged {
-            self.adopt_at_submission(&version.spec.name, false);
         }
         Ok(())
     }

@@ -123,11 +123,17 @@ impl RecoveryView<'_> {
         findings
     }
 
-    /// Reports whether a stray's instance has a volume on another agent. Without a review, no agent's word may replace it.
+    /// Reports whether a stray's instance has another disk, or a volume on another agent. Without a review, no
+    /// agent's word may replace these.
     pub(super) fn has_volume_elsewhere(&self, name: &JobId, stray: &Stray) -> bool {
         let mut keys =
             self.tables.find_current(name).map(|version| named_keys(&version.spec)).unwrap_or_default();
-        keys.push(VolumeKey::of_instance(name, stray.task.origin.position));
+        let own = VolumeKey::of_instance(name, stray.task.origin.position);
+        let disks = self.tables.disks.get(&own).zip(stray.task.origin.grants.disk);
+        if disks.is_some_and(|(recorded, reported)| recorded.origin.seed != reported.seed) {
+            return true;
+        }
+        keys.push(own);
         keys.iter().filter_map(|key| self.tables.volumes.get(key)).any(|claim| {
             claim.agent_id != stray.agent_id && self.volumes.has_reservation(claim) != Some(false)
         })
@@ -242,6 +248,9 @@ impl RecoveryView<'_> {
         let mut ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
         ends.retain(|end| is_own(end.work) && is_open(end.entry.position));
         findings.past = self.past_launches(name, findings, &ends);
+        let abandoned: BTreeSet<_> =
+            findings.past.iter().flat_map(|launch| &launch.abandoned).map(|task| &task.id).collect();
+        findings.adoptable.retain(|stray| !abandoned.contains(&stray.task.id));
         let spec = &version.spec;
         let running = self.running_positions(name, findings);
         let over = findings.past.iter().filter(|launch| launch.is_last(spec)).map(|launch| launch.element);
@@ -255,7 +264,10 @@ impl RecoveryView<'_> {
             let agent = self.memory.agents.get(&task.agent_id);
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
         };
-        findings.fate = if is_restored && self.tables.tasks(name).any(is_unreported) {
+        let lacks_result = findings.past.iter().any(PastLaunch::lacks_result);
+        findings.fate = if (is_restored && self.tables.tasks(name).any(is_unreported))
+            || (lacks_result && !running.is_empty() && spec.placement.queue.no_requeue)
+        {
             JobFate::Uncertain
         } else if !is_restored || unexplained.is_empty() {
             JobFate::Continues
@@ -263,9 +275,7 @@ impl RecoveryView<'_> {
             JobFate::Superseded
         } else if !is_fresh && was_killed && running.is_empty() {
             JobFate::Stopped
-        } else if findings.past.iter().any(PastLaunch::lacks_result)
-            || self.lacks_results_since(job.submitted_at)
-        {
+        } else if lacks_result || self.lacks_results_since(job.submitted_at) {
             JobFate::Uncertain
         } else {
             JobFate::Continues

@@ -31,6 +31,8 @@ pub(in crate::core) struct VolumeFindings {
     pub(crate) adoptable: BTreeMap<VolumeKey, VolumeClaim>,
     /// The reason why an instance would start without its data.
     pub(crate) problem: Option<String>,
+    /// Whether the problem lists copies that may be incomplete.
+    pub(crate) has_doubtful_copies: bool,
 }
 
 impl RecoveryView<'_> {
@@ -98,9 +100,15 @@ impl RecoveryView<'_> {
                 candidates.entry(key).or_default().push(claim);
             }
         }
+        let accepts_copies = self.has_flag(name, |own| own.has_doubtful_copies && own.blocker.is_none());
+        let mut doubtful = Vec::new();
         for (key, found) in candidates {
             match self.generations_in_question(&key, found, is_reviewed).as_slice() {
                 [] => {}
+                [claim] if claim.is_copy() && !claim.created => {}
+                [claim] if claim.is_copy() && !self.is_mounted(claim) && !accepts_copies => {
+                    doubtful.push(format!("{} on {}", claim.id, claim.host));
+                }
                 [claim] if claim.reserver.role == spec.role() => {
                     drop(findings.adoptable.insert(key, claim.clone()))
                 }
@@ -118,6 +126,14 @@ impl RecoveryView<'_> {
                     ));
                 }
             }
+        }
+        if findings.problem.is_none() && !doubtful.is_empty() {
+            findings.has_doubtful_copies = true;
+            findings.problem = Some(format!(
+                "has volumes from a move or a restore: {}; if that command has succeeded, submit the job again; \
+                 otherwise they are incomplete, so first remove them with 'meseta volume rm'",
+                doubtful.join(", ")
+            ));
         }
         findings
     }
@@ -177,15 +193,43 @@ impl RecoveryView<'_> {
     pub(in crate::core) fn owners_of_volumes_on(&self, agents: &[AgentId]) -> BTreeSet<JobId> {
         let resources = agents.iter().flat_map(|id| self.memory.agents[id].capacity.info.resources.iter());
         let keys = resources.filter_map(|resource| VolumeKey::parse(&resource.volume_tag()?.key));
-        let mut owners = BTreeSet::new();
-        for key in keys.filter(|key| !self.tables.volumes.contains_key(key)) {
-            match key {
-                VolumeKey::Instance { job, .. } => owners.extend(self.tables.is_active(&job).then_some(job)),
-                VolumeKey::Named(name) => owners.extend(self.volumes.volume_users(&name)),
-                VolumeKey::Released(_) => {}
+        keys.filter(|key| !self.tables.volumes.contains_key(key))
+            .flat_map(|key| self.users_of(&key))
+            .collect()
+    }
+
+    /// Returns warnings for the jobs that use other volumes than those which an agent has for them.
+    pub(in crate::core) fn displaced_volumes_on(&self, id: &AgentId) -> BTreeMap<JobId, String> {
+        let mut warnings = BTreeMap::new();
+        for resource in self.memory.agents[id].capacity.info.resources.iter() {
+            let Some(FoundVolume { key: Some(key), claim }) = self.read_volume(id, resource) else {
+                continue;
+            };
+            let Some(used) = self.tables.volumes.get(&key).filter(|used| used.id != claim.id) else {
+                continue;
+            };
+            let is_released = self.tables.volumes.contains_key(&VolumeKey::Released(claim.id.clone()));
+            if claim.created
+                && !is_released
+                && !used.is_being_replaced
+                && claim.reserver.role == used.reserver.role
+            {
+                let warning = format!(
+                    "uses the volume {} on {}, but has other data in {} on {}; see 'meseta volume list'",
+                    used.id, used.host, claim.id, claim.host
+                );
+                warnings.extend(self.users_of(&key).into_iter().map(|job| (job, warning.clone())));
             }
         }
-        owners
+        warnings
+    }
+
+    fn users_of(&self, key: &VolumeKey) -> Vec<JobId> {
+        match key {
+            VolumeKey::Instance { job, .. } if self.tables.is_active(job) => vec![job.clone()],
+            VolumeKey::Named(name) => self.volumes.volume_users(name),
+            VolumeKey::Instance { .. } | VolumeKey::Released(_) => Vec::new(),
+        }
     }
 
     /// Returns the volumes that a stray uses, unless a job has them.

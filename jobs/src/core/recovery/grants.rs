@@ -57,12 +57,16 @@ impl RecoveryView<'_> {
 
     /// Reports whether all tasks of a job have a newer value of a secret than the one with this stamp.
     pub(in crate::core) fn has_newer_secret(&self, name: &JobId, secret: &str, stamp: u64) -> bool {
+        let count = self.tasks_with_newer_secret(name, secret, stamp);
+        count > 0 && count == self.tables.tasks(name).filter(|task| !self.has_ended_unnoticed(task)).count()
+    }
+
+    fn tasks_with_newer_secret(&self, name: &JobId, secret: &str, stamp: u64) -> usize {
         let newer = self.memory.survivors(name).filter(|(_, task)| {
             task.origin.grants.secrets.get(&stable_hash(secret)).is_some_and(|own| *own > stamp)
                 && self.tables.task_keys().contains_key(&task.id)
         });
-        let count = newer.count();
-        count > 0 && count == self.tables.tasks(name).filter(|task| !self.has_ended_unnoticed(task)).count()
+        newer.count()
     }
 
     fn has_ended_unnoticed(&self, task: &Attempt) -> bool {
@@ -94,7 +98,7 @@ impl RecoveryView<'_> {
             );
         }
         for (secret, stamp) in self.tables.jobs[name].inputs.iter().flat_map(|inputs| &inputs.secrets) {
-            if self.has_newer_secret(name, secret, *stamp) {
+            if self.tasks_with_newer_secret(name, secret, *stamp) > 0 {
                 add(
                     &format!("has started with a newer value of the secret '{secret}' than the restored one"),
                     "new tasks get the restored value until you set the secret again",

@@ -16,7 +16,7 @@ use crate::core::store::{Attempt, TaskKey};
 /// Time by which the kill of a rank may seem to precede its cause, because the clocks of agents differ.
 const CLOCK_TOLERANCE_NANOS: u64 = 1_000_000_000;
 
-/// A task that no longer runs.
+/// A member of a launch.
 pub(in crate::core) struct PastTask {
     pub(crate) key: TaskKey,
     pub(crate) position: u32,
@@ -47,10 +47,12 @@ pub(in crate::core) struct PastLaunch {
     pub(super) element: u32,
     /// The members that have ended, in the order of their ends.
     pub(crate) ended: Vec<PastTask>,
-    /// Number of members that still run.
-    running: usize,
+    /// The members that still run.
+    pub(crate) running: Vec<PastTask>,
+    /// The members among the ended ones that may still run, because the lost scheduler had given them up.
+    pub(crate) abandoned: Vec<Attempt>,
     /// The recorded members on agents that have not reported.
-    unreported: Vec<TaskKey>,
+    unreported: Vec<PastTask>,
     /// Whether any member has a record. The ends of those without one were counted then.
     is_recorded: bool,
     /// Whether the records have the reason for a kill.
@@ -93,7 +95,7 @@ impl PastLaunch {
     }
 
     fn is_lone(&self, test: impl Fn(&PastTask) -> bool) -> bool {
-        self.running == 0 && matches!(self.ended.as_slice(), [task] if test(task))
+        self.running.is_empty() && matches!(self.ended.as_slice(), [task] if test(task))
     }
 }
 
@@ -123,9 +125,13 @@ impl RecoveryView<'_> {
     ) -> Vec<PastLaunch> {
         let spec = &self.tables.current(name).spec;
         let mut launches = self.recorded_launches(name, &findings.vanished);
-        for origin in findings.adoptable.iter().map(|stray| &stray.task.origin) {
+        for stray in &findings.adoptable {
+            let origin = &stray.task.origin;
+            let position = origin.position;
             let key = self.key_for(name, &origin.work, origin.serial);
-            launches.entry(LaunchKey::of(spec, origin.position, key.serial)).or_default().running += 1;
+            let attempt = spec.gang().map(|_| self.record_for(name, stray.clone()).attempt.into());
+            let launch = launches.entry(LaunchKey::of(spec, position, key.serial)).or_default();
+            launch.running.push(PastTask { key, position, attempt, entry: None });
         }
         let mut known: BTreeSet<_> = self.tables.tasks(name).map(|task| task.id.clone()).collect();
         known.extend(findings.adoptable.iter().map(|stray| stray.task.id.clone()));
@@ -149,7 +155,8 @@ impl RecoveryView<'_> {
             launch.element = element;
             launch.ended.sort_by_key(PastTask::order);
             launch.has_gap = launch.ended.iter().any(|task| task.entry.is_none())
-                || (!launch.is_recorded && launch.ended.len() + launch.running < spec.members() as usize);
+                || (!launch.is_recorded
+                    && launch.ended.len() + launch.running.len() < spec.members() as usize);
             if let Some(earlier) = list.last_mut().filter(|earlier| earlier.element == element) {
                 // The late success of an unreachable task stops its replacement.
                 let is_duplicate = spec.members() == 1
@@ -163,7 +170,7 @@ impl RecoveryView<'_> {
             }
             list.push(launch);
         }
-        list.retain(|launch| !launch.ended.is_empty());
+        list.retain(|launch| !launch.ended.is_empty() || launch.has_gap);
         list
     }
 
@@ -178,29 +185,32 @@ impl RecoveryView<'_> {
             launch.is_stopping |= task.is_stopping();
             if vanished.binary_search(key).is_ok() {
                 let entry = entries.get(suffix_of(task)).copied();
-                launch.ended.push(PastTask {
-                    key: key.clone(),
-                    position: task.position,
-                    attempt: None,
-                    entry,
-                });
+                launch.ended.push(PastTask { entry, ..self.recorded_member(key) });
             } else if self.memory.agents.contains_key(&task.agent_id) {
-                launch.running += 1;
+                launch.running.push(self.recorded_member(key));
             } else {
-                launch.unreported.push(key.clone());
+                launch.unreported.push(self.recorded_member(key));
             }
         }
         launches
+    }
+
+    fn recorded_member(&self, key: &TaskKey) -> PastTask {
+        PastTask { key: key.clone(), position: self.tables.tasks[key].position, attempt: None, entry: None }
     }
 
     fn mark_as_followed(&self, spec: &JobSpec, launch: &mut PastLaunch) {
         launch.is_followed = true;
         // No success has counted, so none may hide the end for which the element has started again.
         launch.ended.sort_by_key(|task| task.has_state(TaskState::Finished));
+        if spec.gang().is_none() {
+            return;
+        }
         // A gang starts again only after all its members were given up.
-        for key in launch.unreported.drain(..).filter(|_| spec.gang().is_some()) {
-            let position = self.tables.tasks[&key].position;
-            launch.ended.push(PastTask { key, position, attempt: None, entry: None });
+        for task in launch.unreported.drain(..).chain(launch.running.drain(..)) {
+            let attempt = task.attempt.as_deref().unwrap_or_else(|| &self.tables.tasks[&task.key]);
+            launch.abandoned.push(attempt.clone());
+            launch.ended.push(task);
         }
     }
 

@@ -6,7 +6,8 @@ use protocol::recovery::{
     AgentInventory, HoldCause, RecoveryHold, RecoveryUpdate, SurvivingTask, TaskOrigin, Work,
 };
 
-use super::{JobFate, RecoveryMemory, RecoveryView, UNKNOWN_TEMPLATE};
+use super::adoption::UNKNOWN_TEMPLATE;
+use super::{JobFate, RecoveryMemory, RecoveryView};
 use crate::core::placement::Sites;
 use crate::core::queue::QueueInputs;
 use crate::core::tests::sample::SampleState;

@@ -475,6 +475,8 @@ pub(in crate::core) struct JobRecovery {
     pub(crate) is_fresh: bool,
     /// Whether the hold no longer applies to the job.
     pub(crate) is_exempt: bool,
+    /// Whether the user was warned of volumes that may be incomplete. The next submission accepts them.
+    pub(crate) has_doubtful_copies: bool,
     /// The reason why the job is not reviewed before its next submission.
     pub(crate) blocker: Option<String>,
 }

@@ -167,6 +167,8 @@ tables! {
     shares: Share(ShareKey => ShareRecord),
     /// The confirmed recoveries by their epochs.
     recoveries: Recovery(u64 => protocol::recovery::RecoveryHold),
+    /// The times at which disks were released, by the hashes of their IDs. The ledgers of agents may still name them.
+    disk_releases: DiskRelease(u64 => libactor::Time),
     /// The network disks of instances, and those that wait for their deletion.
     disks: Disk(VolumeKey => DiskClaim),
     /// The counter of job numbers.
@@ -180,6 +182,7 @@ tables! {
 }
 
 impl ChargedRecord for LoggedEvent {}
+impl ChargedRecord for libactor::Time {}
 impl ChargedRecord for ReceiverRecord {}
 impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}

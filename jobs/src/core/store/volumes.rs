@@ -59,6 +59,8 @@ pub(crate) struct BackupRecord {
     pub(crate) tried_at: u64,
     /// The reason why that try has failed.
     pub(crate) problem: Option<String>,
+    /// Whether the volume was replaced after that try. The last backup may then have a state that its team has rejected.
+    pub(crate) is_outdated: bool,
     /// The size of the volume, which may have grown. It is needed once the agent is lost.
     pub(crate) size_bytes: u64,
 }

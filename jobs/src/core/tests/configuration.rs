@@ -222,8 +222,49 @@ fn secret_that_is_set_again_after_a_restore_restarts_nothing() {
     rotate(cluster, 1);
     cluster.assert_reports("newer value of the secret 'db'");
     cluster.confirm();
+    let announced = cluster.jobs.secret_users(&TeamName::default(), "db").next().unwrap();
+    assert_eq!(announced.effect, api::secrets::SecretEffect::NextUse);
     rotate(cluster, 3);
     assert_eq!(cluster.launched.len(), 2);
     rotate(cluster, 4);
     assert_eq!(cluster.launched.len(), 3);
+}
+
+#[test]
+fn stored_description_brings_no_files_after_a_restore() {
+    let cluster = &mut ModelCluster::new(1);
+    for text in ["1", "2"] {
+        cluster.submit("proxy", "service", &format!("{};on_change='SIGHUP'", with_template(text)), 30);
+        answer_last_order(cluster, None);
+        cluster.run(5);
+    }
+    cluster.restore(cluster.store.clone());
+    let stored = crate::core::Submission::from(&**cluster.jobs.current(&id("proxy")));
+    assert!(cluster.jobs.submit(vec![stored.clone()]).is_err());
+    cluster.confirm();
+    cluster.jobs.submit(vec![stored]).unwrap();
+    assert!(cluster.jobs.roll_back(&id("proxy"), Some(1)).unwrap_err().to_string().contains("no new files"));
+    cluster.run(5);
+    assert!(cluster.messages.is_empty());
+}
+
+#[test]
+fn secret_that_is_set_again_after_the_loss_of_its_key_reaches_the_files() {
+    use api::secrets::{SecretDescription, SecretList};
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("proxy", "service", &format!("{};on_change='SIGHUP'", with_template("secret('db')")), 30);
+    let digests = [1, 2].map(|version| {
+        let secret = SecretDescription {
+            name: "db".to_owned(),
+            team: "default".to_owned(),
+            principals: Default::default(),
+            version,
+            changed: 1.0,
+        };
+        cluster.jobs.at(cluster.now).set_secrets(Arc::new(SecretList { secrets: vec![secret] }.into()));
+        cluster.run(5);
+        answer_last_order(cluster, None).digest
+    });
+    assert_ne!(digests[0], digests[1]);
+    assert_eq!(cluster.launched.len(), 1);
 }

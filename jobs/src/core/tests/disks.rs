@@ -400,3 +400,37 @@ fn unreadable_disk_freezes_its_job() {
     cluster.assert_explains("db", "cannot be read");
     assert!(cluster.jobs.tables.has_volumes(&id("db")));
 }
+
+#[test]
+fn disk_that_was_deleted_after_a_recovery_is_not_adopted_again() {
+    let mut cloud = Cloud::with_database(DATABASE);
+    cloud.cluster.restore(cloud.cluster.store.clone());
+    cloud.cluster.confirm();
+    cloud.cluster.jobs.stop(&id("db"));
+    cloud.cluster.jobs.release_volumes(&id("db"));
+    cloud.cluster.jobs.remove(&id("db"));
+    cloud.run(40);
+    assert!(cloud.cluster.jobs.tables.jobs.is_empty());
+    cloud.cluster.submit("db", "service", DATABASE, 1);
+    cloud.run(40);
+    assert_ne!(disk_of(&cloud.cluster.launched[1]), disk_of(&cloud.cluster.launched[0]));
+}
+
+#[test]
+fn task_of_a_late_agent_does_not_replace_the_recorded_disk() {
+    let mut cloud = Cloud::with_database(DATABASE);
+    let late_task = cloud.cluster.running.pop_first();
+    let late_agent = cloud.cluster.agents.remove_entry(&cloud.cluster.launched[0].agent_id);
+    cloud.cluster.restore(BTreeMap::new());
+    cloud.cluster.confirm();
+    cloud.cluster.submit("db", "service", DATABASE, 1);
+    cloud.run(40);
+    cloud.cluster.jobs.stop(&id("db"));
+    cloud.run(20);
+    cloud.cluster.running.extend(late_task);
+    cloud.cluster.agents.extend(late_agent);
+    cloud.cluster.run(2);
+    cloud.cluster.submit("db", "service", DATABASE, 1);
+    let recorded = cloud.cluster.jobs.tables.disks.values().next().unwrap();
+    assert_ne!(recorded.id, disk_of(&cloud.cluster.launched[0]));
+}

@@ -717,3 +717,52 @@ fn adopted_task_keeps_its_token_unless_its_agent_has_invented_it() {
         assert_eq!(hash(cluster), (!is_forged).then_some(issued));
     }
 }
+
+#[test]
+fn gang_that_has_lost_a_node_without_a_trace_starts_again() {
+    let cluster = &mut ModelCluster::new(2);
+    let backup = cluster.start_with_backup("command='x';nodes=2;steps={}", false);
+    cluster.running.remove(&cluster.launched[1].task_id);
+    cluster.restore(backup);
+    cluster.confirm();
+    assert_eq!(cluster.launched.len(), 4);
+    assert_eq!(cluster.superseded_attempts(), [true]);
+}
+
+#[test]
+fn survivor_of_an_earlier_launch_is_killed_and_does_not_disturb_its_gang() {
+    for has_records in [false, true] {
+        let cluster = &mut ModelCluster::new(2);
+        let backup = cluster.start_with_backup("command='x';nodes=2", has_records);
+        let lost = cluster.launched[1].clone();
+        let survivor = cluster.running[&lost.task_id].clone();
+        cluster.report(&lost.task_id, TaskState::Gone, |_| {});
+        cluster.run(30);
+        let current = cluster.running_ids();
+        cluster.witnesses.ledgers.remove(&lost.agent_id);
+        cluster.running.insert(lost.task_id, survivor);
+        cluster.restore(backup);
+        cluster.confirm();
+        assert_eq!(cluster.running_ids(), current);
+        assert_eq!(cluster.launched.len(), 4);
+    }
+}
+
+#[test]
+fn job_with_a_new_volume_is_told_about_the_old_one_of_a_late_agent() {
+    for file in [NAMED, DATABASE] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("db", "service", file, 5);
+        cluster.jobs.stop(&id("db"));
+        cluster.run(20);
+        let late = cluster.agents.remove_entry(&cluster.launched[0].agent_id);
+        cluster.restore(BTreeMap::new());
+        cluster.confirm();
+        cluster.submit("db", "service", file, 5);
+        cluster.agents.extend(late);
+        cluster.run(5);
+        assert!(
+            cluster.jobs.tables.jobs["db"].events.iter().any(|event| event.message.contains("other data"))
+        );
+    }
+}

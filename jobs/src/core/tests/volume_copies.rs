@@ -123,3 +123,43 @@ fn failed_backup_is_shown_and_repeated_and_the_schedule_survives_a_failover() {
     cluster.advance(std::time::Duration::from_secs(3000));
     assert_eq!(cluster.jobs.due_backups().len(), 1);
 }
+
+#[test]
+fn copy_that_may_be_incomplete_is_adopted_only_after_a_warning() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 20);
+    let volume = prepare(cluster);
+    cluster.agents.remove(&volume.address.agent_id);
+    cluster.restore(Default::default());
+    cluster.submit("db", "service", DATABASE, 5);
+    cluster.confirm();
+    cluster.assert_explains("db", "from a move or a restore");
+    assert!(cluster.running.is_empty());
+    cluster.submit("db", "service", DATABASE, 20);
+    assert_eq!(cluster.running.len(), 1);
+    assert_eq!(volumes(cluster).len(), 1);
+    assert_eq!(cluster.jobs.volume_view().backup_series().len(), 1, "its old backups must be retained");
+}
+
+#[test]
+fn replaced_volume_is_soon_backed_up() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 20);
+    let backup = cluster.jobs.due_backups().remove(0);
+    cluster.jobs.at(cluster.now).record_backup(&backup, None);
+    let volume = prepare(cluster);
+    take(cluster, &volume, Finish).unwrap();
+    cluster.run(300);
+    assert_eq!(cluster.jobs.due_backups().len(), 1);
+}
+
+#[test]
+fn plain_copy_does_not_take_the_turn_of_a_database_between_two_tasks() {
+    let cluster = &mut ModelCluster::new(1);
+    let file =
+        |more: &str| format!("command='x';volumes=[{{path='d',name='d',backup={{every='1h'{more}}}}}]");
+    cluster.submit("db", "service", &file(",command='dump'"), 20);
+    cluster.submit("web", "service", &file(""), 20);
+    cluster.report(&cluster.launched[0].task_id.clone(), TaskState::Failed, |_| {});
+    assert!(cluster.jobs.due_backups().iter().all(|backup| backup.job == id("db")));
+}

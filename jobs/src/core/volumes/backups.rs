@@ -72,7 +72,7 @@ pub(crate) struct ProtectedVolume<'v> {
     claim: &'v VolumeClaim,
 }
 
-fn unix_seconds(time: Time) -> u64 {
+pub(super) fn unix_seconds(time: Time) -> u64 {
     time.as_nanos() / 1_000_000_000
 }
 
@@ -96,7 +96,7 @@ impl ProtectedVolume<'_> {
         // A time in the future must not suspend the schedule.
         let has_passed = |at: u64, pause: Duration| unix_seconds(now).abs_diff(at) >= pause.as_secs();
         match record.succeeded_at {
-            Some(at) if record.problem.is_none() => has_passed(at, self.spec.every.0),
+            Some(at) if record.problem.is_none() && !record.is_outdated => has_passed(at, self.spec.every.0),
             _ => has_passed(record.tried_at, self.spec.every.0.min(BACKUP_RETRY_INTERVAL)),
         }
     }
@@ -129,7 +129,14 @@ impl<'v> VolumeView<'v> {
         Some(series)
     }
 
+    /// Returns the volumes whose backups follow the schedule of this job.
     pub(crate) fn protected_volumes(&self, name: &JobId) -> Vec<ProtectedVolume<'v>> {
+        let mut volumes = self.requested_backups(name);
+        volumes.retain(|volume| !self.has_better_backup(volume));
+        volumes
+    }
+
+    fn requested_backups(&self, name: &JobId) -> Vec<ProtectedVolume<'v>> {
         let mut found = Vec::new();
         if name.is_run() || !self.tables.is_active(name) {
             return found;
@@ -159,9 +166,7 @@ impl<'v> VolumeView<'v> {
     /// Returns the backups that a job needs now.
     pub(crate) fn due_backups(&self, name: &JobId, now: Time) -> Vec<DueBackup> {
         let due = self.protected_volumes(name).into_iter().filter(|volume| volume.is_due(now));
-        due.filter(|volume| !self.has_better_backup(volume))
-            .filter_map(|volume| self.describe_backup(name, volume, now))
-            .collect()
+        due.filter_map(|volume| self.describe_backup(name, volume, now)).collect()
     }
 
     /// Reports whether another running job has a command for a volume, so that a plain copy must not take its turn.
@@ -169,11 +174,13 @@ impl<'v> VolumeView<'v> {
         let Some(name) = volume.key.name().filter(|_| command_of(volume.spec).is_none()) else {
             return false;
         };
-        let mut others = self
-            .volume_users(name)
-            .into_iter()
-            .filter(|job| self.tables.tasks.has_any(job))
-            .flat_map(|job| self.protected_volumes(&job));
+        // A service that is between two tasks would start to write during the copy.
+        let runs = |job: &JobId| {
+            let spec = &self.tables.current(job).spec;
+            self.tables.tasks.has_any(job) || (spec.service().is_some() && spec.size() > 0)
+        };
+        let mut others =
+            self.volume_users(name).into_iter().filter(runs).flat_map(|job| self.requested_backups(&job));
         others.any(|other| other.key == volume.key && command_of(other.spec).is_some())
     }
 
@@ -219,11 +226,15 @@ impl<'v> VolumeView<'v> {
         })
     }
 
-    /// Returns the series of the existing volumes that have had a backup.
+    /// Returns the series of the existing volumes. An adopted volume has backups without a record of them.
     pub(crate) fn backup_series(&self) -> BTreeSet<BackupSeries> {
         let mut all = BTreeSet::new();
         for (key, claim) in self.tables.volumes.iter() {
-            all.extend(claim.backups.keys().filter_map(|number| self.series(key, *number)));
+            let owner =
+                if let VolumeKey::Instance { job, .. } = key { self.tables.find_current(job) } else { None };
+            let count = owner.map_or(1, |version| version.spec.task.persistent_volumes().count());
+            let numbers = claim.backups.keys().copied().chain(0..count);
+            all.extend(numbers.filter_map(|number| self.series(key, number)));
         }
         all
     }
@@ -265,6 +276,7 @@ impl VolumeEditor<'_> {
         let has_changed = record.problem.is_some() != problem.is_some();
         record.series.clone_from(&backup.series.volume);
         record.tried_at = unix_seconds(self.now);
+        record.is_outdated = false;
         record.problem = problem.map(|text| text.chars().take(MAX_MESSAGE_CHARS).collect());
         if problem.is_none() {
             record.first_at = Some(backup.first_at);

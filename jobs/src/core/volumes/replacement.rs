@@ -16,6 +16,7 @@ use protocol::planning::DirectOffer;
 use protocol::resources::{ClaimKind, Reservation, ReservationKind, VolumeTag};
 use protocol::{AgentId, Resource, ResourceChange, Scalar};
 
+use super::backups::unix_seconds;
 use super::inventory::address;
 use super::named::{named_keys, requested_size};
 use super::persistent::{new_claim_id, operation, volume_id, volume_on};
@@ -25,6 +26,16 @@ use crate::core::fleet::Host;
 use crate::core::store::{TaskKey, VolumeClaim, VolumeKey};
 use crate::launch::{sandbox_path, stable_hash};
 use crate::limits::{REPLACEMENT_LEASE, UNLIMITED_VOLUME_MB};
+
+/// Ends the IDs of the new claims. Other IDs end with a hexadecimal number.
+const COPY_SUFFIX: &str = "-copy";
+
+impl VolumeClaim {
+    /// Reports whether a replacement has created the volumes. Only a record or a task proves that it has also filled them.
+    pub(in crate::core) fn is_copy(&self) -> bool {
+        self.id.ends_with(COPY_SUFFIX)
+    }
+}
 
 /// Volumes of one agent that are replaced together.
 #[derive(Clone, Debug)]
@@ -235,7 +246,7 @@ impl<'v> VolumeView<'v> {
         let mut creation = Vec::new();
         for part in &bundle.parts {
             let reserver = self.tables.volumes[&part.key].reserver.clone();
-            let claim_id = new_claim_id(&part.owner, salt ^ stable_hash(&part.key.to_string()));
+            let claim_id = new_claim_id(&part.owner, salt ^ stable_hash(&part.key.to_string())) + COPY_SUFFIX;
             let claim = VolumeClaim::new(claim_id, host.id.clone(), hostname.clone(), reserver);
             let place = address(&host.id, claim.reserver.role.clone(), volume_id(&claim.id, part.number));
             let mut new = self.new_summary(place, hostname, VolumeState::Unclaimed);
@@ -350,9 +361,12 @@ impl VolumeEditor<'_> {
         for (key, claim) in replacement.successors {
             host.clone_from(&claim.host);
             let old = self.tables.volumes[&key].clone();
-            self.tables
-                .volumes
-                .insert(key, VolumeClaim { created: true, backups: old.backups.clone(), ..claim });
+            let mut backups = old.backups.clone();
+            for record in backups.values_mut() {
+                record.tried_at = unix_seconds(self.now);
+                record.is_outdated = true;
+            }
+            self.tables.volumes.insert(key, VolumeClaim { created: true, backups, ..claim });
             self.discard_claim(old);
         }
         self.resume_jobs(&replacement.bundle, &format!("has moved or restored volumes on {host}"));

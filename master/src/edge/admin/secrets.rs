@@ -77,16 +77,17 @@ pub(crate) async fn set_secret(
     // A value whose key is lost is being repaired. The running tasks still have it, so its time stays the same.
     let lost = old.as_ref().filter(|_| is_equal.is_none());
     let has_effect = same.is_none_or(|old| principals.as_ref().is_some_and(|new| *new != old.principals));
+    // After the commit, the scheduler would describe the effects of the next value.
+    let jobs = if same.is_some() { None } else { secrets.users_of(id.clone()).await };
     if has_effect {
         let earliest = old.as_ref().map_or(0, |old| old.changed.0.saturating_add(MIN_CHANGE_NANOS));
         let at = same.or(lost).map_or(UnixTime(client.now().0.max(earliest)), |old| old.changed);
         let value = secrets.seal(&id.key(), &value).map_err(ApiError::invalid)?;
         client.commit(AccessChange::SetSecret { name: id.key(), value, principals, at }).await?;
     }
-    let jobs = if same.is_some() { None } else { secrets.users_of(id).await };
     let mut jobs = jobs.unwrap_or_default();
     if lost.is_some() {
-        for job in &mut jobs {
+        for job in jobs.iter_mut().filter(|job| job.effect == SecretEffect::Update) {
             job.effect = SecretEffect::NextUse;
         }
     }

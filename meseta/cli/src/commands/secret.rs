@@ -85,7 +85,7 @@ fn receipt_text(name: &str, receipt: &SecretReceipt) -> String {
         let effect = match one.effect {
             SecretEffect::Update => "is being updated",
             SecretEffect::Rewrite => "gets new files without a restart",
-            SecretEffect::NextUse => "gets the new value when it next needs it",
+            SecretEffect::NextUse => "is not restarted, and gets the new value when it next reads the secret",
         };
         text += &format!("  {} {effect}\n", one.job);
     }

@@ -58,9 +58,11 @@ impl ConfigurationMemory {
         files: &TaskFiles,
         tasks: BTreeMap<TaskId, AgentId>,
     ) -> Result<Vec<Call>, TooManyAddresses> {
-        let stamps: Vec<_> =
-            needs.secrets.iter().map(|secret| self.secrets.stamp(&version.owner(), secret)).collect();
-        let digest = json_hash(&(files, stamps, version.number));
+        let owner = version.owner();
+        let stamps: Vec<_> = needs.secrets.iter().map(|secret| self.secrets.stamp(&owner, secret)).collect();
+        let versions: Vec<_> =
+            needs.secrets.iter().map(|secret| self.secrets.version(&owner, secret)).collect();
+        let digest = json_hash(&(files, stamps, versions, version.number));
         let progress = &mut self.watches.entry(version.spec.name.clone()).or_default().rewrite;
         if progress.digest != digest {
             *progress = RewriteProgress { digest, ..RewriteProgress::default() };

@@ -18,16 +18,19 @@ pub struct SecretIndex(BTreeMap<TeamName, BTreeMap<String, IndexedSecret>>);
 struct IndexedSecret {
     team: TeamName,
     stamp: u64,
+    /// Unlike the stamp, this also rises when a value is set again after the loss of its key.
+    version: u64,
     principals: BTreeSet<String>,
 }
 
 impl SecretIndex {
     /// Adds or replaces a secret. `stamp` rises with each new value, and `principals` may use a secret of the team `default`.
     pub fn insert(&mut self, team: TeamName, name: &str, stamp: u64, principals: BTreeSet<String>) {
-        self.0
-            .entry(team.clone())
-            .or_default()
-            .insert(name.to_owned(), IndexedSecret { team, stamp, principals });
+        self.add(name, IndexedSecret { team, stamp, version: 0, principals });
+    }
+
+    fn add(&mut self, name: &str, secret: IndexedSecret) {
+        self.0.entry(secret.team.clone()).or_default().insert(name.to_owned(), secret);
     }
 
     /// Returns the secret that the master gives to a task: that of its team, or else a shared one.
@@ -40,6 +43,10 @@ impl SecretIndex {
         own.or_else(|| of_team(&TeamName::default()).filter(is_shared))
     }
 
+    pub(super) fn version(&self, owner: &Owner, name: &str) -> Option<u64> {
+        self.find(owner, name).map(|secret| secret.version)
+    }
+
     pub(super) fn stamp(&self, owner: &Owner, name: &str) -> Option<u64> {
         self.find(owner, name).map(|secret| secret.stamp)
     }
@@ -50,7 +57,11 @@ impl From<SecretList> for SecretIndex {
         let mut index = Self::default();
         for secret in list.secrets {
             if let Ok(team) = secret.team.parse() {
-                index.insert(team, &secret.name, secret.changed_millis(), secret.principals.clone());
+                let stamp = secret.changed_millis();
+                index.add(
+                    &secret.name,
+                    IndexedSecret { team, stamp, version: secret.version, principals: secret.principals },
+                );
             }
         }
         index
@@ -78,6 +89,18 @@ fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
 }
 
 impl ConfigurationMemory {
+    /// Returns the jobs with a secret that was set again after the loss of its key.
+    pub(crate) fn users_of_repaired(&self, tables: &Tables, secrets: &SecretIndex) -> BTreeSet<JobId> {
+        let mut users = BTreeSet::new();
+        for (name, new) in secrets.0.values().flatten() {
+            let old = self.secrets.0.get(&new.team).and_then(|own| own.get(name));
+            if old.is_some_and(|old| old.stamp == new.stamp && old.version < new.version) {
+                users.extend(self.uses_of_secret(tables, &new.team, name).map(|one| one.job));
+            }
+        }
+        users
+    }
+
     /// Returns the services that may use a secret which has changed.
     pub(crate) fn replace_secrets(&mut self, secrets: &Arc<SecretIndex>) -> Vec<JobId> {
         let old = std::mem::replace(&mut self.secrets, secrets.clone());

@@ -46,12 +46,14 @@ impl VolumeEditor<'_> {
         let version = self.tables.current(name).clone();
         let Some(disk) = version.spec.task.disk() else { return Ok(()) };
         let owner = name.parent().unwrap_or_else(|| name.clone());
-        let Some(job) = self.tables.jobs.get(&owner) else { return Ok(()) };
+        if !self.tables.jobs.contains_key(&owner) {
+            return Ok(());
+        }
         let site = self.view().profile_of(&version.spec).zip(self.fleet.agent(&reported.agent_id));
         let zone = site.map(|(profile, agent)| profile.zone_of(&agent.info)).unwrap_or_default();
         let node = site.and_then(|(profile, agent)| profile.node_of(&agent.info));
         let claim = DiskClaim::unconfirmed(&version, position, origin, &zone);
-        let is_outdated = holder.is_none() && job.disk_generations.get(&position) > Some(&origin.generation);
+        let is_outdated = holder.is_none() && self.tables.disk_releases.contains_key(&stable_hash(&claim.id));
         if is_outdated || self.tables.disks.contains_key(&VolumeKey::Released(claim.id.clone())) {
             return Ok(());
         }

@@ -5,6 +5,8 @@ use api::volumes::{VolumeState, VolumeSummary};
 use crate::core::store::{DiskClaim, Tables, VolumeKey};
 use crate::core::volumes::inventory::address;
 use crate::core::volumes::{VolumeEditor, VolumeEffect, VolumeView};
+use crate::launch::stable_hash;
+use crate::limits::MAX_DISK_RELEASES;
 
 /// Replaces the agent in the address of a disk, which must not change when the disk moves.
 pub(in crate::core) const DISK_AGENT: &str = "csi";
@@ -22,6 +24,12 @@ impl VolumeEditor<'_> {
         }
         if let Some(launch) = self.volumes.disks.launches.get_mut(key) {
             launch.publish_context = None;
+        }
+        let releases = &mut self.tables.disk_releases;
+        releases.insert(stable_hash(&disk.id), self.now);
+        if releases.len() > MAX_DISK_RELEASES {
+            let oldest = releases.values().min().copied();
+            releases.retain(|at| Some(*at) > oldest);
         }
         let released = VolumeKey::Released(disk.id.clone());
         self.volumes.disks.due.extend([key.clone(), released.clone()]);
