@@ -11,6 +11,7 @@
 //! | is unknown otherwise | it is adopted, since this master is new. Its framework receives its state: it may believe the task lost |
 //!
 //! The answer asks the agent to reconcile the tasks that the master knows and the agent did not name.
+//! Unreachable tasks that it did not name are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use protocol::messages::{AgentEvent, Event};
 use protocol::{
     AgentId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Reason, Resources, Role, Source, Task,
-    TaskId, TaskStatus,
+    TaskId, TaskState, TaskStatus,
 };
 
 use super::Orphan;
@@ -26,10 +27,18 @@ use super::reregistration::Reregistration;
 use super::table::Agents;
 use super::validate::is_usable_framework;
 use crate::core::frameworks::table::Frameworks;
-use crate::core::tasks::TaskRecord;
+use crate::core::tasks::{Loss, TaskRecord};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 use registry::OperatorSettings;
+
+/// The end of an unreachable task whose agent has returned without it, as a new master would report it.
+const UNKNOWN_TO_AGENT: Loss<'static> = Loss {
+    state: TaskState::Gone,
+    reason: Reason::Reconciliation,
+    message: "Reconciliation: Task is unknown to the agent",
+    unreachable_since: None,
+};
 
 /// Tasks and executors that an agent must kill, because their frameworks were told that they have terminated.
 #[derive(Default)]
@@ -92,6 +101,9 @@ impl Master {
             self.discover_framework(turn, &task.framework_id, FrameworkInfo::new(""), &mut removed);
             named.insert((task.framework_id.clone(), task.task_id.clone()));
             self.adopt_task(turn, id, task, new, &mut kills);
+        }
+        if new {
+            self.lose_unreachable_tasks(turn, id, &UNKNOWN_TO_AGENT);
         }
         if let Some(agent) = self.agents.get_mut(id) {
             kills.tasks.iter().for_each(|(key, orphan)| agent.add_orphan(key, orphan));
