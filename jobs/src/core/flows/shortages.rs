@@ -15,7 +15,7 @@ impl Jobs {
             return;
         }
         let wanted = self.job(name).unfinished_size() as usize;
-        let ready = self.tasks(name).filter(|task| self.is_ready(task)).count();
+        let ready = self.tasks(name).filter(|task| self.may_be_ready(task)).count();
         let job = &self.tables.jobs[name];
         if !job.is_active() {
             self.end_shortage(name, "is stopped, and needs no instances");

@@ -28,6 +28,13 @@ fn tolerated_silence(spec: &JobSpec) -> Silence {
 impl Jobs {
     /// Reports whether users see a task as ready. Routes retain a task on a silent host until it is unreachable.
     pub fn is_ready(&self, task: &Attempt) -> bool {
+        // A new leader needs some seconds to suspect a host, even if that host has long been dead.
+        let has_responded = task.confirmed || self.fleet.agent(&task.agent_id).is_some();
+        has_responded && self.may_be_ready(task)
+    }
+
+    /// Reports whether a task was ready at its last report, and its host is not suspected.
+    pub(super) fn may_be_ready(&self, task: &Attempt) -> bool {
         task.is_serving() && self.fleet.silence(&task.agent_id).is_none()
     }
 

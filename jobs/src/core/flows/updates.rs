@@ -138,7 +138,7 @@ impl Jobs {
         if affects_decisions && has_changed {
             self.tables.tasks.persist(key);
         }
-        if has_changed {
+        if has_changed || !old.confirmed {
             self.touch_task(key);
         }
     }

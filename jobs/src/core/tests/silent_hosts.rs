@@ -63,3 +63,18 @@ fn batch_task_is_replaced_only_when_its_host_is_overdue_and_a_single_instance_ne
         assert_eq!(cluster.launched.len(), launches, "{kind}");
     }
 }
+
+#[test]
+fn new_leader_shows_no_instance_as_ready_before_its_host_has_responded() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "service", "command='x'", 20);
+    let agents = std::mem::take(&mut cluster.agents);
+    let running = std::mem::take(&mut cluster.running);
+    cluster.fail_over();
+    cluster.run(1);
+    assert_eq!(cluster.shown_ready(), 0);
+    cluster.agents = agents;
+    cluster.running = running;
+    cluster.run(1);
+    assert_eq!(cluster.shown_ready(), 1);
+}
