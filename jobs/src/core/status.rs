@@ -88,9 +88,15 @@ impl Explainer<'_> {
             return Some(Wait::new(WaitReason::Promotion, message));
         }
         let run = self.tables.active_runs(name).pop()?;
-        let cause =
-            self.why_waiting(&run).map(|wait| format!(", which {}", wait.message)).unwrap_or_default();
-        Some(Wait::new(WaitReason::Dependency, format!("waits for {run}, its task before the update{cause}")))
+        let wait = self.why_waiting(&run);
+        // The volumes of the run are those of the service, whose team may have to restore them.
+        let of_volume =
+            wait.as_ref().map(|wait| wait.reason).filter(|reason| *reason == WaitReason::VolumeAgent);
+        let cause = wait.map(|wait| format!(", which {}", wait.message)).unwrap_or_default();
+        Some(Wait::new(
+            of_volume.unwrap_or(WaitReason::Dependency),
+            format!("waits for {run}, its task before the update{cause}"),
+        ))
     }
 
     /// Returns the likely reason why an update has made no progress.

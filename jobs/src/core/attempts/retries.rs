@@ -79,7 +79,13 @@ impl JobRecord {
         retry.excused = retry.excused.saturating_add((end.effect() == EndEffect::Excused).into());
         let has_run = task.started_at.is_some() || task.element.pending_end.is_some();
         retry.restarts = retry.restarts.saturating_add((has_run && !end.is_failure()).into());
-        if has_room && end.is_trouble() {
+        // A retry waits for an agent outside this list, so agents that have only lost the task must not be in it.
+        let is_batch = spec.kind() == JobKind::Batch;
+        if is_batch && end.is_failure() && retry.failures == 0 {
+            retry.agents.clear();
+        }
+        let is_avoided = if is_batch && retry.failures > 0 { end.is_failure() } else { end.is_trouble() };
+        if has_room && is_avoided {
             retry.agents.retain(|id| *id != task.agent_id);
             retry.agents.insert(0, task.agent_id.clone());
             retry.agents.truncate(MAX_AVOIDED_AGENTS);

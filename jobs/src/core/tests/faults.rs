@@ -369,3 +369,34 @@ fn retry_that_the_master_refuses_pauses() {
     cluster.jobs.queue_editor().pause_launches(&version, &"a1".into(), conflict, "no quota".to_owned());
     cluster.assert_explains("sim", "the master has refused it");
 }
+
+#[test]
+fn service_reports_the_lost_volume_for_which_its_migration_waits() {
+    let cluster = &mut ModelCluster::new(2);
+    let lines = "volumes=[{path='data',name='data'}];before_update.command='exit 0'";
+    cluster.submit("db", "service", &format!("command='v1';{lines}"), 30);
+    let agent = cluster.launched[0].agent_id.clone();
+    cluster.report(&cluster.first_task(), TaskState::GoneByOperator, |_| {});
+    cluster.running.clear();
+    cluster.agents.remove(&agent);
+    cluster.submit("db", "service", &format!("command='v2';{lines}"), 30);
+    let wait = cluster.jobs.explainer().why_waiting(&id("db")).unwrap();
+    assert_eq!(wait.reason, api::jobs::WaitReason::VolumeAgent);
+    cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
+    cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
+    cluster.run(60);
+    assert_eq!(cluster.census(command), "v2");
+}
+
+#[test]
+fn retry_returns_to_a_rebooted_agent_rather_than_to_that_of_its_failure() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.launch_failure = Some(LaunchFailure { starts: true, state: TaskState::Failed, reason: None });
+    cluster.submit("sim", "batch", "command='x';retries=1", 60);
+    cluster.report(&cluster.first_task(), TaskState::Gone, |status| {
+        status.reason = Some(Reason::AgentRestarted)
+    });
+    cluster.run(10);
+    let agents: Vec<_> = cluster.launched.iter().map(|task| task.agent_id.as_str()).collect();
+    assert_eq!(agents, ["a0", "a1", "a1"]);
+}
