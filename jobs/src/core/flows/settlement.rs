@@ -10,7 +10,9 @@ use protocol::recovery::HoldCause;
 
 use crate::core::Jobs;
 use crate::core::alarms::Alarm;
-use crate::core::recovery::{AdoptedTask, JobFate, JobFindings, LostRun, Stray, submitted_at};
+use crate::core::recovery::{
+    AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at,
+};
 use crate::core::store::{JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
 use crate::core::volumes::{ReportedDisk, named_keys};
 use crate::launch::fingerprint;
@@ -218,6 +220,9 @@ impl Jobs {
             overtaking.extend(self.recovery.overtaking_end(&stray));
             self.adopt_task(name, stray);
         }
+        if !agents.is_empty() {
+            self.continue_rotation(name);
+        }
         let identified = self.identify_tasks(name);
         if identified > 0 && agents.is_empty() {
             self.record_adoption(name, format!("adopted {}", counted(identified, "running task")));
@@ -226,6 +231,16 @@ impl Jobs {
             self.update_agent(&id, Some(self.recovery().capacity_with_strays(&id)));
         }
         overtaking
+    }
+
+    /// Lets the ordinary update replace the instances that a new value of a secret had not reached yet.
+    fn continue_rotation(&mut self, name: &JobId) {
+        for key in self.recovery().tasks_with_replaced_secrets(name) {
+            let task = self.tables.tasks.edit(&key);
+            task.template = UNKNOWN_TEMPLATE;
+            task.fingerprint = None;
+            self.touch_task(&key);
+        }
     }
 
     fn apply_overtaking_ends(&mut self, ends: Vec<TaskStatus>) {
@@ -245,7 +260,7 @@ impl Jobs {
         let AdoptedTask { key, attempt, has_lost_token } = self.recovery().record_for(name, stray);
         let id = attempt.id.clone();
         if attempt.template == self.current(name).template {
-            self.note_earlier_start(name);
+            self.note_earlier_start(name, attempt.launched_at);
         }
         self.tables.add_task(key.clone(), attempt);
         if has_lost_token {
@@ -288,7 +303,7 @@ impl Jobs {
             task.confirmed = false;
             self.timers.set(Alarm::Reconcile, self.clock.now());
             identified += 1;
-            self.note_earlier_start(name);
+            self.note_earlier_start(name, self.tables.tasks[&key].launched_at);
             self.book_task(&key);
             self.touch_task(&key);
         }

@@ -15,7 +15,7 @@ use crate::core::store::{Attempt, TaskKey};
 use crate::launch::fingerprint;
 
 /// The template of an adopted task whose description is lost. Real ones count from 1.
-pub(super) const UNKNOWN_TEMPLATE: u64 = 0;
+pub(in crate::core) const UNKNOWN_TEMPLATE: u64 = 0;
 
 /// The record for a stray.
 pub(in crate::core) struct AdoptedTask {

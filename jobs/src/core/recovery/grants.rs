@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::JobId;
+use api::job_file::{ChangeReaction, JobId, ServiceSpec};
 use api::recovery::{DifferenceKind, StateDifference};
 use protocol::recovery::{HoldCause, Work};
 
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::submitted_at;
-use crate::core::store::{Attempt, VolumeKey};
+use crate::core::store::{Attempt, TaskKey, VolumeKey};
 use crate::core::volumes::ReportedDisk;
 use crate::launch::stable_hash;
 
@@ -67,6 +67,31 @@ impl RecoveryView<'_> {
                 && self.tables.task_keys().contains_key(&task.id)
         });
         newer.count()
+    }
+
+    /// Returns the adopted instances that have an older value of a secret than other instances, if the service has no
+    /// record of the update that was replacing them.
+    pub(in crate::core) fn tasks_with_replaced_secrets(&self, name: &JobId) -> Vec<TaskKey> {
+        let reacts = |service: &ServiceSpec| service.on_change != ChangeReaction::Ignore;
+        if !self.has_flag(name, |own| own.is_fresh)
+            || !self.tables.current(name).spec.service().is_some_and(reacts)
+        {
+            return Vec::new();
+        }
+        let adopted = || {
+            self.memory.survivors(name).filter_map(|(_, task)| {
+                let key = self.tables.task_keys().get(&task.id).filter(|key| key.job == *name)?;
+                Some((key, &task.origin.grants.secrets))
+            })
+        };
+        let mut newest = BTreeMap::new();
+        for (secret, stamp) in adopted().flat_map(|(_, secrets)| secrets) {
+            let known = newest.entry(secret).or_insert(stamp);
+            *known = stamp.max(*known);
+        }
+        let outdated =
+            adopted().filter(|(_, secrets)| secrets.iter().any(|(secret, stamp)| stamp < newest[secret]));
+        outdated.map(|(key, _)| key.clone()).collect()
     }
 
     fn has_ended_unnoticed(&self, task: &Attempt) -> bool {

@@ -31,7 +31,7 @@ use libactor::Time;
 use protocol::FrameworkId;
 use protocol::recovery::RecoveryHold;
 
-pub(super) use adoption::AdoptedTask;
+pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray};
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
 pub(super) use past_launches::{PastLaunch, PastTask};

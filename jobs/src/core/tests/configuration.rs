@@ -268,3 +268,20 @@ fn secret_that_is_set_again_after_the_loss_of_its_key_reaches_the_files() {
     assert_ne!(digests[0], digests[1]);
     assert_eq!(cluster.launched.len(), 1);
 }
+
+#[test]
+fn new_masters_finish_the_rotation_of_a_secret() {
+    let cluster = &mut ModelCluster::new(1);
+    let file = "command='x';instances=2;secrets.A='db';update.min_healthy_time=100";
+    rotate(cluster, 1);
+    cluster.submit("web", "service", file, 120);
+    let old = cluster.running_ids();
+    rotate(cluster, 2);
+    cluster.restore(Default::default());
+    rotate(cluster, 3);
+    cluster.submit("web", "service", file, 1);
+    cluster.confirm();
+    cluster.run(300);
+    assert!(old.iter().all(|id| !cluster.running.contains_key(id)));
+    assert_eq!(cluster.launched.len(), 4);
+}

@@ -766,3 +766,14 @@ fn job_with_a_new_volume_is_told_about_the_old_one_of_a_late_agent() {
         );
     }
 }
+
+#[test]
+fn attempts_that_a_resubmitted_job_adopts_provide_its_results() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='exit 0'", 5);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("sim", "batch", "command='exit 0'", 1);
+    cluster.confirm();
+    let tasks = crate::model::status(&cluster.jobs, &id("sim")).unwrap().tasks;
+    assert!(matches!(&tasks[..], [task] if !task.earlier && !task.superseded), "{tasks:?}");
+}
