@@ -198,6 +198,8 @@ pub(crate) enum UserAction {
         service: String,
         value: u32,
     },
+    /// Restarts a service, as the manual demands after a lost secret has got another value.
+    Restart(Rc<DrawnJob>),
     Crash(Rc<DrawnJob>),
 }
 

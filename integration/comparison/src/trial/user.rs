@@ -32,8 +32,6 @@ pub(super) struct TrialUser {
     submissions: u32,
     /// Whether the masters have lost state, and the user has yet to submit the files again.
     is_interrupted: bool,
-    /// Whether the masters may have taken the new value of a secret for the lost one.
-    must_restart: bool,
     last_failure: Option<RequestFailure>,
 }
 
@@ -87,6 +85,7 @@ impl TrialUser {
             UserAction::Submit(job)
             | UserAction::Await(job)
             | UserAction::Remove(job)
+            | UserAction::Restart(job)
             | UserAction::Crash(job) => job.name(),
         };
         let status = self.last_failure.clone().map_or_else(|| trial.cluster.status(job), Err);
@@ -135,19 +134,20 @@ impl TrialUser {
                 self.files.retain(|own| own.name() != job.name());
             }
             UserAction::SetSecret { service, value } => {
-                // The manual demands a restart if a lost secret gets another value.
                 let mut losses = trial.record.faults.iter().filter(|fault| fault.mishap == Mishap::LostKeys);
-                self.must_restart |= !self.files.is_empty()
-                    && losses.any(|fault| fault.span.touches(now.saturating_sub(WATCH_INTERVAL), now));
-                if self.must_restart || self.files.iter().any(|job| job.has(JobFeature::Secret)) {
+                let is_lost = losses.any(|fault| fault.span.touches(now.saturating_sub(WATCH_INTERVAL), now));
+                if let Some(job) = self.files.iter().find(|job| job.has(JobFeature::Secret)) {
                     trial.record.add_deed(now, service, DeedKind::Replacement);
+                    if is_lost && !matches!(self.script.get(1), Some(UserAction::Restart(_))) {
+                        self.script.insert(1, UserAction::Restart(job.clone()));
+                    }
                 }
                 self.secrets.insert(service.clone(), *value);
                 self.set_secrets(trial)?;
-                if self.must_restart {
-                    trial.change(service, JobAction::Restart)?;
-                    self.must_restart = false;
-                }
+            }
+            UserAction::Restart(job) => {
+                trial.record.add_deed(now, job.name(), DeedKind::Replacement);
+                trial.change(job.name(), JobAction::Restart)?;
             }
             UserAction::Crash(job) => {
                 trial.record.add_deed(now, job.name(), DeedKind::Crash);
@@ -233,6 +233,22 @@ impl TrialUser {
                 .all(|run| job.owns(run) && run.loads.last().is_some_and(|load| load.content == wanted))
     }
 
+    /// Plans the restart of a service that the masters have lost before any instance has got its new secret.
+    fn plan_restart(&mut self, trial: &Trial<'_>) -> Result<(), RequestFailure> {
+        let Some(job) = self.files.iter().find(|job| job.has(JobFeature::Secret)) else { return Ok(()) };
+        let live = trial.record.runs.iter().filter(|run| run.program == job.program && run.end.is_none());
+        let newest = live.flat_map(|run| &run.loads).map(|load| load.content.secret).max();
+        let is_planned = matches!(self.script.front(), Some(UserAction::Restart(_)));
+        if !is_planned && newest.is_some_and(|value| value < self.secrets[job.name()]) {
+            match trial.cluster.status(job.name()) {
+                Ok(_) => {}
+                Err(RequestFailure::NotFound) => self.script.push_front(UserAction::Restart(job.clone())),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(())
+    }
+
     /// Sets the secrets and submits the files again, as `docs/recovery.md` demands.
     pub(super) fn resubmit(
         &mut self,
@@ -245,6 +261,7 @@ impl TrialUser {
             return Ok(());
         }
         self.set_secrets(trial)?;
+        self.plan_restart(trial)?;
         let next = self.script.iter().position(|action| matches!(action, UserAction::Submit(_)));
         if let Some(position) = next.filter(|_| has_service && habit == RecoveryHabit::NextFiles) {
             self.perform(trial, &self.script[position].clone())?;
@@ -268,8 +285,9 @@ impl TrialUser {
         if let Some(service) =
             self.files.first().filter(|_| has_service && habit == RecoveryHabit::FilesAndCrash)
         {
-            self.script.push_front(UserAction::Await(service.clone()));
-            self.script.push_front(UserAction::Crash(service.clone()));
+            let position = usize::from(matches!(self.script.front(), Some(UserAction::Restart(_))));
+            self.script.insert(position, UserAction::Await(service.clone()));
+            self.script.insert(position, UserAction::Crash(service.clone()));
             self.paused_until = trial.cluster.now() + TURN;
         }
         self.is_interrupted = false;

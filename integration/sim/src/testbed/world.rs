@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::secrets::{SecretDescription, SecretList};
 use bytes::Bytes;
 use comparison::{Ending, HostNumber, ProgramEnd, ProgramRun};
 use jobs::core::SecretIndex;
@@ -52,6 +53,7 @@ pub(super) enum PeerLink {
 struct SealedSecret {
     /// Absent if the masters have lost the key.
     value: Option<u32>,
+    version: u64,
     changed_at: Time,
 }
 
@@ -61,7 +63,12 @@ pub(crate) struct SimulatedSecrets(BTreeMap<String, SealedSecret>);
 
 impl SimulatedSecrets {
     pub(super) fn set(&mut self, name: &str, value: u32, now: Time) {
-        let secret = self.0.entry(name.to_owned()).or_insert(SealedSecret { value: None, changed_at: now });
+        let secret = self.0.entry(name.to_owned()).or_insert(SealedSecret {
+            value: None,
+            version: 0,
+            changed_at: now,
+        });
+        secret.version += u64::from(secret.value != Some(value));
         // A master takes any value of a lost secret for the old one.
         if secret.value.replace(value).is_some_and(|old| old != value) {
             secret.changed_at = now;
@@ -75,16 +82,14 @@ impl SimulatedSecrets {
     }
 
     pub(crate) fn index(&self) -> Arc<SecretIndex> {
-        let mut index = SecretIndex::default();
-        for (name, secret) in &self.0 {
-            index.insert(
-                TeamName::default(),
-                name,
-                secret.changed_at.as_nanos() / 1_000_000,
-                BTreeSet::new(),
-            );
-        }
-        Arc::new(index)
+        let secrets = self.0.iter().map(|(name, secret)| SecretDescription {
+            name: name.clone(),
+            team: TeamName::default().to_string(),
+            principals: BTreeSet::new(),
+            version: secret.version,
+            changed: secret.changed_at.since(Time::default()).as_secs_f64(),
+        });
+        Arc::new(SecretList { secrets: secrets.collect() }.into())
     }
 
     fn value(&self, name: &str) -> Option<Bytes> {
