@@ -142,8 +142,10 @@ impl ApiCall<'_> {
         let mut default_user = DefaultUser::Submitter(None);
         let is_partial = self.is_app(name) && (is_patch || self.switch("partialUpdate", true));
         // Clients also send whole apps as partial updates.
-        let is_derived =
-            is_partial && ["cmd", "args", "container"].iter().all(|field| body.get(field).is_none());
+        let is_derived = is_partial && {
+            let stored = document(&self.caller.jobs.current(name).origin);
+            is_patch || fields(&stored).any(|(field, _)| field != "id" && body.get(field).is_none())
+        };
         if is_partial {
             let current = self.caller.jobs.current(name);
             if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {

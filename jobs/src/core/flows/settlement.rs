@@ -149,7 +149,7 @@ impl Jobs {
         for (key, claim) in volumes.adoptable {
             self.adopt_claim(name, key, claim);
         }
-        if volumes.has_doubtful_copies {
+        if volumes.has_doubtful_copies && self.is_active(name) {
             self.edit_recovery(name).has_doubtful_copies = true;
         }
         volumes.problem

@@ -241,6 +241,10 @@ impl RecoveryView<'_> {
         findings
             .adoptable
             .retain(|stray| is_own(&stray.task.origin.work) && is_open(stray.task.origin.position));
+        if predecessor.is_none() && version.spec.gang().is_some() {
+            // The member of an earlier launch must not displace the recorded ones.
+            findings.adoptable.retain(|stray| stray.task.origin.serial > job.launched);
+        }
         // After the confirmation, the submission of a job that has ended is a request to run it again.
         if !is_restored && findings.adoptable.is_empty() {
             return;
@@ -265,8 +269,9 @@ impl RecoveryView<'_> {
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
         };
         let lacks_result = findings.past.iter().any(PastLaunch::lacks_result);
+        let may_repeat = !spec.placement.queue.no_requeue && !self.lacks_results_since(job.submitted_at);
         findings.fate = if (is_restored && self.tables.tasks(name).any(is_unreported))
-            || (lacks_result && !running.is_empty() && spec.placement.queue.no_requeue)
+            || (lacks_result && !running.is_empty() && !may_repeat)
         {
             JobFate::Uncertain
         } else if !is_restored || unexplained.is_empty() {

@@ -161,9 +161,20 @@ impl RecoveryView<'_> {
         if !findings.adoptable.is_empty() {
             add(self.describe_strays(&findings.adoptable), "adopted");
         }
-        let adoptable: BTreeSet<_> = findings.adoptable.iter().map(|stray| &stray.task.id).collect();
+        if findings.past.iter().any(|launch| launch.has_gap && !launch.running.is_empty()) {
+            add(
+                "runs without one of its nodes".to_owned(),
+                "its other nodes are stopped, so that all can start again",
+            );
+        }
+        let mut reported: BTreeSet<_> =
+            findings.past.iter().flat_map(|launch| &launch.abandoned).map(|task| &task.id).collect();
+        if !reported.is_empty() {
+            add(format!("may still run {} of an earlier launch", counted(reported.len(), "task")), "killed");
+        }
+        reported.extend(findings.adoptable.iter().map(|stray| &stray.task.id));
         let mut others = self.strays(name);
-        others.retain(|stray| !adoptable.contains(&stray.task.id));
+        others.retain(|stray| !reported.contains(&stray.task.id));
         if !others.is_empty() && self.tables.is_active(name) {
             add(
                 self.describe_strays(&others),

@@ -724,6 +724,7 @@ fn gang_that_has_lost_a_node_without_a_trace_starts_again() {
     let backup = cluster.start_with_backup("command='x';nodes=2;steps={}", false);
     cluster.running.remove(&cluster.launched[1].task_id);
     cluster.restore(backup);
+    cluster.assert_reports("runs without one of its nodes");
     cluster.confirm();
     assert_eq!(cluster.launched.len(), 4);
     assert_eq!(cluster.superseded_attempts(), [true]);
@@ -742,6 +743,7 @@ fn survivor_of_an_earlier_launch_is_killed_and_does_not_disturb_its_gang() {
         cluster.witnesses.ledgers.remove(&lost.agent_id);
         cluster.running.insert(lost.task_id, survivor);
         cluster.restore(backup);
+        cluster.assert_reports("1 task of an earlier launch");
         cluster.confirm();
         assert_eq!(cluster.running_ids(), current);
         assert_eq!(cluster.launched.len(), 4);

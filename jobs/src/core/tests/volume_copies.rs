@@ -161,5 +161,8 @@ fn plain_copy_does_not_take_the_turn_of_a_database_between_two_tasks() {
     cluster.submit("db", "service", &file(",command='dump'"), 20);
     cluster.submit("web", "service", &file(""), 20);
     cluster.report(&cluster.launched[0].task_id.clone(), TaskState::Failed, |_| {});
+    cluster.draining = cluster.agents.keys().cloned().collect();
+    cluster.run(1);
+    assert!(!cluster.jobs.tables.tasks.has_any(&id("db")));
     assert!(cluster.jobs.due_backups().iter().all(|backup| backup.job == id("db")));
 }

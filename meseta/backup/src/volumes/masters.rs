@@ -1,6 +1,6 @@
 //! Stores the backups of volumes on all masters. A backup counts once a majority has it, so it outlives any one host.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -51,12 +51,19 @@ pub(super) struct MasterShelves {
     /// The masters that have not failed during the operation, as `host:port`. This master comes first.
     working: RefCell<Vec<String>>,
     majority: usize,
+    /// Number of masters that have not reported a full disk during the operation.
+    with_space: Cell<usize>,
 }
 
 impl MasterShelves {
     pub(super) fn new(bridge: NodeBridge, mut peers: Vec<String>) -> Self {
         peers.insert(0, bridge.node.address().to_string());
-        Self { bridge, majority: peers.len() / 2 + 1, working: RefCell::new(peers) }
+        Self {
+            bridge,
+            majority: peers.len() / 2 + 1,
+            with_space: Cell::new(peers.len()),
+            working: RefCell::new(peers),
+        }
     }
 
     fn ask_each(
@@ -75,7 +82,7 @@ impl MasterShelves {
     fn ask_majority(&self, path: &str, operation: ShelfOperation) -> io::Result<Vec<ShelfResponse>> {
         let masters = self.working.take();
         let mut responses = Vec::new();
-        let mut failures = Vec::new();
+        let mut problem = "most masters have failed".to_owned();
         for (result, master) in self.ask_each(&masters, path, operation)?.into_iter().zip(masters) {
             match result {
                 Ok(response) => {
@@ -84,16 +91,19 @@ impl MasterShelves {
                 }
                 Err(error) => {
                     tracing::warn!(path, %error, "continuing without the backups of a master");
-                    failures.push(error);
+                    if error.kind() == io::ErrorKind::StorageFull {
+                        self.with_space.update(|count| count - 1);
+                    }
+                    problem = error.to_string();
                 }
             }
         }
         if responses.len() >= self.majority {
             return Ok(responses);
         }
-        // Old backups are removed for a lack of space, so any other reason takes precedence.
-        let failure = failures.into_iter().min_by_key(|error| error.kind() == io::ErrorKind::StorageFull);
-        Err(failure.unwrap_or_else(|| io::Error::other("most masters have failed")))
+        // Old backups are removed for a lack of space, which a passing failure of another master must not cause.
+        let is_full = self.with_space.get() < self.majority;
+        Err(io::Error::new(if is_full { io::ErrorKind::StorageFull } else { io::ErrorKind::Other }, problem))
     }
 }
 

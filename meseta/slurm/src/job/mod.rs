@@ -46,8 +46,9 @@ impl SlurmJob {
     /// Returns a job without a command. By default, it is named after `program`.
     pub(crate) fn of(options: &GivenOptions, program: &str) -> Result<Self> {
         // By itself, `--export=ALL` passes no variables into an image.
-        let names_variables =
-            options.has(OptionKey::ContainerEnv) && options.text(OptionKey::Export) == Some("ALL");
+        let names_variables = options.has(OptionKey::Image)
+            && options.has(OptionKey::ContainerEnv)
+            && options.text(OptionKey::Export) == Some("ALL");
         let export = if names_variables {
             options.parse(OptionKey::ContainerEnv)?
         } else {

@@ -150,5 +150,8 @@ fn variables_for_the_container_add_to_the_exported_ones() {
     for directives in ["--export=ALL,LR=0.1 --container-env=FOO", "--container-env=FOO --export=ALL,LR=0.1"] {
         assert_eq!(translate(directives).unwrap().export, Some("ALL,LR=0.1,FOO".parse().unwrap()));
     }
-    assert_eq!(translate("--export=ALL --container-env=FOO").unwrap().export, Some("FOO".parse().unwrap()));
+    assert_eq!(
+        translate("--container-image=alpine --export=ALL --container-env=FOO").unwrap().export,
+        Some("FOO".parse().unwrap())
+    );
 }

@@ -27,9 +27,10 @@ impl VolumeEditor<'_> {
         }
         let releases = &mut self.tables.disk_releases;
         releases.insert(stable_hash(&disk.id), self.now);
-        if releases.len() > MAX_DISK_RELEASES {
-            let oldest = releases.values().min().copied();
-            releases.retain(|at| Some(*at) > oldest);
+        if releases.len() > MAX_DISK_RELEASES
+            && let Some(oldest) = releases.iter().min_by_key(|(_, at)| **at).map(|(hash, _)| *hash)
+        {
+            releases.remove(&oldest);
         }
         let released = VolumeKey::Released(disk.id.clone());
         self.volumes.disks.due.extend([key.clone(), released.clone()]);
