@@ -114,6 +114,23 @@ impl Jobs {
         }
     }
 
+    /// Records the secrets that are set again while a service waits for its recovery. A further value then counts as a
+    /// change as soon as the service is reviewed.
+    pub(super) fn note_secrets_of_suspended(&mut self, name: &JobId) {
+        let version =
+            self.tables.active_version(name).filter(|version| version.spec.kind() == JobKind::Service);
+        let Some(version) = version.filter(|_| !self.tables.is_frozen(name)).cloned() else { return };
+        let Some(needs) = self.inputs.configuration.watch_inputs(&mut self.tables, &version) else { return };
+        let needs = if version.spec.rewrites_files() { Arc::default() } else { needs };
+        let old = self.tables.jobs[name].inputs.as_deref().cloned().unwrap_or_default();
+        let mut secrets =
+            self.inputs.configuration.present_inputs(&self.templates(), &version, &needs, &old).secrets;
+        secrets.extend(self.without_repaired_secrets(name, &old.secrets, &secrets));
+        if secrets != old.secrets {
+            self.tables.jobs.edit(name).inputs.get_or_insert_default().secrets = secrets;
+        }
+    }
+
     fn compare_inputs(&mut self, version: &JobVersion, needs: &TemplateNeeds) {
         let name = &version.spec.name;
         let old = self.tables.jobs[name].inputs.as_deref().cloned().unwrap_or_default();

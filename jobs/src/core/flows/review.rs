@@ -24,6 +24,7 @@ impl Jobs {
             }
             self.volumes.disks.wake_disks(&self.tables, &name);
             if self.tables.is_frozen(&name) || self.recovery().suspends(&name) {
+                self.note_secrets_of_suspended(&name);
                 self.rosters.remove(&name);
                 self.set_demand(&name, None);
                 self.update_listing(&name);

@@ -175,6 +175,13 @@ impl RecoveryMemory {
         })
     }
 
+    /// Reports whether the ledger of a task's agent would have the task if its launch had arrived.
+    pub(super) fn would_have_trace(&self, task: &Attempt) -> bool {
+        let ledger = self.agents.get(&task.agent_id).and_then(|agent| agent.inventory.ledger.as_ref());
+        // The time of a dropped entry is that of the agent's clock, and proves nothing about this launch.
+        task.started_at.is_none() && ledger.is_some_and(|ledger| ledger.dropped_until.is_none())
+    }
+
     /// Retains the end of a stray, in case a job adopts it before the next inventory arrives.
     pub(crate) fn note_end_of_stray(&mut self, status: &TaskStatus) {
         let agent = status.agent_id.as_ref().and_then(|id| self.agents.get_mut(id));

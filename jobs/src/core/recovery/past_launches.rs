@@ -61,6 +61,8 @@ pub(in crate::core) struct PastLaunch {
     pub(crate) is_followed: bool,
     /// Whether a member has disappeared without a trace.
     pub(crate) has_gap: bool,
+    /// Whether all such members have never reached their agents.
+    is_undelivered: bool,
 }
 
 impl PastLaunch {
@@ -91,7 +93,7 @@ impl PastLaunch {
 
     /// Reports whether the tasks may have had a result that no agent has reported.
     pub(super) fn lacks_result(&self) -> bool {
-        self.has_gap && !self.is_followed && !self.is_stopping
+        self.has_gap && !self.is_undelivered && !self.is_followed && !self.is_stopping
     }
 
     fn is_lone(&self, test: impl Fn(&PastTask) -> bool) -> bool {
@@ -157,6 +159,9 @@ impl RecoveryView<'_> {
             launch.has_gap = launch.ended.iter().any(|task| task.entry.is_none())
                 || (!launch.is_recorded
                     && launch.ended.len() + launch.running.len() < spec.members() as usize);
+            let mut traceless = launch.ended.iter().filter(|task| task.entry.is_none());
+            launch.is_undelivered = launch.is_recorded
+                && traceless.all(|task| self.memory.would_have_trace(&self.tables.tasks[&task.key]));
             if let Some(earlier) = list.last_mut().filter(|earlier| earlier.element == element) {
                 // The late success of an unreachable task stops its replacement.
                 let is_duplicate = spec.members() == 1

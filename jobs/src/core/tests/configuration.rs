@@ -285,3 +285,23 @@ fn new_masters_finish_the_rotation_of_a_secret() {
     assert!(old.iter().all(|id| !cluster.running.contains_key(id)));
     assert_eq!(cluster.launched.len(), 4);
 }
+
+#[test]
+fn secret_that_changes_after_its_repair_and_before_the_confirmation_reaches_its_service() {
+    for is_in_backup in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        let file = "command='x';secrets.A='db'";
+        rotate(cluster, 1);
+        cluster.submit("other", "service", "command='x'", 30);
+        let early = cluster.store.clone();
+        cluster.submit("web", "service", file, 30);
+        let late = cluster.store.clone();
+        rotate(cluster, 2);
+        cluster.restore(if is_in_backup { late } else { early });
+        rotate(cluster, 3);
+        cluster.submit("web", "service", file, 1);
+        rotate(cluster, 4);
+        cluster.confirm();
+        assert_eq!(cluster.launched.len(), 4, "{is_in_backup}");
+    }
+}

@@ -103,12 +103,27 @@ fn finished_chain_runs_again_only_on_request() {
 }
 
 #[test]
+fn launch_that_has_never_reached_its_agent_is_repeated_after_a_restore() {
+    for lines in ["command='work'", "command='work';queue.no_requeue=true"] {
+        let cluster = &mut ModelCluster { pulls_hang: true, ..ModelCluster::new(1) };
+        cluster.submit("sim", "batch", lines, 2);
+        cluster.running.clear();
+        cluster.restore(cluster.store.clone());
+        cluster.confirm();
+        assert_eq!(cluster.running.len(), 1, "{lines}");
+    }
+}
+
+#[test]
 fn task_without_a_trace_holds_its_job() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("sim", "batch", "command='work'", 2);
     let backup = cluster.store.clone();
     cluster.end_first(TaskState::Finished);
-    cluster.witnesses.ledgers.clear();
+    for ledger in cluster.witnesses.ledgers.values_mut() {
+        ledger.pages.clear();
+        ledger.dropped_until = Some(UnixTime(0));
+    }
     cluster.restore(backup);
     cluster.assert_reports("no agent has a record");
     cluster.assert_untouched(ModelCluster::confirm);
