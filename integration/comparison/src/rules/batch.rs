@@ -183,7 +183,11 @@ pub(super) fn reruns(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             facts.trial.has_deed(job.name(), DeedKind::FreshStart, previous.started_at, run.started_at);
         // New masters number the versions of a service from 1 again, and with them its migrations.
         let is_other_migration = job.is_service && facts.has_recovery(previous.started_at, run.started_at);
-        let is_lost = facts.is_disturbed(JobRun { job, run: previous }) && !job.has(JobFeature::NoRequeue);
+        // A gang whose other rank could not start was neither preempted nor lost.
+        let is_incomplete =
+            job.has_ranks() && facts.peer_of(previous).is_none() && previous.has_ended(Ending::Stopped);
+        let may_repeat = !job.has(JobFeature::NoRequeue) || is_incomplete;
+        let is_lost = may_repeat && facts.is_disturbed(JobRun { job, run: previous });
         require(
             is_lost || is_requested || is_other_migration || previous.has_ended(Ending::UnfitHost),
             job,
