@@ -78,8 +78,10 @@ impl Jobs {
     /// Leaves a task that the master does not know to the confirmation: it may have succeeded long ago. Returns whether
     /// the update is such a one.
     pub(super) fn defer_loss(&mut self, key: &TaskKey, status: &TaskStatus) -> bool {
-        let is_deferred = matches!(status.state, TaskState::Gone | TaskState::Unknown)
-            && status.reason == Some(Reason::Reconciliation)
+        let is_unknown = matches!(status.state, TaskState::Gone | TaskState::Unknown)
+            && status.reason == Some(Reason::Reconciliation);
+        // Earlier ends in the ledgers may explain a kill, so it is replayed after them.
+        let is_deferred = (is_unknown || self.recovery().is_lost_kill(key, status))
             && self.recovery().hold().is_some()
             && self.recovery().suspends(&key.job);
         if is_deferred {

@@ -11,7 +11,7 @@ use crate::core::attempts::{
 };
 use crate::core::focus::PanicSite;
 use crate::core::store::{
-    Attempt, AttemptEnd, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey,
+    Attempt, AttemptEnd, ClusterFault, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey,
 };
 use crate::core::{JobEvent, Jobs, Output};
 use crate::launch::SIDECAR_SEPARATOR;
@@ -114,7 +114,11 @@ impl Jobs {
         // The versions of an active batch job have the same checks, and the time limit of the newest one applies.
         let is_batch = version.spec.kind() == JobKind::Batch;
         let applied = if is_batch { self.current(&key.job).clone() } else { version.clone() };
+        let is_lost_kill = self.recovery().is_lost_kill(key, status);
         let task = self.tables.tasks.edit_in_memory(key);
+        if is_lost_kill {
+            task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
+        }
         task.update(&applied.spec, status, self.clock.now());
         let has_changed = *task != old;
         task.confirmed = true;

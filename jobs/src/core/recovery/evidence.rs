@@ -1,20 +1,25 @@
 //! The reports of the agents. The master repeats them for each new scheduler, so none is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use api::cluster::AgentCapacity;
 use api::job_file::JobId;
+use libactor::Time;
 use protocol::recovery::{
-    AgentInventory, Epoch, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
+    AgentInventory, Epoch, HoldCause, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
 };
-use protocol::{AgentId, TaskId, TaskStatus, UnixTime};
+use protocol::{AgentId, TaskId, TaskState, TaskStatus, UnixTime};
 
 use super::RecoveryView;
-use crate::core::store::{Attempt, ThawedJob};
+use crate::core::store::{Attempt, TaskKey, ThawedJob};
 use crate::launch::strip_job;
 
 /// Highest job number that an agent can report. A false report must leave room to continue counting.
 const MAX_REPORTED_NUMBER: u64 = 1 << 40;
+
+/// Time within which the last orders of a lost scheduler take effect, by the clocks of the agents.
+const KILL_DELIVERY: Duration = Duration::from_secs(10);
 
 /// The master's findings.
 #[derive(Debug, Default)]
@@ -167,7 +172,7 @@ impl RecoveryMemory {
     }
 
     /// Reports whether the agent of a restored task has reported, and does not run it.
-    pub(super) fn has_vanished(&self, task: &Attempt) -> bool {
+    fn is_missing(&self, task: &Attempt) -> bool {
         self.agents.get(&task.agent_id).is_some_and(|agent| {
             agent.inventory.ledger.is_some()
                 && !agent.listed.contains_key(&task.id)
@@ -244,6 +249,35 @@ impl RecoveryMemory {
 }
 
 impl RecoveryView<'_> {
+    /// Reports whether a task from before the recovery no longer runs. No inventory lists the later ones.
+    pub(super) fn has_vanished(&self, name: &JobId, task: &Attempt) -> bool {
+        self.memory.is_missing(task) && !self.is_launch_of_new_masters(name, task)
+    }
+
+    /// Only masters without a state launch tasks during a hold, and they have chosen the tags of all their jobs.
+    fn is_launch_of_new_masters(&self, name: &JobId, task: &Attempt) -> bool {
+        self.memory.last.is_some_and(|hold| hold.cause == HoldCause::NoState)
+            && suffix_of(task).rsplit_once('-').is_some_and(|(tag, _)| tag == self.tables.jobs[name].tag)
+    }
+
+    /// Reports whether an update may end the grace period of a batch task that the lost scheduler has killed.
+    pub(in crate::core) fn is_lost_kill(&self, key: &TaskKey, status: &TaskStatus) -> bool {
+        let Some(hold) = self.memory.last else { return false };
+        let task = &self.tables.tasks[key];
+        let spec = &self.tables.version(&key.job, task.version).spec;
+        let restored_at = Time::from_nanos(hold.restored_at.0);
+        let ended_at = status.timestamp.map_or(self.now, |at| Time::from_nanos(at.0));
+        let has_reason = task.is_stopping()
+            || status.reason.is_some()
+            || status.healthy == Some(false)
+            || task.final_report.as_ref().is_some_and(|report| report.has_failed_sidecar);
+        status.state == TaskState::Killed
+            && !has_reason
+            && spec.batch().is_some()
+            && task.launched_at <= restored_at + KILL_DELIVERY
+            && ended_at <= restored_at + spec.kill_grace() + KILL_DELIVERY
+    }
+
     pub(in crate::core) fn thawed_jobs(&self) -> impl Iterator<Item = &ThawedJob> {
         let all = self.tables.frameworks.values().flat_map(|framework| &framework.thawed);
         all.filter(|job| job.epoch == self.memory.epoch)

@@ -88,7 +88,7 @@ impl RecoveryView<'_> {
     pub(in crate::core) fn findings(&self, name: &JobId, is_restored: bool) -> JobFindings {
         let mut findings = JobFindings::default();
         if is_restored {
-            findings.vanished = self.tables.tasks.keys_of_where(name, |task| self.memory.has_vanished(task));
+            findings.vanished = self.tables.tasks.keys_of_where(name, |task| self.has_vanished(name, task));
         }
         if !self.tables.is_active(name) {
             findings.past = self.past_launches(name, &findings, &[]);

@@ -58,7 +58,8 @@ impl RecoveryView<'_> {
     /// Reports whether all tasks of a job have a newer value of a secret than the one with this stamp.
     pub(in crate::core) fn has_newer_secret(&self, name: &JobId, secret: &str, stamp: u64) -> bool {
         let count = self.tasks_with_newer_secret(name, secret, stamp);
-        count > 0 && count == self.tables.tasks(name).filter(|task| !self.has_ended_unnoticed(task)).count()
+        count > 0
+            && count == self.tables.tasks(name).filter(|task| !self.has_ended_unnoticed(name, task)).count()
     }
 
     fn tasks_with_newer_secret(&self, name: &JobId, secret: &str, stamp: u64) -> usize {
@@ -94,8 +95,8 @@ impl RecoveryView<'_> {
         outdated.map(|(key, _)| key.clone()).collect()
     }
 
-    fn has_ended_unnoticed(&self, task: &Attempt) -> bool {
-        self.hold().is_some() && self.memory.has_vanished(task)
+    fn has_ended_unnoticed(&self, name: &JobId, task: &Attempt) -> bool {
+        self.hold().is_some() && self.has_vanished(name, task)
     }
 
     /// Reports whether running tasks may have got files after the restored state. A rewrite leaves no trace in the

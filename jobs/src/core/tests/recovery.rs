@@ -794,3 +794,42 @@ fn attempts_that_a_resubmitted_job_adopts_provide_its_results() {
     let tasks = crate::model::status(&cluster.jobs, &id("sim")).unwrap().tasks;
     assert!(matches!(&tasks[..], [task] if !task.earlier && !task.superseded), "{tasks:?}");
 }
+
+#[test]
+fn rank_that_the_lost_scheduler_has_killed_does_not_fail_its_gang_during_the_hold() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("sim", "batch", "command='slow';nodes=2;steps={}", 2);
+    let backup = cluster.store.clone();
+    cluster.end_first(TaskState::Finished);
+    cluster.restore(backup);
+    cluster.end_first(TaskState::Killed);
+    cluster.confirm();
+    assert_eq!(cluster.result("sim"), Some(JobResult::Succeeded));
+}
+
+#[test]
+fn kill_after_a_confirmation_is_excused_only_within_its_grace_period() {
+    for (seconds, result) in [(0, None), (200, Some(JobResult::Failed))] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("sim", "batch", "command='slow';kill_grace=100", 2);
+        cluster.restore(cluster.store.clone());
+        cluster.confirm();
+        cluster.run(seconds);
+        cluster.end_first(TaskState::Killed);
+        assert_eq!(cluster.result("sim"), result);
+    }
+}
+
+#[test]
+fn instance_that_starts_during_the_hold_is_not_forgotten_in_an_update() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", "command='v1';single=true", 5);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("db", "service", "command='v1';single=true", 5);
+    cluster.end_first(TaskState::Failed);
+    assert_eq!(cluster.launched.len(), 2);
+    cluster.submit("db", "service", "command='v2';single=true", 5);
+    cluster.confirm();
+    assert_eq!(cluster.census(command), "v2");
+    assert_eq!(cluster.max_running, 1);
+}
