@@ -65,7 +65,12 @@ impl Agent {
             // A task may control any executor but that of a pod, which passes on the causes that the agent has stated.
             status.cause.take_if(|_| !executor.info.is_default());
         }
-        if self.drain.is_active() && matches!(status.state, TaskState::Killing | TaskState::Killed) {
+        // Restored masters can end a drain during the grace period of a task.
+        let mut earlier =
+            self.workloads.task(&framework_id, &status.task_id).into_iter().flat_map(|task| &task.statuses);
+        let is_drained =
+            self.drain.is_active() || earlier.any(|one| one.reason == Some(Reason::AgentDraining));
+        if is_drained && matches!(status.state, TaskState::Killing | TaskState::Killed) {
             // Replaces any other reason: frameworks must see that the agent is draining.
             status.reason = Some(Reason::AgentDraining);
         }
