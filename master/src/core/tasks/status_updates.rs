@@ -9,6 +9,7 @@ use protocol::{
 
 use super::{add_status, visible_state};
 use crate::core::agents::validate;
+use crate::core::frameworks::Framework;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
@@ -52,11 +53,20 @@ impl Master {
         let known = framework.tasks.get(&task_id).is_some_and(|record| record.task.agent_id == *agent_id);
         if known {
             self.counters.count("valid_status_updates");
+            let uuid = status.uuid;
+            let is_last = status.state.is_terminal();
             self.update_task(turn, &framework_id, status, latest_state);
             if let Some(framework) = self.frameworks.get(&framework_id)
                 && let Some(record) = framework.tasks.get(&task_id)
             {
                 self.permissions.charge_record(&framework.info, &record.task);
+                // Without an acknowledgement, the task would hold up every drain of its agent. The ledger retains the end.
+                if latest_state.is_terminal() && self.is_replaced_scheduler(framework) {
+                    if is_last {
+                        self.complete_task(turn, &framework_id, &task_id);
+                    }
+                    self.acknowledge_for_framework(turn, agent_id, framework_id, task_id, uuid);
+                }
             }
             return;
         }
@@ -73,6 +83,14 @@ impl Master {
             status.state = visible_state(&framework.info, status.state);
             framework.send(turn, Event::Update(status));
         }
+    }
+
+    /// Reports whether the built-in scheduler has left a framework in a recovery, and continues as another one.
+    fn is_replaced_scheduler(&self, framework: &Framework) -> bool {
+        framework.pid.is_none()
+            && framework.info.is_built_in()
+            && !self.is_on_hold()
+            && self.frameworks.all().values().any(|other| other.info.is_built_in() && other.pid.is_some())
     }
 
     /// Stops a task that was declared lost while its launch was on the way, or its custom executor if the
