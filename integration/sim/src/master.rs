@@ -160,7 +160,9 @@ impl MasterHost {
     /// Starts the master machine of a term with the registry.
     fn new(setup: MasterSetup, mut random: Random, term: u64, state: Arc<State>, now: Time) -> Self {
         let allocator = Hierarchical::new(AllocatorConfig::default(), random.next_u64());
-        let mut machine = Master::new(setup.config.clone(), random.next_u64(), now, Box::new(allocator));
+        // Two simulated processes can get the same seed, but a master must not take the stamps of another one for its own.
+        let seed = random.next_u64() ^ now.as_nanos();
+        let mut machine = Master::new(setup.config.clone(), seed, now, Box::new(allocator));
         machine.recover(now, state);
         machine.propose_stamp_key(now.as_nanos().into());
         let observer = Observer::of(&machine);

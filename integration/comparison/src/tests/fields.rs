@@ -56,6 +56,7 @@ const OMISSIONS: &[Omission] = &[
                  TaskSize.gpu_mem TaskSize.gpu_type TaskSize.gpus \
                  VolumeSpec.local VolumeSpec.profile VolumeSpec.upload",
     },
+    Omission { reason: "a testbed has no storage for copies of volumes", fields: "VolumeSpec.backup" },
     Omission {
         reason: "a testbed has no clients that connect to tasks",
         fields: "ingress session tty Sidecar.tty PortSpec.host_port PortSpec.loopback PortSpec.on_host \

@@ -295,7 +295,7 @@ impl TrialUser {
     }
 }
 
-/// Records the tasks that the status shows on silent hosts, and gives up volumes that are certainly lost.
+/// Records the tasks that the status shows on silent hosts, releases incomplete gangs, and gives up lost volumes.
 fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure> {
     let at = trial.cluster.now();
     let details = trial.cluster.status(job.name())?;
@@ -313,6 +313,20 @@ fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure
                 record.stale_tasks.push(StaleTask { job: job.clone(), at, fault: *fault, is_ready });
             }
         }
+    }
+    // New masters cannot tell whether a rank without a trace has run on an agent that is missing.
+    let mut launches = record.runs.iter().filter(|run| job.has_ranks() && job.owns(run));
+    let has_lone_rank = launches.any(|run| {
+        let is_peer = |other: &ProgramRun| {
+            job.owns(other) && other.element == run.element && other.rank != run.rank && other.overlaps(run)
+        };
+        record.hold.is_some_and(|hold| run.started_at < hold.until) && !record.runs.iter().any(is_peer)
+    });
+    if has_lone_rank
+        && let Some(held) =
+            details.runs.iter().chain([&details.summary]).find(|one| one.waiting == Some(WaitReason::Held))
+    {
+        return trial.change(held.name.as_str(), JobAction::Release);
     }
     let has_lost_host = record.faults.iter().any(|fault| fault.mishap == Mishap::GoneHost);
     if has_lost_host && trial.is_calm() && details.summary.waiting == Some(WaitReason::VolumeAgent) {
