@@ -45,7 +45,7 @@ system)
     programs qemu-x86_64:qemu-user
     ;;
 chaos)
-    programs nft:nftables
+    programs nft:nftables chattr:e2fsprogs
     need libfaketime compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'
     ;;
 nightly)

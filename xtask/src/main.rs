@@ -25,7 +25,7 @@ usage: cargo xtask COMMAND
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
                             that has recorded the newest release, or else HEAD. With --program PATH, use that program as the earlier one.
-  chaos [FLAG...]           Inject faults into a cluster in network namespaces, as root. Flags: --faults N, --seed N, --only KIND,...
+  chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
                             Hosts change to the newest recorded release and back, or to --other_program PATH.
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.
   record-formats            Record the messages and stored records of this release. --replace overwrites an earlier recording.

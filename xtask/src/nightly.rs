@@ -19,7 +19,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "comparison", run: comparison },
     NightlyPart { name: "drills", run: drills },
     NightlyPart { name: "upgrade", run: || crate::upgrades::test(&[]) },
-    NightlyPart { name: "chaos", run: || crate::chaos::run(&["--faults=1000"]) },
+    NightlyPart { name: "chaos", run: || crate::chaos::run(&["--faults=1000", "--clusters=16"]) },
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
     NightlyPart { name: "benchmarks", run: benchmarks },

@@ -1,149 +1,177 @@
-//! The choice and the injection of faults.
+//! The forms that a fault can take with real processes. No form may change more than the fault for which it stands.
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use libactor::Random;
 use nix::sys::signal::Signal;
 
-use crate::cluster::{AGENTS, LabCluster, MASTERS};
-use crate::history::{FaultKind, Observation};
-use crate::workload::LabWorkload;
+use crate::cluster::LabCluster;
+use crate::daemon::LabRole;
+use crate::host::PacketLoss;
 
-/// The size of a clock's jump, in seconds. After a smaller one, a schedule rightly waits for up to 15 minutes.
-const CLOCK_JUMP_SECS: Range<usize> = 1200..7200;
+/// The size of a clock's jump, in seconds.
+const CLOCK_JUMP_SECS: Range<u64> = 1200..7200;
+/// The duration of a fault that the operator does not repair, in milliseconds.
+const BRIEF_FAULT_MS: Range<u64> = 1100..5000;
 
-impl FaultKind {
-    /// Reports whether the fault may begin while others last. The runbooks start from a whole cluster.
-    pub(crate) fn may_follow(self) -> bool {
-        self <= Self::PowerLoss
-    }
-
-    /// Returns the relative frequency of the fault. Those that take long are rare.
-    fn weight(self) -> usize {
-        match self {
-            Self::LongOutage => 1,
-            Self::RotateKeys | Self::PowerLoss => 2,
-            Self::ReplaceMaster | Self::RemoveAndAddMaster | Self::RestoreSurvivor | Self::RestoreBackup => 3,
-            Self::FullDisk | Self::ClockJump => 4,
-            Self::Kill | Self::Freeze | Self::Partition | Self::OneWayPartition | Self::Upgrade => 7,
-        }
-    }
-
-    /// Returns the indexes of the hosts that the fault can hit.
-    fn targets(self) -> Range<usize> {
-        match self {
-            Self::PowerLoss | Self::LongOutage => MASTERS..MASTERS + AGENTS,
-            Self::ReplaceMaster
-            | Self::RemoveAndAddMaster
-            | Self::RotateKeys
-            | Self::RestoreSurvivor
-            | Self::RestoreBackup => 0..MASTERS,
-            Self::Kill
-            | Self::Freeze
-            | Self::Partition
-            | Self::OneWayPartition
-            | Self::FullDisk
-            | Self::ClockJump
-            | Self::Upgrade => 0..MASTERS + AGENTS,
-        }
-    }
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FaultForm {
+    Kill,
+    Freeze,
+    /// The daemon stops in an orderly way, and changes to the other program or back.
+    Upgrade,
+    ClockJump,
+    FullDisk,
+    LockedSandboxes,
+    Partition(PacketLoss),
+    ReplaceMaster,
+    RemoveAndAddMaster,
+    RotateKeys,
+    RestoreBackup,
+    RestoreSurvivor,
 }
 
-/// A fault with the index of its host.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ChosenFault {
-    pub(crate) kind: FaultKind,
-    pub(crate) host: usize,
+/// A fault of the comparison that has several forms.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FaultFamily {
+    AgentRestart,
+    BrokenAgent,
+    Partition,
+    NewLeader,
+    Restore,
+}
+
+/// A fault that ends by itself.
+struct BriefFault {
+    form: FaultForm,
+    daemon: usize,
+    until: Instant,
 }
 
 pub(crate) struct FaultInjector {
-    pub(crate) random: Random,
-    pub(crate) kinds: Vec<FaultKind>,
-    /// The programs between which an upgrade changes.
-    pub(crate) programs: Vec<PathBuf>,
+    random: Random,
+    /// A schedule rightly skips its runs when the leader's clock jumps.
+    has_schedule: bool,
+    /// Other keys or members would need further steps in the runbook of a restore.
+    has_backup: bool,
+    brief: Vec<BriefFault>,
+    forms: Vec<String>,
 }
 
 impl FaultInjector {
-    pub(crate) fn pick(&mut self, range: Range<usize>) -> usize {
-        range.start + self.random.below(range.len() as u64) as usize
+    pub(crate) fn new(random: Random, has_schedule: bool) -> Self {
+        Self { random, has_schedule, has_backup: false, brief: Vec::new(), forms: Vec::new() }
     }
 
-    /// Chooses at most `count` different faults. The leader is hit more often than the other hosts.
-    pub(crate) fn choose(&mut self, count: usize, leader: usize) -> Vec<ChosenFault> {
-        let mut lots: Vec<_> =
-            self.kinds.iter().flat_map(|kind| std::iter::repeat_n(*kind, kind.weight())).collect();
-        let mut faults: Vec<ChosenFault> = Vec::new();
-        for _ in 0..count {
-            if lots.is_empty() {
-                break;
-            }
-            let kind = lots[self.pick(0..lots.len())];
-            let hits_leader = kind.targets().contains(&leader) && self.random.chance(250);
-            let host = if hits_leader { leader } else { self.pick(kind.targets()) };
-            // A further fault of a dead daemon would only raise the count.
-            let is_pointless = |earlier: &ChosenFault| {
-                earlier.host == host && [kind, FaultKind::Kill, FaultKind::PowerLoss].contains(&earlier.kind)
-            };
-            if !faults.iter().any(is_pointless) {
-                faults.push(ChosenFault { kind, host });
-            }
-            lots.retain(|kind| kind.may_follow());
-        }
-        faults
+    /// Returns a description of each fault so far.
+    pub(crate) fn forms(&self) -> &[String] {
+        &self.forms
     }
 
-    pub(crate) fn inject(
-        &mut self,
-        fault: ChosenFault,
-        cluster: &mut LabCluster,
-        workload: &LabWorkload,
-    ) -> Result<()> {
-        cluster.restart_exited()?;
-        let host = &mut cluster.hosts[fault.host];
-        cluster.history.record(&Observation::Fault { kind: fault.kind, host: host.name.clone() })?;
-        match fault.kind {
-            FaultKind::Kill => host.stop(Signal::SIGKILL),
-            FaultKind::Freeze => host.signal(Signal::SIGSTOP),
-            FaultKind::Partition | FaultKind::OneWayPartition => self.partition(fault, cluster),
-            FaultKind::FullDisk => host.fill_disk(),
-            FaultKind::ClockJump => {
-                let seconds = self.pick(CLOCK_JUMP_SECS) as i64;
-                host.set_clock(if self.random.chance(500) { seconds } else { -seconds })
-            }
-            FaultKind::PowerLoss => host.power_off(),
-            FaultKind::LongOutage => cluster.make_unreachable(fault.host),
-            FaultKind::ReplaceMaster => cluster.replace_master(fault.host),
-            FaultKind::RemoveAndAddMaster => cluster.remove_and_add_master(fault.host),
-            FaultKind::Upgrade => {
-                host.stop(Signal::SIGTERM)?;
-                host.program = self.programs[usize::from(host.program == self.programs[0])].clone();
-                host.start()
-            }
-            FaultKind::RotateKeys => cluster.rotate_keys(),
-            FaultKind::RestoreSurvivor => cluster.restore_survivor(fault.host),
-            FaultKind::RestoreBackup => cluster.restore_backup(fault.host, workload),
-        }
+    pub(crate) fn note_backup(&mut self) {
+        self.has_backup = true;
     }
 
-    /// Cuts a host off from at least one master, and from most other hosts.
-    fn partition(&mut self, fault: ChosenFault, cluster: &LabCluster) -> Result<()> {
-        let host = &cluster.hosts[fault.host];
-        let is_two_way = fault.kind == FaultKind::Partition;
-        let is_inbound = self.random.chance(500);
-        let master = (fault.host + self.pick(1..MASTERS)) % MASTERS;
-        for (index, other) in cluster.hosts.iter().enumerate() {
-            if index == fault.host || (index != master && self.random.chance(250)) {
-                continue;
+    pub(crate) fn has_brief_faults(&self) -> bool {
+        !self.brief.is_empty()
+    }
+
+    fn number(&mut self, range: Range<u64>) -> u64 {
+        range.start + self.random.below(range.end - range.start)
+    }
+
+    pub(crate) fn choose(&mut self, family: FaultFamily, cluster: &LabCluster) -> FaultForm {
+        use FaultForm::*;
+        let partitions =
+            [PacketLoss::All, PacketLoss::All, PacketLoss::Inbound, PacketLoss::Outbound].map(Partition);
+        let upgrade = cluster.tools.other_program.is_some().then_some(Upgrade);
+        let has_peers = cluster.masters().len() > 1;
+        // The runbooks start from a whole cluster.
+        let is_whole = || self.brief.is_empty() && cluster.check_nodes().is_ok();
+        let mut lots = Vec::new();
+        match family {
+            FaultFamily::AgentRestart => {
+                lots.extend([Kill, Kill, Freeze, ClockJump].into_iter().chain(upgrade))
             }
-            if is_two_way || is_inbound {
-                host.drop_packets_from(other)?;
+            FaultFamily::BrokenAgent => lots.extend([LockedSandboxes, FullDisk]),
+            FaultFamily::Partition => lots.extend(partitions),
+            FaultFamily::NewLeader => {
+                lots.extend([Kill, Kill, Kill, Freeze, FullDisk].into_iter().chain(upgrade));
+                lots.extend((!self.has_schedule).then_some(ClockJump));
+                lots.extend(self.random.pick(&partitions));
+                if !self.has_backup && is_whole() {
+                    lots.push(RotateKeys);
+                    lots.extend([ReplaceMaster, RemoveAndAddMaster].repeat(if has_peers { 2 } else { 0 }));
+                }
             }
-            if is_two_way || !is_inbound {
-                other.drop_packets_from(host)?;
+            FaultFamily::Restore => {
+                lots.push(RestoreBackup);
+                lots.extend((has_peers && is_whole()).then_some(RestoreSurvivor));
             }
         }
+        self.random.pick(&lots).expect("each family must have a form")
+    }
+
+    pub(crate) fn inject(&mut self, form: FaultForm, target: usize, cluster: &mut LabCluster) -> Result<()> {
+        use FaultForm::*;
+        let daemon = &mut cluster.daemons[target];
+        let kind = daemon.kind;
+        match form {
+            Kill => daemon.kill()?,
+            Freeze => daemon.signal(Signal::SIGSTOP)?,
+            Upgrade => {
+                daemon.stop()?;
+                let other = cluster.tools.other_program.as_ref().filter(|other| **other != daemon.program);
+                daemon.program = other.unwrap_or(&cluster.tools.program).clone();
+            }
+            ClockJump => {
+                let seconds = self.number(CLOCK_JUMP_SECS) as i64;
+                daemon.set_clock(if self.random.chance(500) { seconds } else { -seconds })?;
+            }
+            FullDisk => daemon.fill_disk()?,
+            LockedSandboxes => daemon.lock_sandboxes(true)?,
+            Partition(loss) => cluster.hosts[daemon.host].disconnect(loss)?,
+            ReplaceMaster => cluster.replace_master(target)?,
+            RemoveAndAddMaster => cluster.remove_and_add_master(target)?,
+            RotateKeys => cluster.rotate_keys()?,
+            RestoreBackup => cluster.restore_backup()?,
+            RestoreSurvivor => cluster.recover_from(target, &[])?,
+        }
+        let is_brief = match form {
+            FullDisk => true,
+            Kill | Freeze | Upgrade | ClockJump | Partition(_) => kind == LabRole::Master,
+            LockedSandboxes | ReplaceMaster | RemoveAndAddMaster | RotateKeys | RestoreBackup
+            | RestoreSurvivor => false,
+        };
+        if is_brief {
+            let until = Instant::now() + Duration::from_millis(self.number(BRIEF_FAULT_MS));
+            self.brief.push(BriefFault { form, daemon: target, until });
+        }
+        self.forms.push(format!("{kind:?}: {form:?}"));
         Ok(())
+    }
+
+    /// Ends all brief faults at once, before a step with which their repair would interfere.
+    pub(crate) fn repair_all(&mut self, cluster: &mut LabCluster) -> Result<()> {
+        self.brief.drain(..).try_for_each(|fault| fault.repair(cluster))
+    }
+
+    pub(crate) fn repair_due(&mut self, cluster: &mut LabCluster) -> Result<()> {
+        self.brief
+            .extract_if(.., |fault| fault.until <= Instant::now())
+            .try_for_each(|fault| fault.repair(cluster))
+    }
+}
+
+impl BriefFault {
+    fn repair(self, cluster: &mut LabCluster) -> Result<()> {
+        let daemon = &mut cluster.daemons[self.daemon];
+        if matches!(self.form, FaultForm::Partition(_)) {
+            return cluster.hosts[daemon.host].reconnect();
+        }
+        daemon.repair()?;
+        cluster.start(self.daemon)
     }
 }

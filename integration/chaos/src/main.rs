@@ -1,84 +1,68 @@
-//! `cargo xtask chaos`: injects faults into a cluster of real processes, and checks its history from the outside.
-//! `docs/internals/chaos.md` lists the faults and the rules.
+//! `cargo xtask chaos`: runs the [`comparison`] on clusters of real processes. See `docs/internals/chaos.md`.
+//!
+//! | module | content |
+//! |---|---|
+//! | `campaign` | many seeds side by side, and their summary |
+//! | `seed` | the two trials of one seed, in namespaces of their own |
+//! | `testbed`, `faults`, `operations` | the interface for the comparison, the forms of its faults, and the runbooks |
+//! | `counter` | a client that checks the store |
+//! | `cluster`, `daemon`, `host` | the processes and their surroundings |
+//! | `requests`, `system` | HTTP, commands and waits |
 #![allow(clippy::print_stdout, reason = "this program reports its progress")]
 #![allow(
     clippy::disallowed_methods,
     reason = "faults last for a real time, and an outside observer must poll"
 )]
 
-mod checker;
+mod campaign;
 mod cluster;
+mod counter;
+mod daemon;
 mod faults;
-mod history;
 mod host;
 mod operations;
 mod requests;
-mod rounds;
+mod seed;
 mod system;
-mod workload;
+mod testbed;
 
-use std::os::unix::fs::PermissionsExt;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use clap::Parser;
 
-use history::FaultKind;
-
-/// Inject faults into three masters and three agents, and check what their tasks and clients have seen. Needs root.
+/// Run generated jobs on real clusters without and with faults, and check what their users have seen. Needs root.
 #[derive(Debug, Parser)]
-#[command(rename_all = "snake_case")]
+#[command(rename_all = "snake_case", args_override_self = true)]
 struct ChaosFlags {
     /// The program to test (default: the meseta beside this program).
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Another release, to which hosts change and from which they return. Without it, there are no upgrades.
+    /// Another release, to which daemons change and from which they return. Without it, there are no upgrades.
     #[arg(long, value_name = "FILE")]
     other_program: Option<PathBuf>,
-    /// Stop after the round that reaches this number of faults.
+    /// Run consecutive seeds until they have this number of faults.
     #[arg(long, value_name = "N", default_value_t = 100)]
     faults: usize,
-    /// Seed for the choice of faults (default: a new one). The timing of processes differs in each run.
+    /// The first seed (default: a new one). The timing of processes differs in each run.
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Inject only these kinds of faults.
-    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
-    only: Vec<FaultKind>,
-    /// The directory of the run. It is set when this program starts itself in new namespaces.
-    #[arg(long, hide = true)]
+    /// Number of clusters that run side by side.
+    #[arg(long, value_name = "N", default_value = "8")]
+    clusters: NonZeroUsize,
+    /// Number of short faults that three of four seeds get in addition to those of the simulation.
+    #[arg(long, value_name = "N", default_value_t = 7)]
+    extra_faults: u64,
+    /// The directory of one seed. It is set when this program starts itself in new namespaces.
+    #[arg(long, hide = true, requires = "seed")]
     inside: Option<PathBuf>,
 }
 
 fn main() -> Result<()> {
     let flags = ChaosFlags::parse();
-    if let Some(root) = &flags.inside {
-        return rounds::run(&flags, root);
+    if let Some((directory, seed)) = flags.inside.as_ref().zip(flags.seed) {
+        return seed::run(&flags, seed, directory);
     }
-    let directory = tempfile::Builder::new().prefix("meseta-chaos-").tempdir()?;
-    std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755))?;
-    // The shell is the first process of the namespace and reaps orphans. All other processes end with it.
-    let status = Command::new("unshare")
-        .args([
-            "--net",
-            "--mount",
-            "--pid",
-            "--kill-child",
-            "--mount-proc",
-            "sh",
-            "-c",
-            r#""$@"; exit $?"#,
-            "init",
-        ])
-        .arg(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1))
-        .arg("--inside")
-        .arg(directory.path())
-        .status()
-        .context("cannot run unshare")?;
-    let cleanup = system::remove_cgroups(&host::cgroup_prefix(directory.path()));
-    if !status.success() {
-        bail!("the run has failed; its history and logs are in {}", directory.keep().display());
-    }
-    cleanup
+    campaign::run(&flags)
 }

@@ -1,128 +1,180 @@
 //! The runbooks of the manual, as an operator would carry them out.
 
-use anyhow::{Result, ensure};
-use api::jobs::{AgentNotices, JobSummary};
-use api::recovery::{DifferenceKind, RecoveryReport};
-use nix::sys::signal::Signal;
+use std::path::PathBuf;
 
-use crate::cluster::{LabCluster, MASTERS, configure_masters};
-use crate::history::Observation;
-use crate::system::eventually;
-use crate::workload::LabWorkload;
+use anyhow::{Context, Result};
+use api::jobs::AgentNotices;
+use comparison::{HostNumber, RequestFailure};
+
+use crate::cluster::{AGENTS, LONG_COMMAND, LabCluster, SHORT_COMMAND};
+use crate::daemon::LabRole;
+use crate::system::{self, eventually};
+
+/// The name of the copy of each master's work directory.
+const OLDER_COPY: &str = "older-copy";
 
 impl LabCluster {
-    /// Starts a master whose disk is empty, with the join token of another one.
-    fn start_empty(&mut self, master: usize, source: usize) -> Result<()> {
-        self.hosts[master].join_token = Some(self.hosts[source].token_for("master")?);
-        self.hosts[master].start()
-    }
-
-    fn member(&self, master: usize) -> String {
-        format!("{}={}", self.ids[master], self.hosts[master].address())
-    }
-
-    pub(crate) fn replace_master(&mut self, master: usize) -> Result<()> {
-        self.hosts[master].lose_disk()?;
-        let other = (master + 1) % MASTERS;
-        let peer = format!("--from_peer={}", self.hosts[other].address());
-        let host = &self.hosts[master];
-        let id = format!("--id={}", self.ids[master]);
-        // The host of the other master has the login, and sees all disks.
-        let repair = ["masters", "repair", &host.work_dir_flag(), &id, &peer];
-        self.hosts[other].meseta(&repair)?;
-        self.start_empty(master, other)?;
-        eventually(|| self.check_nodes())
-    }
-
-    pub(crate) fn remove_and_add_master(&mut self, master: usize) -> Result<()> {
-        self.administer(&["masters", "remove", &self.ids[master].to_string()])?;
-        self.hosts[master].lose_disk()?;
-        let other = (master + 1) % MASTERS;
-        self.ids[master] += MASTERS;
-        configure_masters(&mut self.hosts, &self.ids);
-        let join = format!("--join={}", self.hosts[other].address());
-        self.hosts[master].arguments.retain(|argument| !argument.starts_with("--peers"));
-        self.hosts[master].arguments.push(join);
-        self.start_empty(master, other)?;
-        configure_masters(&mut self.hosts, &self.ids);
-        self.administer(&["masters", "add", &self.member(master)])?;
-        eventually(|| self.check_nodes())
-    }
-
-    pub(crate) fn rotate_keys(&self) -> Result<()> {
-        self.administer(&["keys", "rotate"])?;
-        eventually(|| self.check_nodes())
-    }
-
-    /// Cuts an agent off until the masters have given it up.
-    pub(crate) fn make_unreachable(&self, agent: usize) -> Result<()> {
-        let agent = &self.hosts[agent];
-        for master in &self.hosts[..MASTERS] {
-            agent.drop_packets_from(master)?;
-            master.drop_packets_from(agent)?;
+    /// Starts a new cluster, and waits for all its nodes.
+    pub(crate) fn found(&mut self) -> Result<()> {
+        self.start_masters_from(self.masters().start)?;
+        eventually(|| Ok(self.find_leader()?))?;
+        for agent in AGENTS {
+            self.start(agent)?;
         }
-        eventually(|| {
-            ensure!(!self.lists_agent(&agent.name)?, "{} does not become unreachable", agent.name);
-            Ok(())
-        })
+        eventually(|| self.check_nodes())
     }
 
-    /// Reactivates the agents on which a full disk has made launches fail.
-    pub(crate) fn lift_quarantines(&self) -> Result<()> {
-        for quarantine in self.read::<AgentNotices>(api::jobs::AGENTS)?.quarantines {
-            self.administer(&["agents", "reactivate", quarantine.agent_id.as_str()])?;
+    /// Starts the master that has or creates the keys, and then the others with its token.
+    fn start_masters_from(&mut self, first: usize) -> Result<()> {
+        self.daemons[first].join_token = None;
+        self.start(first)?;
+        self.distribute_tokens(first)?;
+        self.masters().try_for_each(|master| self.start(master))
+    }
+
+    fn distribute_tokens(&mut self, source: usize) -> Result<()> {
+        for daemon in (0..self.daemons.len()).filter(|daemon| *daemon != source) {
+            self.daemons[daemon].join_token =
+                Some(self.daemons[source].token_for(self.daemons[daemon].kind)?);
         }
         Ok(())
     }
 
-    pub(crate) fn restore_survivor(&mut self, survivor: usize) -> Result<()> {
-        self.history.record(&Observation::SafePoint)?;
-        eventually(|| self.check_nodes())?;
-        for master in (0..MASTERS).filter(|master| *master != survivor) {
-            self.hosts[master].lose_disk()?;
-        }
-        self.hosts[survivor].stop(Signal::SIGTERM)?;
-        self.recover(survivor, &[])
+    fn kill_masters(&mut self) -> Result<()> {
+        self.masters().try_for_each(|master| self.daemons[master].kill())
     }
 
-    /// Restores a backup in which an array is unfinished, although that array has succeeded since.
-    pub(crate) fn restore_backup(&mut self, master: usize, workload: &LabWorkload) -> Result<()> {
-        let directory = tempfile::tempdir_in(&self.root)?;
-        let file = format!("{}/backup", directory.path().display());
-        let key = format!("{}/key", directory.path().display());
-        self.history.record(&Observation::SafePoint)?;
-        self.administer(&["backup", &format!("--file={file}")])?;
-        self.administer(&["backup", "key", &key])?;
-        eventually(|| workload.check_jobs(self))?;
-        for host in &mut self.hosts[..MASTERS] {
-            host.lose_disk()?;
-        }
-        self.recover(
-            master,
-            &[&format!("--from={file}"), &format!("--key={key}"), &format!("--id={}", self.ids[master])],
-        )
+    /// Returns the master with which a recovery begins.
+    fn first_available_master(&self) -> Result<usize, RequestFailure> {
+        self.masters().find(|master| self.host_of(*master).is_reachable()).ok_or(RequestFailure::Unavailable)
     }
 
-    fn recover(&mut self, first: usize, flags: &[&str]) -> Result<()> {
-        let host = &mut self.hosts[first];
-        host.meseta(&[&["masters", "recover", &host.work_dir_flag()], flags].concat())?;
-        self.history.record(&Observation::Restored)?;
-        host.start()?;
-        for master in (0..MASTERS).filter(|master| *master != first) {
-            self.start_empty(master, first)?;
+    /// Destroys a master, and prepares its replacement. Returns another master.
+    fn lose_master(&mut self, master: usize) -> Result<usize> {
+        let other = self.masters().find(|other| *other != master).context("no other master exists")?;
+        self.daemons[master].kill()?;
+        self.daemons[master].erase_disk()?;
+        self.daemons[master].join_token = Some(self.daemons[other].token_for(LabRole::Master)?);
+        eventually(|| Ok(self.find_leader()?))?;
+        Ok(other)
+    }
+
+    pub(crate) fn replace_master(&mut self, master: usize) -> Result<()> {
+        let other = self.lose_master(master)?;
+        let peer = format!("--from_peer={}", self.daemons[other].address);
+        let id = format!("--id={}", self.id_of(master));
+        // The host of the other master has the login, and sees all disks.
+        let repair = ["masters", "repair", &self.daemons[master].work_dir_flag(), &id, &peer];
+        self.run_beside(other, LONG_COMMAND, &repair)?;
+        self.start(master)?;
+        eventually(|| self.check_nodes())
+    }
+
+    pub(crate) fn remove_and_add_master(&mut self, master: usize) -> Result<()> {
+        self.administer(LONG_COMMAND, &["masters", "remove", &self.id_of(master).to_string()])?;
+        let other = self.lose_master(master)?;
+        self.assign_new_id(master);
+        self.daemons[master].flags =
+            vec![format!("--id={}", self.id_of(master)), format!("--join={}", self.daemons[other].address)];
+        self.start(master)?;
+        self.configure();
+        self.administer(LONG_COMMAND, &["masters", "add", &self.member(master)])?;
+        eventually(|| self.check_nodes())
+    }
+
+    pub(crate) fn rotate_keys(&mut self) -> Result<()> {
+        self.administer(LONG_COMMAND, &["keys", "rotate"])?;
+        eventually(|| self.check_nodes())
+    }
+
+    /// Erases the disk of an agent without power, which then joins as a new one.
+    pub(crate) fn mark_gone(&mut self, agent: usize) -> Result<()> {
+        self.distribute_tokens(self.find_leader()?)?;
+        self.administer(SHORT_COMMAND, &["agents", "gone", &self.hosts[agent].name])?;
+        self.daemons[agent].erase_disk()
+    }
+
+    pub(crate) fn reactivate(&self, host: HostNumber) -> Result<()> {
+        let agent = self.listed_agents()?.into_iter().find(|agent| agent.hostname == host.to_string());
+        let agent = agent.ok_or(RequestFailure::Unavailable)?;
+        let notices: AgentNotices = self.read(api::jobs::AGENTS)?;
+        if agent.deactivated || notices.quarantines.iter().any(|one| one.agent_id.as_str() == agent.id) {
+            self.administer(SHORT_COMMAND, &["agents", "reactivate", &agent.id])?;
         }
-        eventually(|| self.check_nodes())?;
-        let report = eventually(|| {
-            let report: RecoveryReport = self.read("/meseta/v1/jobs/recovery")?;
-            ensure!(report.hold.is_some() && report.missing_agents == 0, "no complete review: {report:?}");
-            Ok(report)
-        })?;
-        eventually(|| self.administer(&["recovery", "confirm"]))?;
-        // A job is held if one of its launches was lost with the masters. The history shows whether a task runs twice.
-        for difference in report.differences.iter().filter(|one| matches!(one.kind, DifferenceKind::Job)) {
-            let job = self.read::<JobSummary>(&format!("{}?name={}", api::jobs::SUMMARY, difference.name));
-            if job.is_ok_and(|job| job.held) {
-                self.administer(&["job", "release", &difference.name])?;
+        Ok(())
+    }
+
+    fn backup_directory(&self) -> PathBuf {
+        self.root.join("backup")
+    }
+
+    pub(crate) fn back_up(&self) -> Result<()> {
+        let draft = tempfile::tempdir_in(&self.root)?;
+        let path = draft.path().display();
+        self.administer(SHORT_COMMAND, &["backup", &format!("--file={path}/state")])?;
+        self.administer(SHORT_COMMAND, &["backup", "key", &format!("{path}/key")])?;
+        system::copy_directory(draft.path(), &self.backup_directory())
+    }
+
+    pub(crate) fn restore_backup(&mut self) -> Result<()> {
+        self.kill_masters()?;
+        let first = self.first_available_master()?;
+        self.daemons[first].erase_disk()?;
+        let path = self.backup_directory().display().to_string();
+        let id = format!("--id={}", self.id_of(first));
+        self.recover_from(first, &[&format!("--from={path}/state"), &format!("--key={path}/key"), &id])
+    }
+
+    /// Destroys all masters but one, and recovers the cluster on its host.
+    pub(crate) fn recover_from(&mut self, first: usize, flags: &[&str]) -> Result<()> {
+        self.kill_masters()?;
+        for master in self.masters().filter(|master| *master != first) {
+            self.daemons[master].erase_disk()?;
+        }
+        let recover = ["masters", "recover", &self.daemons[first].work_dir_flag()];
+        self.run_beside(first, LONG_COMMAND, &[&recover, flags].concat())?;
+        self.start_masters_from(first)
+    }
+
+    pub(crate) fn copy_masters(&mut self) -> Result<()> {
+        self.kill_masters()?;
+        self.masters().try_for_each(|master| self.daemons[master].save_disk(OLDER_COPY))?;
+        self.masters().try_for_each(|master| self.start(master))
+    }
+
+    pub(crate) fn restore_copies(&mut self) -> Result<()> {
+        self.kill_masters()?;
+        self.masters().try_for_each(|master| self.daemons[master].restore_disk(OLDER_COPY))?;
+        self.masters().try_for_each(|master| self.start(master))
+    }
+
+    pub(crate) fn erase_masters(&mut self) -> Result<()> {
+        self.kill_masters()?;
+        self.masters().try_for_each(|master| self.daemons[master].erase_disk())?;
+        self.distrustful.extend(AGENTS);
+        self.start_masters_from(self.first_available_master()?)
+    }
+
+    pub(crate) fn erase_keys(&mut self) -> Result<()> {
+        self.kill_masters()?;
+        let first = self.first_available_master()?;
+        for master in self.masters() {
+            system::remove_directory(&self.daemons[master].work_dir().join("security"))?;
+        }
+        self.distrustful.extend(AGENTS);
+        self.daemons[first].flags.push("--new_authority".to_owned());
+        let result = self.start_masters_from(first);
+        self.configure();
+        result
+    }
+
+    /// Runs `meseta keys trust` on the hosts that need it, as far as they are available.
+    pub(crate) fn spread_trust(&mut self) -> Result<()> {
+        for agent in self.distrustful.clone() {
+            let daemon = &self.daemons[agent];
+            if let Some(token) = daemon.join_token.as_ref().filter(|_| self.is_reachable(agent)) {
+                self.run_beside(agent, SHORT_COMMAND, &["keys", "trust", token, &daemon.work_dir_flag()])?;
+                self.distrustful.remove(&agent);
             }
         }
         Ok(())

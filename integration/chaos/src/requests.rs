@@ -1,55 +1,72 @@
 //! Single requests to single masters. Unlike Meseta's own client, this one neither retries nor follows redirects, so
 //! that it can read from a master that wrongly believes to lead.
 
+use std::fs::File;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use comparison::RequestFailure;
+use nix::sched::{CloneFlags, setns};
 use serde::de::DeserializeOwned;
 use ureq::http::{Method, Request, StatusCode};
 
-/// Time for one request.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for each phase of a request.
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(2));
 
 pub(crate) struct MasterAnswer {
-    pub(crate) status: StatusCode,
     /// The version of a key of the store.
     pub(crate) version: Option<String>,
     pub(crate) body: String,
+    status: StatusCode,
 }
 
 impl MasterAnswer {
-    /// Returns the body of a successful answer.
-    pub(crate) fn success(self) -> Result<String> {
-        ensure!(self.status.is_success(), "status {}: {}", self.status, self.body);
-        Ok(self.body)
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, RequestFailure> {
+        serde_json::from_str(&self.body)
+            .map_err(|error| RequestFailure::Refused(format!("invalid response: {error}")))
     }
 }
 
-/// A client with an administrator's token.
-#[derive(Clone)]
+/// A client in the network of one host. Root is an administrator there, even after the masters have lost all tokens.
 pub(crate) struct PlainClient {
     agent: ureq::Agent,
-    token: String,
+    own_network: File,
+    host_network: File,
 }
 
 impl PlainClient {
-    pub(crate) fn new(token: String) -> Self {
-        let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None);
-        let agent =
-            config.max_redirects(0).max_idle_connections(0).http_status_as_error(false).build().into();
-        Self { agent, token }
+    /// Creates a client in the network of a process.
+    pub(crate) fn beside(pid: u32) -> Result<Self> {
+        let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
+        let config =
+            config.timeout_connect(TIMEOUT).timeout_recv_response(TIMEOUT).timeout_recv_body(TIMEOUT);
+        Ok(Self {
+            agent: config.build().into(),
+            own_network: File::open("/proc/thread-self/ns/net")?,
+            host_network: File::open(format!("/proc/{pid}/ns/net"))?,
+        })
     }
 
-    pub(crate) fn send(&self, method: Method, address: &str, path: &str, body: &str) -> Result<MasterAnswer> {
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("http://{address}{path}"))
-            .header("Authorization", format!("Bearer {}", self.token))
-            .header("Content-Type", "application/json");
+    pub(crate) fn send(&self, method: Method, url: &str, body: &str) -> Result<MasterAnswer, RequestFailure> {
+        let enter =
+            |network: &File| setns(network, CloneFlags::CLONE_NEWNET).expect("root may enter a network");
+        enter(&self.host_network);
+        let result = self.exchange(method, url, body);
+        enter(&self.own_network);
+        match result {
+            Ok(answer) if answer.status.is_success() => Ok(answer),
+            Ok(answer) if answer.status == StatusCode::NOT_FOUND => Err(RequestFailure::NotFound),
+            Ok(answer) if answer.status.is_client_error() => Err(RequestFailure::Refused(answer.body)),
+            Ok(_) | Err(_) => Err(RequestFailure::Unavailable),
+        }
+    }
+
+    fn exchange(&self, method: Method, url: &str, body: &str) -> Result<MasterAnswer> {
+        let request = Request::builder().method(method).uri(url);
         let mut response = if body.is_empty() {
             self.agent.run(request.body(())?)?
         } else {
-            self.agent.run(request.body(body)?)?
+            self.agent.run(request.header("Content-Type", "application/json").body(body)?)?
         };
         let version = response
             .headers()
@@ -58,9 +75,5 @@ impl PlainClient {
             .transpose()?
             .map(str::to_owned);
         Ok(MasterAnswer { status: response.status(), version, body: response.body_mut().read_to_string()? })
-    }
-
-    pub(crate) fn read<T: DeserializeOwned>(&self, address: &str, path: &str) -> Result<T> {
-        Ok(serde_json::from_str(&self.send(Method::GET, address, path, "")?.success()?)?)
     }
 }

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
+use nix::mount::{MsFlags, mount};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
 /// Time after which a cluster without faults counts as stuck.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Time between two requests of an observer.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const DISK_OPTIONS: &str = "size=400m,mode=755";
 
 /// Repeats a step until it succeeds. Returns its last error after [`PATIENCE`].
 pub(crate) fn eventually<T>(mut step: impl FnMut() -> Result<T>) -> Result<T> {
@@ -41,6 +43,28 @@ pub(crate) fn shell(script: &str) -> Result<String> {
     output_of(Command::new("sh").args(["-ec", script]))
 }
 
+/// Mounts an empty disk, which is in memory.
+pub(crate) fn mount_disk(path: &Path) -> Result<()> {
+    std::fs::create_dir_all(path)?;
+    mount(Some("none"), path, Some("tmpfs"), MsFlags::empty(), Some(DISK_OPTIONS))
+        .with_context(|| format!("cannot mount {}", path.display()))
+}
+
+/// Removes a directory with its contents, if it exists.
+pub(crate) fn remove_directory(path: &Path) -> Result<()> {
+    if path.exists() {
+        std::fs::remove_dir_all(path).with_context(|| format!("cannot remove {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Replaces a directory with a copy of another one.
+pub(crate) fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    remove_directory(to)?;
+    output_of(Command::new("cp").arg("-a").arg(from).arg(to))?;
+    Ok(())
+}
+
 /// Returns the processes whose directories in `/proc` meet a condition.
 pub(crate) fn processes_where(is_wanted: impl Fn(&Path) -> bool) -> Result<Vec<u32>> {
     let mut found = Vec::new();
@@ -67,8 +91,12 @@ pub(crate) fn send_signal(pid: u32, signal: Signal) -> Result<()> {
 pub(crate) fn remove_cgroups(prefix: &str) -> Result<()> {
     let script = format!(
         r#"for top in /sys/fs/cgroup/{prefix}* /sys/fs/cgroup/*/{prefix}*; do
-            if [ -d "$top" ]; then find "$top" -depth -type d -exec rmdir {{}} +; fi
-        done"#
+            [ -d "$top" ] || continue
+            # A frozen process does not even end after SIGKILL.
+            [ ! -f "$top/freezer.state" ] || for file in $(find "$top" -name freezer.state); do echo THAWED >"$file"; done
+            set -- "$@" "$top"
+        done
+        [ $# = 0 ] || find "$@" -depth -type d -delete"#
     );
     eventually(|| shell(&script))?;
     Ok(())

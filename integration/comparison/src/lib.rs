@@ -26,7 +26,7 @@ mod tests;
 mod trial;
 mod workload;
 
-pub use observation::Observation;
+pub use observation::{FaultImpact, Observation};
 pub use program::{
     Configuration, Ending, LoadedConfiguration, PROGRAM_VARIABLE, Program, ProgramEnd, ProgramPart,
     ProgramRun, SECRET_VARIABLE,

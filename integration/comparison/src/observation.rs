@@ -46,6 +46,17 @@ impl InjectedFault {
     }
 }
 
+/// A fault, and the work that was running when it began.
+#[derive(Clone, Copy, Debug)]
+pub struct FaultImpact {
+    /// The kind of the fault.
+    pub mishap: Mishap,
+    /// Whether a program ran in the cluster.
+    pub meets_work: bool,
+    /// Whether a program ran on the host of the fault. For a fault of the masters, every host counts.
+    pub hits_work: bool,
+}
+
 /// The status of a job for which a user has waited.
 #[derive(Clone, Debug)]
 pub(crate) struct SeenJob {
@@ -112,7 +123,20 @@ pub struct Observation {
 }
 
 impl Observation {
-    pub(crate) fn note(&mut self, at: Duration, job: &str, text: String) {
+    /// Returns the faults that have begun.
+    pub fn impacts(&self) -> impl Iterator<Item = FaultImpact> {
+        self.faults.iter().map(|fault| {
+            let running = || self.runs.iter().filter(|run| run.runs_at(fault.span.from));
+            FaultImpact {
+                mishap: fault.mishap,
+                meets_work: running().next().is_some(),
+                hits_work: running().any(|run| fault.host.is_none_or(|host| host == run.host)),
+            }
+        })
+    }
+
+    /// Adds a line to the story of a job. With an empty name, the line concerns all jobs.
+    pub fn note(&mut self, at: Duration, job: &str, text: String) {
         self.lines.push(StoryLine { at, job: job.to_owned(), text });
     }
 

@@ -67,7 +67,7 @@ pub struct LoadedConfiguration {
 }
 
 /// The true reason for the end of a program, whatever the cluster reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
     /// The work is done, with any exit status.
     Completed,

@@ -196,6 +196,27 @@ impl Scenario {
         }
     }
 
+    /// Adds short faults in quick succession, for a testbed on which each trial takes minutes.
+    pub fn add_short_faults(&mut self, random: &mut Random, count: u64) {
+        use Mishap::{AgentRestart, BrokenAgent, NewLeader, Preemption, Reboot, ShortPartition};
+        let of_hosts = [AgentRestart, AgentRestart, BrokenAgent, Preemption, Reboot, ShortPartition];
+        for _ in 0..count {
+            let mishap = if random.chance(400) { NewLeader } else { one_of(random, &of_hosts) };
+            let position = 1 + random.below(self.faults.len() as u64) as usize;
+            self.faults.insert(position, draw_fault(random, mishap, 15));
+        }
+    }
+
+    /// Returns the number of planned faults.
+    pub fn fault_count(&self) -> usize {
+        self.faults.len()
+    }
+
+    /// Reports whether any job has a feature.
+    pub fn uses(&self, feature: JobFeature) -> bool {
+        self.workload.jobs().any(|job| job.has(feature))
+    }
+
     /// Returns the same jobs for a cluster in which nothing fails.
     #[must_use]
     pub fn without_faults(&self) -> Self {

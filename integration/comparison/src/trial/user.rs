@@ -184,8 +184,9 @@ impl TrialUser {
 
     /// Records the status of a job if the wait for it is over, and returns whether it is.
     fn look_at(&mut self, trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<bool, RequestFailure> {
-        let at = trial.cluster.now();
         let details = trial.cluster.status(job.name())?;
+        // A real job can end during the request.
+        let at = trial.cluster.now();
         let is_over = if job.is_service {
             details.summary.state == JobState::Running
                 && details.summary.healthy == u64::from(job.size)
