@@ -1,4 +1,4 @@
-//! A master or an agent, with a small disk and a clock of its own.
+//! A master or an agent, with a disk and a clock of its own.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 
 use crate::host::LabHost;
-use crate::system::{self, eventually, output_of, send_signal};
+use crate::system::{self, DISK_OPTIONS, eventually, output_of, send_signal};
 
 /// The words with which a daemon logs a crash.
 const CRASH_MARKS: [&str; 3] = ["panicked", "contained panic", "fatal signal"];
@@ -168,7 +168,11 @@ impl LabDaemon {
 
     pub(crate) fn fill_disk(&mut self) -> Result<()> {
         self.has_lacked_space = true;
-        self.shell_on_disk("LC_ALL=C cat /dev/zero 2>&1 >>ballast | grep 'No space left'")
+        // The disk shrinks first, so that the ballast needs little memory.
+        self.shell_on_disk(
+            "mount -o remount,size=$(($(df -k --output=used . | tail -1) + 8192))k .
+            LC_ALL=C cat /dev/zero 2>&1 >>ballast | grep 'No space left'",
+        )
     }
 
     /// Forbids or allows new sandboxes on an agent. Existing sandboxes remain writable.
@@ -189,7 +193,7 @@ impl LabDaemon {
     /// Frees the disk, corrects the clock, and lets a frozen process continue.
     pub(crate) fn repair(&mut self) -> Result<()> {
         if self.ballast().exists() {
-            std::fs::remove_file(self.ballast())?;
+            self.shell_on_disk(&format!("rm ballast; mount -o remount,{DISK_OPTIONS} ."))?;
         }
         self.set_clock(0)?;
         self.signal(Signal::SIGCONT)

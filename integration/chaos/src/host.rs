@@ -160,7 +160,7 @@ impl LabHost {
     /// Returns the cgroups of containers, one in each line.
     pub(crate) fn container_cgroups(&self) -> Result<String> {
         shell(&format!(
-            r#"for group in /sys/fs/cgroup/{0}/*-*/ /sys/fs/cgroup/*/{0}/*-*/; do [ ! -d "$group" ] || echo "$group"; done"#,
+            r#"for group in /sys/fs/cgroup/{0}/*/*-*/ /sys/fs/cgroup/*/{0}/*/*-*/; do [ ! -d "$group" ] || echo "$group"; done"#,
             self.cgroup
         ))
     }

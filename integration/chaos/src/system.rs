@@ -14,7 +14,8 @@ use nix::unistd::Pid;
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Time between two requests of an observer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const DISK_OPTIONS: &str = "size=400m,mode=755";
+/// The options of a disk that is not full.
+pub(crate) const DISK_OPTIONS: &str = "size=8g,mode=755";
 
 /// Repeats a step until it succeeds. Returns its last error after [`PATIENCE`].
 pub(crate) fn eventually<T>(mut step: impl FnMut() -> Result<T>) -> Result<T> {

@@ -18,7 +18,7 @@ use ureq::http::Method;
 use crate::cluster::{AGENTS, LONG_COMMAND, LabCluster, SHORT_COMMAND, position};
 use crate::counter::StoreCounter;
 use crate::faults::{FaultFamily, FaultForm, FaultInjector};
-use crate::system::eventually;
+use crate::system::{eventually, remove_directory};
 
 /// Time between two increments of the counter, unless a brief fault lasts.
 const COUNTER_INTERVAL: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ impl RealTestbed {
     fn remove_jobs(&self) -> Result<()> {
         let jobs: BTreeSet<_> = self.runs().into_iter().map(|run| run.program.job).collect();
         for job in jobs {
-            let action = JobAction::Remove { volumes: false };
+            let action = JobAction::Remove { volumes: true };
             let request = json!(ChangeRequest { name: job.as_str().into(), action, token: None });
             eventually(|| {
                 self.cluster.find_leader()?;
@@ -112,6 +112,8 @@ impl RealTestbed {
             self.cluster.power_off(host)?;
         }
         for daemon in 0..self.cluster.daemons.len() {
+            // The copies of the program fill much memory, and are no evidence.
+            remove_directory(&self.cluster.daemons[daemon].work_dir().join("programs"))?;
             if let Some(line) = self.cluster.daemons[daemon].logged_crash()? {
                 self.object("daemons", format!("{} has crashed: {line}", self.cluster.daemons[daemon].name));
             }

@@ -130,6 +130,8 @@ pub(crate) struct PlannedFault {
     pub(crate) duration: Duration,
     /// The first fault hits the host of its target instead.
     pub(crate) host: HostNumber,
+    /// Whether the fault hits the busiest host without a fault instead.
+    pub(crate) seeks_work: bool,
 }
 
 /// The files that users submit for their services after a recovery, and when they do so.
@@ -203,7 +205,8 @@ impl Scenario {
         for _ in 0..count {
             let mishap = if random.chance(400) { NewLeader } else { one_of(random, &of_hosts) };
             let position = 1 + random.below(self.faults.len() as u64) as usize;
-            self.faults.insert(position, draw_fault(random, mishap, 15));
+            let fault = draw_fault(random, mishap, 15);
+            self.faults.insert(position, PlannedFault { seeks_work: mishap.hits_one_host(), ..fault });
         }
     }
 
@@ -230,5 +233,6 @@ fn draw_fault(random: &mut Random, mishap: Mishap, latest_secs: u64) -> PlannedF
         delay: seconds(random, 0..latest_secs),
         duration: seconds(random, mishap.duration_secs()),
         host: one_of(random, &HostNumber::ALL),
+        seeks_work: false,
     }
 }

@@ -139,6 +139,7 @@ impl<'s> TrialOperator<'s> {
         let now = trial.cluster.now();
         let Some(previous) = trial.record.faults.last() else { return self.aim(trial, fault) };
         let host = if fault.mishap == Mishap::DeadLeaderHost { trial.cluster.leader()? } else { fault.host };
+        let host = if fault.seeks_work { busiest_healthy_host(trial)? } else { host };
         let mut present = trial.record.faults.iter().filter(|other| other.affects(now, now));
         let is_taken = fault.mishap.hits_one_host() && present.any(|other| other.host == Some(host));
         (previous.span.from + fault.delay <= now && !is_taken).then_some(host)
@@ -189,6 +190,18 @@ impl<'s> TrialOperator<'s> {
         });
         record.faults.push(InjectedFault { mishap, host, span: TimeSpan::open(trial.cluster.now()) });
     }
+}
+
+/// Returns the host without a fault that runs the most programs, unless it is the last healthy one.
+fn busiest_healthy_host(trial: &Trial<'_>) -> Option<HostNumber> {
+    let now = trial.cluster.now();
+    let record = &trial.record;
+    let mut hosts = HostNumber::ALL.to_vec();
+    hosts.retain(|host| {
+        !record.faults.iter().any(|fault| fault.host == Some(*host) && fault.affects(now, now))
+    });
+    hosts.sort_by_key(|host| record.runs.iter().filter(|run| run.host == *host && run.end.is_none()).count());
+    hosts.pop().filter(|_| !hosts.is_empty())
 }
 
 impl OpenFault {
