@@ -23,14 +23,8 @@ use crate::error::LaunchFailure;
 use crate::limits::{OUTPUT_FILE_TIMEOUT, SUPERVISOR_KILL_TIMEOUT};
 
 /// Variables of the executor that its tasks do not inherit.
-const OWN_VARIABLES: [&str; 6] = [
-    "PATH",
-    "HOME",
-    "MESOS_DIRECTORY",
-    "MESOS_SANDBOX",
-    "MESOS_CONTAINER_ID",
-    "MESOS_EXECUTOR_AUTHENTICATION_TOKEN",
-];
+const OWN_VARIABLES: [&str; 5] =
+    ["HOME", "MESOS_DIRECTORY", "MESOS_SANDBOX", "MESOS_CONTAINER_ID", "MESOS_EXECUTOR_AUTHENTICATION_TOKEN"];
 
 /// The container of a default executor, in which the containers of its tasks are nested.
 pub(super) struct PodSite {
@@ -230,6 +224,13 @@ mod tests {
         async fn report(&mut self, _: CommandEvent) {
             self.0 = Some(CommandOrder::Kill);
         }
+    }
+
+    #[tokio::test]
+    async fn containers_of_a_pod_inherit_the_path_but_not_the_home() {
+        let variables = ["PATH", "HOME"].map(|name| (name.to_owned(), "/opt/site".to_owned()));
+        let pod = PodSite::new(tempfile::tempfile().unwrap().into(), variables.to_vec(), Clock::real());
+        assert_eq!(pod.environment, variables[..1]);
     }
 
     #[tokio::test]
