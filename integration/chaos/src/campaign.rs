@@ -86,8 +86,9 @@ fn run_isolated(seed: u64, directory: &Path) -> Result<SeedOutcome> {
     let log_path = directory.join("log");
     let log = File::create(&log_path)?;
     // The shell is the first process of the namespace and reaps orphans. All other processes end with it.
-    let status = Command::new("setpriv")
-        .args(["--pdeathsig=KILL", "unshare", "--mount", "--pid", "--kill-child", "--mount-proc"])
+    // Linux divides the processors among sessions, so a session of its own shields the cluster from other load.
+    let status = Command::new("setsid")
+        .args(["setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--pid", "--kill-child", "--mount-proc"])
         .args(["sh", "-c", r#""$@"; exit $?"#, "init"])
         .arg(std::env::current_exe()?)
         .args(std::env::args_os().skip(1))
@@ -96,7 +97,7 @@ fn run_isolated(seed: u64, directory: &Path) -> Result<SeedOutcome> {
         .stdout(log.try_clone()?)
         .stderr(log)
         .status()
-        .context("cannot run setpriv")?;
+        .context("cannot run setsid")?;
     system::remove_cgroups(&seed::cgroup_prefix(directory))?;
     ensure!(status.success(), "{status}\n{}", std::fs::read_to_string(log_path)?);
     Ok(serde_json::from_slice(&std::fs::read(directory.join(REPORT_FILE))?)?)
