@@ -144,10 +144,9 @@ fn identity(
         return identity.map(|identity| (identity, true)).ok_or(ConnectionError::BadLogin);
     }
     // A node without certificate has found that its cluster is open, or has not contacted it yet.
+    let may_be_open = node.security().certified_identity().is_none() && !policy.expects_certificate();
     match user {
-        Some(user) if local::is_trusted_user(user) && node.security().certified_identity().is_none() => {
-            Ok((Identity::Trusted, false))
-        }
+        Some(user) if local::is_trusted_user(user) && may_be_open => Ok((Identity::Trusted, false)),
         _ => Err(ConnectionError::TlsRequired),
     }
 }

@@ -129,6 +129,12 @@ pub trait Policy: Send + Sync + 'static {
         Err(LoginError::Rejected)
     }
 
+    /// Returns whether the node is certain to get a certificate. It then requires TLS from other nodes even before it has one,
+    /// because they would otherwise take the cluster for an open one, and discard their certificates.
+    fn expects_certificate(&self) -> bool {
+        false
+    }
+
     /// Returns whether this process has all valid tokens. While it does not, a client whose token seems to be revoked is asked to
     /// try again.
     fn has_all_tokens(&self) -> bool {

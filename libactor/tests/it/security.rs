@@ -279,3 +279,39 @@ async fn http_clients_are_authenticated() {
     })
     .await;
 }
+
+/// The rules of an authority that listens before it has its certificate.
+struct StartingAuthority;
+
+impl Policy for StartingAuthority {
+    fn expects_certificate(&self) -> bool {
+        true
+    }
+
+    fn accepts(&self, role: &str, message: &str) -> bool {
+        Rules.accepts(role, message)
+    }
+
+    fn log_in(&self, login: &str) -> Option<Identity> {
+        Rules.log_in(login)
+    }
+
+    fn authenticate(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
+        Rules.authenticate(request, client)
+    }
+}
+
+#[tokio::test]
+async fn node_retains_its_certificate_beside_an_authority_that_has_none_yet() {
+    local(async {
+        let (master, token) = master().await;
+        let (receiver, _events) = witness(&master, "receiver");
+        let agent = member("agent", Some(&token)).await;
+        agent.ask(&receiver, Double(2), DAY).await.unwrap();
+        let starting = bind(Security::closed(Arc::new(StartingAuthority), None, None)).await;
+        let (receiver, _events) = witness(&starting, "receiver");
+        assert!(agent.ask(&receiver, Double(2), DAY).await.is_err());
+        assert!(agent.security().certificate().is_some());
+    })
+    .await;
+}

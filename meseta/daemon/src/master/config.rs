@@ -175,6 +175,7 @@ impl LoginRequirementFlags {
     /// The file with the passwords is not valid.
     pub fn rules(&self) -> Result<LoginRules, InvalidFlag> {
         let mut rules = LoginRules::new("master");
+        rules.expects_certificate = true;
         rules.protected.schedulers = self.authenticate_http_frameworks.unwrap_or(true);
         rules.passwords = passwords("credentials", &self.credentials)?;
         Ok(rules)

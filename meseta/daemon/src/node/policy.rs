@@ -43,6 +43,8 @@ pub struct LoginRules {
     pub protected: ProtectedRealms,
     /// Whether HTTP clients of other users and hosts must use TLS.
     pub requires_https: bool,
+    /// Whether the daemon gets a certificate soon after it has begun to listen.
+    pub expects_certificate: bool,
     pub passwords: Vec<Credential>,
     pub authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors. Only an agent has one.
@@ -62,6 +64,7 @@ impl LoginRules {
                 executors: false,
             },
             requires_https: false,
+            expects_certificate: false,
             passwords: Vec::new(),
             authenticators: None,
             executor_key: None,
@@ -76,6 +79,7 @@ pub struct DaemonPolicy {
     protected: ProtectedRealms,
     /// Whether HTTP clients of other users and hosts must use TLS.
     requires_https: bool,
+    expects_certificate: bool,
     /// Passwords and tokens.
     pub accounts: Arc<Accounts>,
     /// Sessions of the web interface. Only a master creates any.
@@ -103,6 +107,7 @@ impl DaemonPolicy {
             component: rules.component,
             protected: rules.protected,
             requires_https: rules.requires_https,
+            expects_certificate: rules.expects_certificate,
             accounts: Arc::new(accounts),
             sessions: Arc::default(),
             callers: LocalCallers::default(),
@@ -312,6 +317,10 @@ impl fmt::Debug for DaemonPolicy {
 }
 
 impl Policy for DaemonPolicy {
+    fn expects_certificate(&self) -> bool {
+        self.expects_certificate
+    }
+
     // The edges of masters and agents identify the senders.
     fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
         !self.requires_https || client.is_trusted()
