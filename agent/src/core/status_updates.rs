@@ -4,6 +4,7 @@
 use containerizer::plan::ContainerReport;
 use libactor::Time;
 use protocol::messages::{AgentCall, ExecutorEvent};
+use protocol::task::StatusCause;
 use protocol::{
     AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, Task, TaskId, TaskState, TaskStatus,
     UnixTime, Uuid,
@@ -221,6 +222,11 @@ impl Agent {
         status.agent_id = self.id.clone();
         status.timestamp.get_or_insert(UnixTime(now.as_nanos()));
         let task_id = status.task_id.clone();
+        if matches!(status.state, TaskState::Killing | TaskState::Killed)
+            && self.is_interrupted(framework_id, &task_id)
+        {
+            status.cause.get_or_insert(StatusCause::Interruption);
+        }
         self.count_terminal_state(status.state);
         let mut removed = false;
         if let Some(framework) = self.workloads.framework_mut(framework_id) {

@@ -72,7 +72,7 @@ fn an_init_process_kills_all_processes_of_its_namespace() {
             while !ready.exists() {
                 tokio::task::yield_now().await;
             }
-            let kill_policy = Some(KillPolicy { grace_period: Some(Duration::from_millis(50)) });
+            let kill_policy = Some(KillPolicy::new(Some(Duration::from_millis(50))));
             agent.tell(&pid, ExecutorEvent::Kill { task_id: "t".into(), kill_policy });
             let status = agent.update().await;
             assert_eq!((status.state, status.exit_status), (TaskState::Killed, Some(137)));

@@ -292,7 +292,7 @@ impl TaskContext<'_> {
             limits: limits(&fields.limits, member.runtime.docker_defaults),
             labels: self.labels(&job),
             files: self.files.as_ref().filter(|_| member.is_own).cloned(),
-            kill_policy: Some(KillPolicy { grace_period: Some(spec.kill_grace()) }),
+            kill_policy: Some(KillPolicy::new(Some(spec.kill_grace()))),
             max_completion_time: spec.time_limit().filter(|_| fields.main),
             supervision: self.supervision(member),
             needs: Box::new(self.needs(member)),

@@ -461,7 +461,11 @@ impl ModelCluster {
             Call::Suppress { roles } => self.revived.retain(|role| !roles.contains(role)),
             Call::Kill { task_id, .. }
                 if self.running.get(&task_id).is_some_and(|task| command(&task.info) == "slow") => {}
-            Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
+            Call::Kill { task_id, kill_policy, .. } => {
+                let is_interruption = kill_policy.is_some_and(|policy| policy.is_interruption);
+                let cause = is_interruption.then_some(protocol::task::StatusCause::Interruption);
+                self.report(&task_id, TaskState::Killed, |status| status.cause = cause);
+            }
             Call::Reconcile { tasks } if tasks.is_empty() => {
                 self.report_running(self.running.keys().cloned().collect::<Vec<_>>())
             }

@@ -201,9 +201,7 @@ impl Script {
                     labels =
                         protocol::Owner { team: protocol::TeamName::personal(team), submitter: None }.labels()
                 }
-                Some(("grace", time)) => {
-                    kill_policy = Some(protocol::KillPolicy { grace_period: Some(duration(time)?) })
-                }
+                Some(("grace", time)) => kill_policy = Some(protocol::KillPolicy::new(Some(duration(time)?))),
                 Some(("label", key)) => labels.push(Label { key: key.to_owned(), value: None }),
                 Some(("share", number)) => {
                     let plan = protocol::gpus::GpuPlan { models: Vec::new(), share: number.parse().ok() };

@@ -76,18 +76,34 @@ impl LedgerEntry {
 
     /// Reports whether the task was killed for a reason that only its scheduler had.
     pub fn is_ordered_kill(&self) -> bool {
-        let has_own_reason = matches!(
-            self.reason,
-            Some(
-                Reason::AgentDraining
-                    | Reason::ContainerPreempted
-                    | Reason::AgentRestarted
-                    | Reason::AgentRemoved
-                    | Reason::MaxCompletionTimeReached
-            )
-        );
-        self.state == TaskState::Killed && !has_own_reason && self.healthy != Some(false)
+        is_ordered_kill(self.state, self.reason, self.healthy)
     }
+
+    /// Reports whether the scheduler has killed the task because its work was no longer wanted.
+    pub fn is_final_kill(&self) -> bool {
+        self.is_ordered_kill() && self.cause != Some(StatusCause::Interruption)
+    }
+}
+
+impl TaskStatus {
+    /// Reports whether the task was killed for a reason that only its scheduler had.
+    pub fn is_ordered_kill(&self) -> bool {
+        is_ordered_kill(self.state, self.reason, self.healthy)
+    }
+}
+
+fn is_ordered_kill(state: TaskState, reason: Option<Reason>, healthy: Option<bool>) -> bool {
+    let has_own_reason = matches!(
+        reason,
+        Some(
+            Reason::AgentDraining
+                | Reason::ContainerPreempted
+                | Reason::AgentRestarted
+                | Reason::AgentRemoved
+                | Reason::MaxCompletionTimeReached
+        )
+    );
+    state == TaskState::Killed && !has_own_reason && healthy != Some(false)
 }
 
 /// Some ended tasks of one version of a job.

@@ -13,6 +13,8 @@ pub enum StatusCause {
     TemporaryError,
     /// A GPU of the container has failed.
     GpuFailure,
+    /// The scheduler has killed a task whose work is still wanted. Restored masters tell that from a stop by this cause.
+    Interruption,
 }
 
 /// The limit or the fault for which the containerizer kills a container. Source: Mesos `ContainerLimitation`.

@@ -188,11 +188,18 @@ impl TaskInfo {
 pub struct KillPolicy {
     /// Time between SIGTERM and SIGKILL. The default is [`KillPolicy::DEFAULT_GRACE`].
     pub grace_period: Option<Duration>,
+    /// Asks the agent to report a kill with [`StatusCause::Interruption`]. Mesos has no such field.
+    pub is_interruption: bool,
 }
 
 impl KillPolicy {
     /// The default grace period. Source: Mesos `DEFAULT_KILL_GRACE_PERIOD`.
     pub const DEFAULT_GRACE: Duration = Duration::from_secs(3);
+
+    /// Returns the policy of an ordinary kill.
+    pub fn new(grace_period: Option<Duration>) -> Self {
+        Self { grace_period, is_interruption: false }
+    }
 
     /// Returns the time between SIGTERM and SIGKILL.
     pub fn grace(self) -> Duration {

@@ -179,7 +179,7 @@ fn tasks_need_ids_resources_and_valid_durations() {
     let with = |text: &str| task(&TaskInfo { resources: text.parse().unwrap(), ..valid_task() });
     assert_eq!(with("gpus:2;cpus:1"), Ok(()));
     assert_rejected(with("gpus:1.5"), "'gpus' must be a whole number, not 1.5");
-    let policy = KillPolicy { grace_period: Some(Duration::MAX) };
+    let policy = KillPolicy::new(Some(Duration::MAX));
     assert_rejected(task(&TaskInfo { kill_policy: Some(policy), ..valid_task() }), "kill grace period");
     let most = Duration::from_nanos(MAX_DURATION_NANOS);
     assert_eq!(task(&TaskInfo { max_completion_time: Some(most), ..valid_task() }), Ok(()));

@@ -68,7 +68,7 @@ fn task(id: &str, bytes: usize) -> Record {
     let mut info =
         TaskInfo::command(id, "S1".into(), "cpus:1;ports:[1-2]".parse().unwrap(), CommandInfo::shell("x"));
     info.data = Bytes::from(vec![7; bytes]);
-    info.kill_policy = Some(KillPolicy { grace_period: Some(Duration::from_secs(3)) });
+    info.kill_policy = Some(KillPolicy::new(Some(Duration::from_secs(3))));
     info.labels = label();
     let mut task = Task::new("F1".into(), &info, TaskState::Running);
     task.statuses.push(status(id, 1));

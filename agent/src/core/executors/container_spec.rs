@@ -305,6 +305,7 @@ mod tests {
             completed_tasks: Default::default(),
             termination_reason: None,
             kill_deadline: None,
+            is_interrupted: None,
             subscribed: false,
             relaunched: false,
             agent_address: ([127, 0, 0, 1], 5051).into(),

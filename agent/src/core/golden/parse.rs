@@ -165,7 +165,7 @@ fn event(runner: &ScriptRunner, words: &[&str]) -> AgentEvent {
         ["kill", framework, task, rest @ ..] => AgentEvent::KillTask {
             framework_id: (*framework).into(),
             task_id: (*task).into(),
-            kill_policy: rest.first().map(|grace| KillPolicy { grace_period: Some(seconds(grace)) }),
+            kill_policy: rest.first().map(|grace| KillPolicy::new(Some(seconds(grace)))),
         },
         ["ack", framework, task, name] => AgentEvent::Acknowledge {
             framework_id: (*framework).into(),

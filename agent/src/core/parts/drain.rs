@@ -56,7 +56,7 @@ impl OperatorDrain {
         let Some(DrainRecord { max_grace_period: Some(limit) }) = self.requested else {
             return requested;
         };
-        let grace_period = requested.or(task_policy).and_then(|policy| policy.grace_period);
-        Some(KillPolicy { grace_period: Some(grace_period.map_or(limit, |grace| grace.min(limit))) })
+        let grace_period = requested.into_iter().chain(task_policy).find_map(|policy| policy.grace_period);
+        Some(KillPolicy::new(Some(grace_period.map_or(limit, |grace| grace.min(limit)))))
     }
 }

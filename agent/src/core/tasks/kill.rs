@@ -2,6 +2,7 @@
 
 use libactor::Time;
 use protocol::messages::ExecutorEvent;
+use protocol::task::StatusCause;
 use protocol::{ContainerId, FrameworkId, KillPolicy, Reason, TaskId, TaskSpec, TaskState};
 
 use crate::core::Output;
@@ -38,9 +39,11 @@ impl Agent {
             return;
         }
         let executor_id = task.executor_id.clone();
+        let is_interruption = kill_policy.is_some_and(|policy| policy.is_interruption);
         let kill_policy = self.drain.kill_policy(task.kill_policy, kill_policy);
         let framework = self.workloads.framework_mut(&framework_id).expect("the framework has the task");
         let Some(executor) = framework.executors.get_mut(&executor_id) else { return };
+        executor.is_interrupted = Some(is_interruption);
         if let Some(queued) = executor.dequeue(&task_id) {
             // Without queued tasks, an executor that has not subscribed has nothing to do: none was delivered to it.
             let idle = executor.queued.is_empty() && executor.state == ExecutorState::Registering;
@@ -71,6 +74,14 @@ impl Agent {
                 tracing::info!(%task_id, "kill ignored: the executor is already terminating");
             }
         }
+    }
+
+    /// Reports whether the last kill of a task was an interruption. After a restart, only its updates show that.
+    pub(in crate::core) fn is_interrupted(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
+        let Some(task) = self.workloads.task(framework_id, task_id) else { return false };
+        let was_reported = task.statuses.iter().any(|status| status.cause == Some(StatusCause::Interruption));
+        let executor = self.workloads.executor(framework_id, &task.executor_id);
+        executor.and_then(|executor| executor.is_interrupted).unwrap_or(was_reported)
     }
 
     /// Limits the time that a command executor has for a kill. Its task has the same user, and can stop or replace it.

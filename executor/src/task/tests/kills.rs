@@ -15,7 +15,7 @@ impl StubbornTask {
     async fn run(kill_policy: Option<Duration>, shutdown_grace: Duration) -> Self {
         let clock = Clock::manual(Clock::real().now());
         let mut task = shell("trap '' TERM; echo $$ > ready; while :; do sleep 0.01; done");
-        task.kill_policy = kill_policy.map(|grace| KillPolicy { grace_period: Some(grace) });
+        task.kill_policy = kill_policy.map(|grace| KillPolicy::new(Some(grace)));
         let runner = TestRunner::with_clock(TaskScope::Marked, clock.clone(), shutdown_grace).with_pipe();
         let mut runner = runner.launched(task).await;
         runner.running().await;
@@ -33,7 +33,7 @@ impl StubbornTask {
     }
 
     async fn kill_within(&mut self, seconds: u32, first: bool) {
-        self.kill(Some(KillPolicy { grace_period: Some(SECOND * seconds) }), first).await;
+        self.kill(Some(KillPolicy::new(Some(SECOND * seconds))), first).await;
     }
 
     /// Asserts that the task is killed after this time, and not before.
@@ -83,7 +83,7 @@ async fn a_kill_overrides_the_grace_period() {
     }
     // A policy without a grace period does not override the task's.
     let mut task = StubbornTask::run(Some(SECOND * 10), SECOND).await;
-    task.kill(Some(KillPolicy { grace_period: None }), true).await;
+    task.kill(Some(KillPolicy::new(None)), true).await;
     task.assert_killed_after(10).await;
 }
 

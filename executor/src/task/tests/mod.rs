@@ -112,7 +112,7 @@ impl TestRunner {
     }
 
     async fn kill(&mut self, grace: Option<Duration>) {
-        let kill_policy = grace.map(|grace| KillPolicy { grace_period: Some(grace) });
+        let kill_policy = grace.map(|grace| KillPolicy::new(Some(grace)));
         self.call(Callback::Kill { task_id: "t".into(), kill_policy }).await;
     }
 
@@ -345,7 +345,7 @@ async fn all_processes_of_a_finished_task_are_killed() {
 async fn a_task_fails_at_its_max_completion_time() {
     let mut task = shell("trap '' TERM; sleep 1000");
     task.max_completion_time = Some(Duration::from_millis(20));
-    task.kill_policy = Some(KillPolicy { grace_period: Some(Duration::from_millis(20)) });
+    task.kill_policy = Some(KillPolicy::new(Some(Duration::from_millis(20))));
     let mut runner = TestRunner::run(task).await;
     runner.running().await;
     let (status, _) = runner.ended().await;

@@ -76,7 +76,7 @@ fn stated_fault(status: &TaskStatus) -> Option<ClusterFault> {
         (None, ExecutorReregistrationTimeout | ContainerUpdateFailed) => {
             (status.source == Source::Agent).then_some(ClusterFault::Host)
         }
-        (None, _) => None,
+        (None | Some(StatusCause::Interruption), _) => None,
     }
 }
 
@@ -150,6 +150,8 @@ impl Attempt {
             return EndCause::Task(TaskEnd::Succeeded);
         }
         let noted = self.final_report.as_ref().and_then(|report| report.fault);
+        // The kill that a sidecar has caused can arrive first, and then seems to be one of a lost scheduler.
+        let noted = noted.filter(|fault| *fault != ClusterFault::Restore || !self.has_failed_sidecar());
         let certain = noted.filter(|fault| EndCause::Cluster(*fault).rule().effect != EndEffect::Excused);
         if let Some(fault) =
             certain.or_else(|| proven_fault(&verdict)).or_else(|| self.excuse(noted, circumstances))

@@ -92,8 +92,13 @@ impl Attempt {
     /// Reports whether a sidecar explains the kill of the job's own container.
     pub(super) fn blames_sidecar(&self, spec: &JobSpec) -> bool {
         // A container that has not started has fewer updates, so its kill overtakes the failure of a service's sidecar.
-        let is_overtaken = self.started_at.is_none() && self.sidecars.len() < spec.task.sidecars.len();
-        is_overtaken || self.final_report.as_ref().is_some_and(|report| report.has_failed_sidecar)
+        let is_overtaken =
+            self.started_at.is_none() && spec.service().is_some() && !spec.task.sidecars.is_empty();
+        is_overtaken || self.has_failed_sidecar()
+    }
+
+    pub(in crate::core) fn has_failed_sidecar(&self) -> bool {
+        self.final_report.as_ref().is_some_and(|report| report.has_failed_sidecar)
     }
 
     /// Gives the sidecars of a task that was lost or never launched the state of that task.

@@ -1,14 +1,15 @@
 //! Passes the ends that have happened before a recovery to the code that handles every end.
 
 use api::job_file::{JobId, JobKind};
+use api::jobs::RowState;
 use libactor::Time;
 use protocol::{Source, TaskState, TaskStatus};
 
 use crate::core::Jobs;
 use crate::core::alarms::Alarm;
 use crate::core::attempts::has_ended;
-use crate::core::recovery::{PastLaunch, PastTask};
-use crate::core::store::{ClusterFault, StopCause};
+use crate::core::recovery::{JobFate, PastLaunch, PastTask};
+use crate::core::store::{ClusterFault, ElementResult, StopCause, TaskKey, only};
 use crate::limits::MAX_RETRYING;
 
 impl Jobs {
@@ -53,11 +54,12 @@ impl Jobs {
 
     pub(super) fn replay_ends(&mut self, launch: PastLaunch) {
         for task in launch.ended {
-            self.replay_end(task);
+            self.replay_end(task, launch.has_gap);
         }
     }
 
-    fn replay_end(&mut self, PastTask { key, entry, .. }: PastTask) {
+    /// `has_gap`: another member was lost, which excuses a failure.
+    fn replay_end(&mut self, PastTask { key, entry, .. }: PastTask, has_gap: bool) {
         let now = self.clock.now();
         let version = self.current(&key.job).clone();
         let task = self.tables.tasks.edit_in_memory(&key);
@@ -71,7 +73,7 @@ impl Jobs {
         task.started_at = task.started_at.or(started_at.map(|at| Time::from_nanos(at.0).min(now)));
         task.note_end(&status);
         task.update(&version.spec, &status, now);
-        if entry.is_none_or(|entry| entry.is_ordered_kill() && !task.is_stopping()) {
+        if has_gap || entry.is_none_or(|entry| entry.is_ordered_kill() && !task.is_stopping()) {
             task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
         }
         // A ledger has no sidecars.
@@ -79,6 +81,27 @@ impl Jobs {
             sidecar.state = status.state;
         }
         self.end_task(&key);
+    }
+
+    /// Stops the work of a task whose grace period has outlasted the confirmation, if the lost scheduler had stopped it.
+    pub(super) fn repeat_lost_stop(&mut self, key: &TaskKey) {
+        let name = &key.job;
+        let Some(task) = self.tables.tasks.get(key) else { return };
+        let is_stop = task.final_report.as_ref().is_some_and(|report| report.is_lost_stop);
+        if !is_stop || task.has_failed_sidecar() || task.is_stopping() || self.tables.is_frozen(name) {
+            return;
+        }
+        let spec = &self.current(name).spec;
+        if spec.array().is_none() {
+            return self.apply_fate(name, JobFate::Stopped);
+        }
+        let element = only(spec.element(task.position)).intersection(&self.tables.open_elements(name));
+        self.cancel_elements(
+            name,
+            &element,
+            &ElementResult::new(RowState::Cancelled, ""),
+            StopCause::JobStopped,
+        );
     }
 
     /// Records that the current version of a job has had a task, so that it had met its conditions.

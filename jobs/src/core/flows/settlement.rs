@@ -183,7 +183,7 @@ impl Jobs {
         self.stale.insert(name.clone());
     }
 
-    fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
+    pub(super) fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
         let Some(finding) = fate.finding().filter(|_| self.is_active(name)) else { return };
         match fate {
             JobFate::Continues => {}

@@ -17,10 +17,13 @@ use crate::limits::KILL_INTERVAL;
 impl Attempt {
     /// Returns the calls that kill the task with its sidecars. `grace` replaces the one of its job.
     pub(in crate::core) fn kills(&self, grace: Option<Duration>) -> impl Iterator<Item = Output> {
+        let is_interruption =
+            self.element.result.is_none() && self.stop.is_some_and(|stop| stop.cause.is_interruption());
+        let policy = KillPolicy { grace_period: grace, is_interruption };
         let kill = move |task_id| Call::Kill {
             task_id,
             agent_id: Some(self.agent_id.clone()),
-            kill_policy: grace.map(|_| KillPolicy { grace_period: grace }),
+            kill_policy: (policy != KillPolicy::default()).then_some(policy),
         };
         self.live_ids().into_iter().map(kill).map(Output::Call)
     }

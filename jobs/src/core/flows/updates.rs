@@ -4,6 +4,7 @@ use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
+use protocol::task::StatusCause;
 use protocol::{TaskId, TaskState, TaskStatus};
 
 use crate::core::attempts::{
@@ -117,7 +118,9 @@ impl Jobs {
         let is_lost_kill = self.recovery().is_lost_kill(key, status);
         let task = self.tables.tasks.edit_in_memory(key);
         if is_lost_kill {
-            task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
+            let report = task.final_report.get_or_insert_default();
+            report.fault = Some(ClusterFault::Restore);
+            report.is_lost_stop = status.cause != Some(StatusCause::Interruption);
         }
         task.update(&applied.spec, status, self.clock.now());
         let has_changed = *task != old;
@@ -181,6 +184,7 @@ impl Jobs {
     pub(super) fn end_task(&mut self, key: &TaskKey) {
         let name = &key.job;
         let _focus = self.focus.on(name);
+        self.repeat_lost_stop(key);
         let Some(mut task) = self.remove_task(key) else { return };
         let version = self.tables.version(name, task.version).clone();
         let end = self.close_attempt(name, &mut task);

@@ -82,7 +82,9 @@ impl RecoveryView<'_> {
         self.locate(&mut attempt);
         attempt.ports.clone_from(&task.origin.ports);
         attempt.position = task.origin.position;
-        attempt.launched_at = task.since.map_or(self.now, |since| Time::from_nanos(since.0).min(self.now));
+        attempt.launched_at = task
+            .since
+            .map_or(self.now, |since| Time::from_nanos(since.max(work.submitted_at).0).min(self.now));
         attempt.special_resources = Some(task.resources);
         attempt.gpus = task.gpus;
         attempt.confirmed = false;

@@ -9,7 +9,8 @@ use libactor::Time;
 use protocol::recovery::{
     AgentInventory, Epoch, HoldCause, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
 };
-use protocol::{AgentId, TaskId, TaskState, TaskStatus, UnixTime};
+use protocol::task::StatusCause;
+use protocol::{AgentId, TaskId, TaskStatus, UnixTime};
 
 use super::RecoveryView;
 use crate::core::store::{Attempt, TaskKey, ThawedJob};
@@ -172,11 +173,13 @@ impl RecoveryMemory {
     }
 
     /// Reports whether the agent of a restored task has reported, and does not run it.
-    fn is_missing(&self, task: &Attempt) -> bool {
+    fn is_missing(&self, name: &JobId, task: &Attempt) -> bool {
+        // The sidecars that outlast the job's own container have no label.
+        let has_ended = || self.ends(name).iter().any(|end| end.suffix() == suffix_of(task));
         self.agents.get(&task.agent_id).is_some_and(|agent| {
             agent.inventory.ledger.is_some()
                 && !agent.listed.contains_key(&task.id)
-                && !agent.inventory.unlabeled.contains(&task.id)
+                && (!agent.inventory.unlabeled.contains(&task.id) || has_ended())
         })
     }
 
@@ -251,7 +254,7 @@ impl RecoveryMemory {
 impl RecoveryView<'_> {
     /// Reports whether a task from before the recovery no longer runs. No inventory lists the later ones.
     pub(super) fn has_vanished(&self, name: &JobId, task: &Attempt) -> bool {
-        self.memory.is_missing(task) && !self.is_launch_of_new_masters(name, task)
+        self.memory.is_missing(name, task) && !self.is_launch_of_new_masters(name, task)
     }
 
     /// Only masters without a state launch tasks during a hold, and they have chosen the tags of all their jobs.
@@ -267,15 +270,13 @@ impl RecoveryView<'_> {
         let spec = &self.tables.version(&key.job, task.version).spec;
         let restored_at = Time::from_nanos(hold.restored_at.0);
         let ended_at = status.timestamp.map_or(self.now, |at| Time::from_nanos(at.0));
-        let has_reason = task.is_stopping()
-            || status.reason.is_some()
-            || status.healthy == Some(false)
-            || task.final_report.as_ref().is_some_and(|report| report.has_failed_sidecar);
-        status.state == TaskState::Killed
-            && !has_reason
+        let is_timely = task.launched_at <= restored_at + KILL_DELIVERY
+            && ended_at <= restored_at + spec.kill_grace() + KILL_DELIVERY;
+        status.is_ordered_kill()
+            && !task.is_stopping()
+            && !task.has_failed_sidecar()
             && spec.batch().is_some()
-            && task.launched_at <= restored_at + KILL_DELIVERY
-            && ended_at <= restored_at + spec.kill_grace() + KILL_DELIVERY
+            && (is_timely || status.cause == Some(StatusCause::Interruption))
     }
 
     pub(in crate::core) fn thawed_jobs(&self) -> impl Iterator<Item = &ThawedJob> {

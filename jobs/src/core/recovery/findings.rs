@@ -196,7 +196,7 @@ impl RecoveryView<'_> {
         let mut last_ends: BTreeMap<_, _> =
             self.new_ends(name).into_iter().map(|end| (end.entry.position, end)).collect();
         last_ends.retain(|position, _| *position < spec.size() && !running.contains(position));
-        let killed = last_ends.values().filter(|end| end.entry.is_ordered_kill()).count();
+        let killed = last_ends.values().filter(|end| end.entry.is_final_kill()).count();
         // The kills of the autoscaler are no sign that a user has changed the service.
         let lowest = spec.autoscale().map_or(spec.size(), |rules| rules.min) as usize;
         if lowest > 0 && running.is_empty() && killed > 0 && killed == last_ends.len() {
@@ -269,9 +269,8 @@ impl RecoveryView<'_> {
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
         };
         let lacks_result = findings.past.iter().any(PastLaunch::lacks_result);
-        let may_repeat = !spec.placement.queue.no_requeue && !self.lacks_results_since(job.submitted_at);
         findings.fate = if (is_restored && self.tables.tasks(name).any(is_unreported))
-            || (lacks_result && !running.is_empty() && !may_repeat)
+            || (lacks_result && !running.is_empty() && !self.may_repeat(name))
         {
             JobFate::Uncertain
         } else if !is_restored || unexplained.is_empty() {
@@ -285,6 +284,12 @@ impl RecoveryView<'_> {
         } else {
             JobFate::Continues
         };
+    }
+
+    /// Reports whether an incomplete gang may start again without the consent of its user.
+    pub(super) fn may_repeat(&self, name: &JobId) -> bool {
+        !self.tables.current(name).spec.placement.queue.no_requeue
+            && !self.lacks_results_since(self.tables.jobs[name].submitted_at)
     }
 
     /// Reports whether tasks may have ended after a time, and after the restored state, that no ledger has.

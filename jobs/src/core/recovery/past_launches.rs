@@ -61,7 +61,7 @@ pub(in crate::core) struct PastLaunch {
     pub(crate) is_followed: bool,
     /// Whether a member has disappeared without a trace.
     pub(crate) has_gap: bool,
-    /// Whether all such members have never reached their agents.
+    /// Whether all such members have never reached their agents, and the others may start again.
     is_undelivered: bool,
 }
 
@@ -72,9 +72,10 @@ impl PastLaunch {
         self.ended.iter().find(|task| leads(task) || !task.has_state(TaskState::Finished))
     }
 
-    /// Reports whether the lost scheduler has killed the tasks, and has not started them again.
+    /// Reports whether the lost scheduler has killed the tasks for good.
     pub(crate) fn was_cancelled(&self, spec: &JobSpec) -> bool {
-        !self.is_followed && !self.is_stopping && self.leading_end(spec).is_some_and(PastTask::was_killed)
+        let entry = self.leading_end(spec).and_then(|task| task.entry);
+        !self.is_followed && !self.is_stopping && entry.is_some_and(|entry| entry.is_final_kill())
     }
 
     /// Reports whether no agent can have had a later launch of the element.
@@ -160,7 +161,9 @@ impl RecoveryView<'_> {
                 || (!launch.is_recorded
                     && launch.ended.len() + launch.running.len() < spec.members() as usize);
             let mut traceless = launch.ended.iter().filter(|task| task.entry.is_none());
+            let has_started = traceless.clone().count() < spec.members() as usize;
             launch.is_undelivered = launch.is_recorded
+                && (!has_started || self.may_repeat(name))
                 && traceless.all(|task| self.memory.would_have_trace(&self.tables.tasks[&task.key]));
             if let Some(earlier) = list.last_mut().filter(|earlier| earlier.element == element) {
                 // The late success of an unreachable task stops its replacement.
@@ -187,7 +190,7 @@ impl RecoveryView<'_> {
         for (key, task) in self.tables.tasks.of(name) {
             let launch = launches.entry(LaunchKey::of(spec, task.position, key.serial)).or_default();
             launch.is_recorded = true;
-            launch.is_stopping |= task.is_stopping();
+            launch.is_stopping |= task.is_stopping() || task.has_failed_sidecar();
             if vanished.binary_search(key).is_ok() {
                 let entry = entries.get(suffix_of(task)).copied();
                 launch.ended.push(PastTask { entry, ..self.recorded_member(key) });
@@ -228,7 +231,8 @@ impl RecoveryView<'_> {
         let mut attempt = Attempt::new(id, framework_id, end.agent_id.clone(), version);
         self.locate(&mut attempt);
         attempt.position = position;
-        attempt.launched_at = Time::from_nanos(started_at.unwrap_or(at).0).min(self.now);
+        attempt.launched_at =
+            Time::from_nanos(started_at.unwrap_or(at).max(end.work.submitted_at).0).min(self.now);
         super::findings::is_storable(attempt.id.as_str()).then_some(attempt)
     }
 }

@@ -168,6 +168,20 @@ pub enum StopCause {
 }
 
 impl StopCause {
+    /// Reports whether the work of the task is still wanted, unless it has a result.
+    pub(crate) fn is_interruption(self) -> bool {
+        match self {
+            Self::Requeue { .. } | Self::Move | Self::Preemption | Self::OtherRank | Self::OtherBuild => true,
+            Self::JobStopped
+            | Self::Kill
+            | Self::JobEnded
+            | Self::Update
+            | Self::Surplus
+            | Self::Duplicate
+            | Self::Idle => false,
+        }
+    }
+
     fn rule(self) -> EndRule {
         match self {
             Self::JobStopped => EndEffect::Cancellation.named("job_stopped"),

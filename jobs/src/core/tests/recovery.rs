@@ -808,8 +808,8 @@ fn rank_that_the_lost_scheduler_has_killed_does_not_fail_its_gang_during_the_hol
 }
 
 #[test]
-fn kill_after_a_confirmation_is_excused_only_within_its_grace_period() {
-    for (seconds, result) in [(0, None), (200, Some(JobResult::Failed))] {
+fn kill_after_a_confirmation_is_a_lost_stop_only_within_its_grace_period() {
+    for (seconds, result) in [(0, Some(JobResult::Stopped)), (200, Some(JobResult::Failed))] {
         let cluster = &mut ModelCluster::new(1);
         cluster.submit("sim", "batch", "command='slow';kill_grace=100", 2);
         cluster.restore(cluster.store.clone());
@@ -832,4 +832,26 @@ fn instance_that_starts_during_the_hold_is_not_forgotten_in_an_update() {
     cluster.confirm();
     assert_eq!(cluster.census(command), "v2");
     assert_eq!(cluster.max_running, 1);
+}
+
+#[test]
+fn job_that_was_preempted_after_the_backup_runs_again() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("victim", "batch", "command='victim';class='scavenger';resources.cpus=4", 2);
+    let backup = cluster.store.clone();
+    cluster.submit("normal", "batch", "command='normal'", 3);
+    cluster.restore(backup);
+    cluster.confirm();
+    cluster.end_first(TaskState::Finished);
+    assert_eq!(cluster.census(command), "victim");
+}
+
+#[test]
+fn gang_with_no_requeue_is_held_if_only_one_of_its_launches_has_arrived() {
+    let cluster = &mut ModelCluster { pulls_hang: true, ..ModelCluster::new(2) };
+    cluster.submit("sim", "batch", "command='work';nodes=2;queue.no_requeue=true", 2);
+    cluster.running.remove(&cluster.first_task());
+    cluster.restore(cluster.store.clone());
+    cluster.confirm();
+    assert_eq!(cluster.launched.len(), 2);
 }

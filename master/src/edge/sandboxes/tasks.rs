@@ -42,7 +42,7 @@ pub(crate) async fn kill_task(
     Original(request): Original,
     Json(kill): Json<KillTaskRequest>,
 ) -> Raw {
-    let policy = |seconds: u32| KillPolicy { grace_period: Some(Duration::from_secs(seconds.into())) };
+    let policy = |seconds: u32| KillPolicy::new(Some(Duration::from_secs(seconds.into())));
     let kill = OperatorRequest::KillTask {
         framework_id: kill.framework_id,
         task_id: kill.task_id,

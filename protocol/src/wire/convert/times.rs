@@ -47,7 +47,7 @@ pub fn seconds(seconds: f64) -> Option<UnixTime> {
 
 /// Converts a kill policy. A negative grace period counts as zero.
 pub fn kill_policy(policy: v1::KillPolicy) -> KillPolicy {
-    KillPolicy { grace_period: policy.grace_period.map(|grace| duration(grace).unwrap_or_default()) }
+    KillPolicy::new(policy.grace_period.map(|grace| duration(grace).unwrap_or_default()))
 }
 
 /// Converts a kill policy to Mesos's message.

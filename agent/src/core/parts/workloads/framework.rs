@@ -56,6 +56,8 @@ pub struct Executor {
     pub termination_reason: Option<(Reason, String)>,
     /// Time by which a command executor must have ended its killed task.
     pub kill_deadline: Option<libactor::Time>,
+    /// Whether the last kill of its task was an interruption. Absent if this agent process has received no kill.
+    pub is_interrupted: Option<bool>,
     /// Whether it has ever subscribed. No task is delivered before that.
     pub subscribed: bool,
     /// Whether it replaces a run that a previous agent process requested and that never subscribed.
@@ -177,6 +179,7 @@ impl Executor {
             completed_tasks: Default::default(),
             termination_reason: None,
             kill_deadline: None,
+            is_interrupted: None,
             subscribed: record.subscribed,
             relaunched: record.relaunched,
             agent_address: record.agent_address,

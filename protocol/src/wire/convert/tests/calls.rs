@@ -194,7 +194,7 @@ fn calls_are_converted_completely() {
         accepted(r#""type": "SUPPRESS", "suppress": {"roles": ["b", "a", "a"]}"#),
         Call::Suppress { roles: ["a".into(), "b".into()].into() }
     );
-    let grace = |millis| Some(KillPolicy { grace_period: Some(Duration::from_millis(millis)) });
+    let grace = |millis| Some(KillPolicy::new(Some(Duration::from_millis(millis))));
     let kill = |policy: &str| {
         accepted(&format!(
             r#""type": "KILL", "kill": {{"task_id": {{"value": "t"}}, "kill_policy": {policy}}}"#
@@ -203,7 +203,7 @@ fn calls_are_converted_completely() {
     for (policy, expected) in [
         (r#"{"grace_period": {"nanoseconds": 1500000000}}"#, grace(1500)),
         (r#"{"grace_period": {"nanoseconds": -1}}"#, grace(0)),
-        ("{}", Some(KillPolicy { grace_period: None })),
+        ("{}", Some(KillPolicy::new(None))),
         ("null", None),
     ] {
         let expected = Call::Kill { task_id: "t".into(), agent_id: None, kill_policy: expected };

@@ -242,7 +242,7 @@ prop_compose! {
         executor in of(an_executor().boxed()),
         command in of(a_command().boxed()),
         data in bytes(),
-        kill_policy in of(of(any_duration()).prop_map(|grace_period| KillPolicy { grace_period })),
+        kill_policy in of(of(any_duration()).prop_map(KillPolicy::new)),
         max_completion_time in of(any_duration()),
         labels in labels(),
         role in of("[a-z]{1,3}"),
