@@ -119,6 +119,9 @@ impl Attempt {
             EndCause::Task(TaskEnd::Succeeded) => {
                 self.may_succeed_despite(stop.cause, &circumstances.current.spec)
             }
+            _ if self.element.pending_end.as_ref().is_some_and(|pending| pending.follows_limit(reported)) => {
+                true
+            }
             // A step server never fails because of a stop, so this node may have lost a step of the script.
             EndCause::Task(
                 TaskEnd::Failed
@@ -237,6 +240,7 @@ impl Attempt {
         );
         let has_started = self.started_at.is_some() || self.sidecars.iter().any(|sidecar| sidecar.started);
         self.was_never_delivered()
+            || (!has_started && self.reason == Some(Reason::TaskKilledDuringLaunch))
             || (!has_started
                 && launches.contains(&ContainerLaunch::Failed)
                 && !launches.contains(&ContainerLaunch::Possible))
@@ -270,7 +274,15 @@ impl MemberEnd {
 
     /// Reports whether the later end of another member decides in place of this one, which it may have caused.
     pub(crate) fn yields_to(&self, later: AttemptEnd) -> bool {
-        matches!(later.cause, EndCause::Cluster(_)) || (self.is_success() && later.is_failure())
+        matches!(later.cause, EndCause::Cluster(_))
+            || (self.is_success() && later.is_failure())
+            || self.follows_limit(later.cause)
+    }
+
+    /// Reports whether this member has failed because a limit has ended another one.
+    fn follows_limit(&self, other: EndCause) -> bool {
+        self.end.cause == EndCause::Task(TaskEnd::Failed)
+            && matches!(other, EndCause::Task(TaskEnd::TimeLimit | TaskEnd::MemoryLimit))
     }
 
     /// Describes the end of a task whose element had been started `restarts` times before.

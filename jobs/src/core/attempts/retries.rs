@@ -15,8 +15,8 @@ use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
 
 use crate::core::store::{
-    Attempt, AttemptEnd, EndCause, EndEffect, JobRecord, JobVersion, MemberEnd, Retry, Tables, TaskEnd,
-    retry_key,
+    Attempt, AttemptEnd, ClusterFault, EndCause, EndEffect, JobRecord, JobVersion, MemberEnd, Retry, Tables,
+    TaskEnd, retry_key,
 };
 use crate::limits::{
     MAX_AVOIDED_AGENTS, MAX_LAUNCH_PAUSE, MAX_RETRYING, MIN_LAUNCH_DELAY, REPEATED_FAILURES, SHORT_RUN,
@@ -84,7 +84,8 @@ impl JobRecord {
         if is_batch && end.is_failure() && retry.failures == 0 {
             retry.agents.clear();
         }
-        let is_avoided = if is_batch && retry.failures > 0 { end.is_failure() } else { end.is_trouble() };
+        let has_failed_there = end.is_failure() || end.cause == EndCause::Cluster(ClusterFault::Host);
+        let is_avoided = if is_batch && retry.failures > 0 { has_failed_there } else { end.is_trouble() };
         if has_room && is_avoided {
             retry.agents.retain(|id| *id != task.agent_id);
             retry.agents.insert(0, task.agent_id.clone());

@@ -46,11 +46,12 @@ impl Jobs {
         if pending.is_none() && task.is_stopping() && !is_last_run {
             return self.abort_gang(key, task.position);
         }
-        let deciding = match pending {
-            Some(earlier) if !earlier.yields_to(own.end) => earlier,
-            Some(earlier) => MemberEnd { may_have_run: own.may_have_run || earlier.may_have_run, ..own },
-            None => own,
-        };
+        let ranks = positions_of(spec, &only(spec.element(task.position)));
+        let may_have_run = own.may_have_run
+            || pending.as_ref().is_some_and(|earlier| earlier.may_have_run)
+            || !self.tables.jobs[name].tally.done.intersection(&ranks).is_empty();
+        let earlier = pending.filter(|earlier| !earlier.yields_to(own.end));
+        let deciding = MemberEnd { may_have_run, ..earlier.unwrap_or(own) };
         let others = self.tables.members_beside(key, task.position);
         let succeeds = deciding.is_success() && spec.ends_with_rank_0() && spec.rank(deciding.position) == 0;
         let is_killed =
@@ -60,7 +61,10 @@ impl Jobs {
         }
         // No other rank can have caused the failure of a command that has never run.
         let has_run = !deciding.end.is_failed_launch || deciding.exit_status.is_some();
-        let must_wait = (succeeds || (deciding.end.is_failure() && has_run)) && !others.is_empty();
+        // Only the ends of the other ranks show whether a command has started that must not start twice.
+        let needs_proof = spec.placement.queue.no_requeue && !may_have_run && !deciding.end.is_failure();
+        let must_wait =
+            (succeeds || needs_proof || (deciding.end.is_failure() && has_run)) && !others.is_empty();
         let pending = must_wait.then_some(&deciding);
         let delay = if succeeds && spec.steps().is_none() { RANK_PATIENCE } else { Duration::ZERO };
         for member in &others {

@@ -35,7 +35,7 @@ impl ModelCluster {
     }
 
     /// Returns the states of all archived elements in the order of their numbers.
-    fn final_states(&self) -> String {
+    pub(super) fn final_states(&self) -> String {
         let mut rows: Vec<JobRow> = self.ended_rows.iter().flat_map(JobRow::each_task).collect();
         rows.sort_by_key(|row| row.number);
         rows.iter().map(|row| row.state.to_string()).collect::<Vec<_>>().join(" ")

@@ -212,3 +212,28 @@ fn step_that_a_time_limit_cuts_short_fails_its_job() {
     cluster.run(5);
     assert_eq!(cluster.result("train"), Some(JobResult::Failed));
 }
+
+#[test]
+fn limit_of_one_rank_decides_although_another_rank_has_noticed_it_first() {
+    let limits =
+        [(Reason::MaxCompletionTimeReached, "timeout"), (Reason::ContainerLimitationMemory, "out_of_memory")];
+    for (reason, state) in limits {
+        let mut cluster = with_failed_rank("");
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.reason = Some(reason));
+        cluster.run(5);
+        assert_eq!(cluster.final_states(), state);
+    }
+}
+
+#[test]
+fn gang_with_no_requeue_starts_again_only_if_no_rank_has_started() {
+    for (dropped, launches) in [(1, 2), (2, 4)] {
+        let mut cluster = ModelCluster { pulls_hang: true, ..ModelCluster::new(2) };
+        cluster.submit("train", "batch", "command='work';nodes=2;queue.no_requeue=true", 2);
+        for rank in cluster.running_ids().iter().take(dropped) {
+            cluster.report(rank, TaskState::Dropped, |_| {});
+        }
+        cluster.run(10);
+        assert_eq!(cluster.launched.len(), launches);
+    }
+}
