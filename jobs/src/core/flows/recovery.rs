@@ -13,7 +13,9 @@ use protocol::{Reason, TaskState, TaskStatus};
 use crate::core::answers::Refusal;
 use crate::core::recovery::RecoveryMemory;
 use crate::core::store::{FrameworkRecord, JobRecord, JobRecovery, TaskKey};
+use crate::core::volumes::claim_of;
 use crate::core::{Jobs, Output};
+use crate::launch::stable_hash;
 
 impl Jobs {
     /// Applies the changes of the cluster together with the master's findings.
@@ -39,6 +41,9 @@ impl Jobs {
                 if !self.recovery.has_reported(id) {
                     arrived.push(id.clone());
                 }
+                let has =
+                    |claim: &str| capacity.info.resources.iter().any(|one| claim_of(one) == Some(claim));
+                self.tables.unowned_volumes.retain(|one| one.claim.agent_id != *id || has(&one.claim.id));
                 self.recovery.insert(id, capacity.clone(), inventory);
                 *capacity = self.recovery().capacity_with_strays(id);
             } else {
@@ -160,6 +165,9 @@ impl Jobs {
             self.recovery().check_confirmation(choice)?;
             self.tables.recoveries.insert(self.recovery.epoch().0, hold);
             self.settle_all(choice);
+            for volume in self.recovery().unowned_volumes() {
+                self.tables.unowned_volumes.insert(stable_hash(&volume.claim.id), volume);
+            }
         }
         if choice.kill_unknown {
             // The client kills some tasks, so a replaced scheduler must not respond.

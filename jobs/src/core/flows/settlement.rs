@@ -15,7 +15,7 @@ use crate::core::recovery::{
 };
 use crate::core::store::{JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
 use crate::core::volumes::{ReportedDisk, named_keys};
-use crate::launch::fingerprint;
+use crate::launch::{fingerprint, stable_hash};
 use crate::time::next_run;
 
 /// Serial numbers that a restored job skips, because an agent that has not reported may have tasks with them.
@@ -24,6 +24,7 @@ const SKIPPED_SERIALS: u64 = 1_000_000;
 impl Jobs {
     fn adopt_claim(&mut self, name: &JobId, key: VolumeKey, claim: VolumeClaim) {
         self.record_adoption(name, format!("adopted the volume {} on {}", claim.id, claim.host));
+        self.tables.unowned_volumes.remove(&stable_hash(&claim.id));
         self.tables.volumes.insert(key, claim);
         self.reconsider_agents();
     }

@@ -8,7 +8,7 @@ use protocol::{AgentId, Resource};
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
-use crate::core::store::{RecordKey, Reserver, TaskKey, VolumeClaim, VolumeKey};
+use crate::core::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::core::volumes::{claim_of, named_keys};
 use crate::launch::stable_hash;
 
@@ -69,6 +69,24 @@ impl RecoveryView<'_> {
         found.into_values().collect()
     }
 
+    /// Returns the found volumes that have data, for the records.
+    pub(in crate::core) fn unowned_volumes(&self) -> Vec<UnownedVolume> {
+        let with_data = self.found_volumes().into_iter().filter(|volume| volume.claim.created);
+        let all = with_data
+            .filter_map(|volume| Some(UnownedVolume { key: volume.key?.to_string(), claim: volume.claim }));
+        all.filter(|volume| is_storable(&volume.key)).collect()
+    }
+
+    /// Returns the volumes that the confirmation has seen on agents which are away now, unless their keys have others.
+    fn absent_volumes(&self) -> impl Iterator<Item = FoundVolume> {
+        let absent =
+            self.tables.unowned_volumes.values().filter(|one| !self.memory.has_reported(&one.claim.agent_id));
+        absent.map(|volume| FoundVolume {
+            key: VolumeKey::parse(&volume.key).filter(|key| !self.tables.volumes.contains_key(key)),
+            claim: volume.claim.clone(),
+        })
+    }
+
     /// Finds the volumes of a job, except those that come with an adoptable instance. `is_reviewed`: an operator sees the result.
     pub(in crate::core) fn volume_findings(
         &self,
@@ -87,7 +105,9 @@ impl RecoveryView<'_> {
                 || volume.key.as_ref().is_some_and(|key| named.contains(key))
         };
         let mut candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>> = BTreeMap::new();
-        for FoundVolume { key, claim } in self.found_volumes().into_iter().filter(is_own) {
+        for FoundVolume { key, claim } in
+            self.found_volumes().into_iter().chain(self.absent_volumes()).filter(is_own)
+        {
             let Some(key) = key else { continue };
             let role = &claim.reserver.role;
             // Any framework can choose the tag of a reservation, but only in the roles of its team.
@@ -96,7 +116,13 @@ impl RecoveryView<'_> {
                 || adoptable
                     .iter()
                     .any(|stray| VolumeKey::of_instance(name, stray.task.origin.position) == key);
-            if is_genuine && !is_decided && (is_reviewed || self.could_run_on(spec, &claim.agent_id)) {
+            let is_candidate = if self.memory.has_reported(&claim.agent_id) {
+                is_reviewed || self.could_run_on(spec, &claim.agent_id)
+            } else {
+                // Nobody could remove a second generation from an agent that never returns.
+                candidates.get(&key).is_none_or(|others| others.iter().all(|other| !other.created))
+            };
+            if is_genuine && !is_decided && is_candidate {
                 candidates.entry(key).or_default().push(claim);
             }
         }
@@ -189,13 +215,19 @@ impl RecoveryView<'_> {
         claim.is_being_replaced || self.is_mounted(claim) || users.any(runs)
     }
 
-    /// Returns the active jobs that would create a volume which one of these agents has.
+    /// Returns the active jobs that would create a volume which one of these agents has, or would share one with a stray.
     pub(in crate::core) fn owners_of_volumes_on(&self, agents: &[AgentId]) -> BTreeSet<JobId> {
         let resources = agents.iter().flat_map(|id| self.memory.agents[id].capacity.info.resources.iter());
         let keys = resources.filter_map(|resource| VolumeKey::parse(&resource.volume_tag()?.key));
-        keys.filter(|key| !self.tables.volumes.contains_key(key))
-            .flat_map(|key| self.users_of(&key))
-            .collect()
+        let mut owners = BTreeSet::new();
+        for key in keys {
+            let home = self.tables.volumes.get(&key).map(|claim| &claim.agent_id);
+            let users = self.users_of(&key).into_iter();
+            owners.extend(users.filter(|name| {
+                home.is_none_or(|home| self.strays(name).iter().any(|stray| stray.agent_id == *home))
+            }));
+        }
+        owners
     }
 
     /// Returns warnings for the jobs that use other volumes than those which an agent has for them.

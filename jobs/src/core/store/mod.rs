@@ -70,4 +70,4 @@ pub(super) use revisions::Revisions;
 pub(super) use table::{ChargedRecord, Table, record_bytes};
 pub(super) use unreadable::{Impairment, ThawedJob, UnreadableJob};
 pub use volumes::{DiskClaim, DiskZone, PluginVolume};
-pub(super) use volumes::{DiskNode, Reserver, VolumeClaim};
+pub(super) use volumes::{DiskNode, Reserver, UnownedVolume, VolumeClaim};

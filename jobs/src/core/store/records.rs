@@ -19,7 +19,7 @@ use super::job::{JobRecord, JobVersion, PanicMark};
 use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::table::{ChargedRecord, Table};
 use super::unreadable::UnreadableJobs;
-use super::volumes::{DiskClaim, VolumeClaim};
+use super::volumes::{DiskClaim, UnownedVolume, VolumeClaim};
 use crate::limits::PATTERN_BYTES_PER_STORED_BYTE;
 
 /// A record to write or to remove.
@@ -167,6 +167,8 @@ tables! {
     shares: Share(ShareKey => ShareRecord),
     /// The confirmed recoveries by their epochs.
     recoveries: Recovery(u64 => protocol::recovery::RecoveryHold),
+    /// The volumes that wait for their jobs, by the hashes of their IDs. Their agents may be away at the submission.
+    unowned_volumes: UnownedVolume(u64 => UnownedVolume),
     /// The times at which disks were released, by the hashes of their IDs. The ledgers of agents may still name them.
     disk_releases: DiskRelease(u64 => libactor::Time),
     /// The network disks of instances, and those that wait for their deletion.
@@ -188,6 +190,7 @@ impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}
 impl ChargedRecord for JobRecord {}
 impl ChargedRecord for VolumeClaim {}
+impl ChargedRecord for UnownedVolume {}
 impl ChargedRecord for Attempt {}
 impl ChargedRecord for Deployment {}
 impl ChargedRecord for AppGroup {}

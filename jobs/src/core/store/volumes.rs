@@ -30,6 +30,14 @@ pub struct VolumeClaim {
     pub(crate) is_being_replaced: bool,
 }
 
+/// A volume that no job had adopted when a recovery was confirmed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UnownedVolume {
+    /// The text of the key that its reservation names.
+    pub(crate) key: String,
+    pub(crate) claim: VolumeClaim,
+}
+
 impl VolumeClaim {
     /// Returns the claim of volumes that no task has used yet.
     pub(crate) fn new(id: String, agent_id: AgentId, host: String, reserver: Reserver) -> Self {

@@ -855,3 +855,22 @@ fn gang_with_no_requeue_is_held_if_only_one_of_its_launches_has_arrived() {
     cluster.confirm();
     assert_eq!(cluster.launched.len(), 2);
 }
+
+#[test]
+fn late_job_waits_for_a_volume_whose_agent_has_left_after_the_confirmation() {
+    for file in [NAMED, DATABASE] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("db", "service", file, 5);
+        cluster.restore(BTreeMap::new());
+        cluster.confirm();
+        let away = cluster.agents.remove_entry(&cluster.launched[0].agent_id);
+        cluster.fail_over();
+        cluster.run(5);
+        cluster.submit("db", "service", file, 5);
+        assert_eq!(cluster.launched.len(), 1);
+        cluster.agents.extend(away);
+        cluster.run(5);
+        assert_eq!(cluster.launched.len(), 1);
+        assert_eq!(cluster.jobs.tasks(&id("db")).count(), 1);
+    }
+}
