@@ -184,7 +184,7 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
             add("meseta_job_wanted_instances", jobs.job(name).unfinished_size().into());
             add(
                 "meseta_job_ready_instances",
-                jobs.tasks(name).filter(|task| jobs.is_ready(task)).count() as f64,
+                jobs.tasks(name).filter(|task| jobs.may_be_ready(task)).count() as f64,
             );
             add("meseta_job_restarts_total", job.tally.failed_attempts as f64);
             add("meseta_job_failing", jobs.job(name).is_failing().into());

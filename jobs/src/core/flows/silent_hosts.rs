@@ -34,7 +34,7 @@ impl Jobs {
     }
 
     /// Reports whether a task was ready at its last report, and its host is not suspected.
-    pub(super) fn may_be_ready(&self, task: &Attempt) -> bool {
+    pub(crate) fn may_be_ready(&self, task: &Attempt) -> bool {
         task.is_serving() && self.fleet.silence(&task.agent_id).is_none()
     }
 

@@ -135,6 +135,8 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
         (1..=3).find(|id| get(&masters.address(*id), "/meseta/v1/jobs").starts_with("HTTP/1.1 200")).unwrap();
     masters.kill(leader);
     agents[0] = start_agent(0);
+    // A new leader shows only the instances of the agents that have reached it. The load checks this time.
+    user.until("web", |job| job["healthy"].as_u64() >= Some(MIN_HEALTHY as u64));
     let job = user.until("web", |job| ready(job, 2).is_empty() && job["state"] == "running");
     drop(running);
 
