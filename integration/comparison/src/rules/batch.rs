@@ -81,6 +81,7 @@ impl<'t> TrialFacts<'t> {
                 Some("agent_restart") => fault.mishap.cuts_power(),
                 Some("drain") => fault.mishap == Mishap::Drain,
                 Some("preemption") => fault.mishap == Mishap::Preemption,
+                Some("launch_fault") => fault.mishap == Mishap::BrokenAgent && job.has_ranks(),
                 _ => false,
             })
         })
@@ -166,6 +167,11 @@ pub(super) fn order(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             if is_wrong && is_gone && facts.has_recovery(Duration::ZERO, run.started_at) {
                 continue;
             }
+            // The follower of a job that is meant to fail also starts if that job could not be launched.
+            let has_ended = facts.runs_of(first).all(|own| own.ended_at() <= run.started_at);
+            if first.exit_status() != 0 && has_ended && facts.has_failed_everywhere(first) {
+                continue;
+            }
             let mut awaited =
                 (0..first.size).filter(|element| !prerequisite.is_by_element || *element == run.element);
             require(awaited.all(|element| facts.is_done(first, element, run.started_at)), job, || {
@@ -183,11 +189,7 @@ pub(super) fn reruns(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             facts.trial.has_deed(job.name(), DeedKind::FreshStart, previous.started_at, run.started_at);
         // New masters number the versions of a service from 1 again, and with them its migrations.
         let is_other_migration = job.is_service && facts.has_recovery(previous.started_at, run.started_at);
-        // A gang whose other rank could not start was neither preempted nor lost.
-        let is_incomplete =
-            job.has_ranks() && facts.peer_of(previous).is_none() && previous.has_ended(Ending::Stopped);
-        let may_repeat = !job.has(JobFeature::NoRequeue) || is_incomplete;
-        let is_lost = may_repeat && facts.is_disturbed(JobRun { job, run: previous });
+        let is_lost = !job.has(JobFeature::NoRequeue) && facts.is_disturbed(JobRun { job, run: previous });
         require(
             is_lost || is_requested || is_other_migration || previous.has_ended(Ending::UnfitHost),
             job,
@@ -233,7 +235,12 @@ pub(super) fn retry_host(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             continue;
         };
         let is_unknown = run.retries_used == 0 || facts.has_recovery(failed.started_at, run.started_at);
-        require(is_unknown || facts.had_no_other_host(run), job, || {
+        let is_new_agent = facts.trial.faults.iter().any(|fault| {
+            fault.mishap == Mishap::GoneHost
+                && fault.host == Some(run.host)
+                && (failed.started_at..run.started_at).contains(&fault.span.from)
+        });
+        require(is_unknown || is_new_agent || facts.had_no_other_host(run), job, || {
             format!("{run} returns to the host on which it has failed")
         })?;
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::generator::URGENT;
 use crate::observation::{AFTERMATH, InjectedFault};
 use crate::workload::{DrawnJob, DrawnWorkload};
-use crate::{Mishap, Observation, ProgramPart, ProgramRun, Scenario};
+use crate::{JobFeature, Mishap, Observation, ProgramPart, ProgramRun, Scenario};
 
 /// Time within which a healthy cluster delivers a launch or a status update, even if a disk stalls.
 const DELIVERY_TIME: Duration = Duration::from_secs(10);
@@ -141,7 +141,11 @@ impl<'t> TrialFacts<'t> {
     fn is_disturbed(&self, own: JobRun<'_>) -> bool {
         let JobRun { job, run } = own;
         let disturbs = |fault: &InjectedFault| {
-            let is_present = fault.affects(run.started_at, self.reported_at(run));
+            // The end of a script counts only after the other node has stopped.
+            let node =
+                self.peer_of(run).filter(|peer| job.has(JobFeature::Steps) && fault.host == Some(peer.host));
+            let decided_at = self.reported_at(run).max(self.reported_at(node.unwrap_or(run)));
+            let is_present = fault.affects(run.started_at, decided_at);
             match fault.mishap {
                 Mishap::Reboot
                 | Mishap::LongPartition

@@ -151,12 +151,12 @@ fn status_may_trust_a_silent_host_longer_for_a_batch_task_than_for_an_instance()
 }
 
 #[test]
-fn gang_with_no_requeue_may_start_again_only_if_a_rank_has_not_started() {
+fn gang_with_no_requeue_may_not_start_again() {
     let mut history = MadeUp::new(JobFeature::NoRequeue);
     history.job.features.insert(JobFeature::Gang);
     history.run(0, Stopped);
     history.run(200, Completed);
-    assert_eq!(history.objections(Mishap::BrokenAgent, 2), NONE);
+    assert_eq!(history.objections(Mishap::BrokenAgent, 2), ["reruns"]);
     history.run(0, Stopped).rank = 1;
     assert_eq!(history.objections(Mishap::Drain, 1), ["reruns"]);
 }

@@ -246,7 +246,7 @@ impl OpenFault {
             }
             RunbookStep::AwaitAgents if trial.cluster.has_all_agents() => {}
             RunbookStep::AwaitAgents => return Err(RequestFailure::Unavailable),
-            RunbookStep::SetSecrets => users.iter().try_for_each(|user| user.set_secrets(trial))?,
+            RunbookStep::SetSecrets => users.iter_mut().try_for_each(|user| user.set_secrets(trial))?,
             RunbookStep::Resubmit { is_confirmed } => {
                 users.iter_mut().try_for_each(|user| user.resubmit(trial, scenario.habit, is_confirmed))?;
             }

@@ -28,6 +28,7 @@ pub(super) struct TrialUser {
     /// The current file of each job that the user has not removed, in the order of submission.
     files: Vec<Rc<DrawnJob>>,
     secrets: BTreeMap<String, u32>,
+    secrets_set_at: Option<Duration>,
     /// Number of acknowledged submissions, from which their tokens are made.
     submissions: u32,
     /// Whether the masters have lost state, and the user has yet to submit the files again.
@@ -135,7 +136,7 @@ impl TrialUser {
             }
             UserAction::SetSecret { service, value } => {
                 let mut losses = trial.record.faults.iter().filter(|fault| fault.mishap == Mishap::LostKeys);
-                let is_lost = losses.any(|fault| fault.span.touches(now.saturating_sub(WATCH_INTERVAL), now));
+                let is_lost = losses.any(|fault| self.secrets_set_at.is_some_and(|at| at <= fault.span.from));
                 if let Some(job) = self.files.iter().find(|job| job.has(JobFeature::Secret)) {
                     trial.record.add_deed(now, service, DeedKind::Replacement);
                     if is_lost && !matches!(self.script.get(1), Some(UserAction::Restart(_))) {
@@ -174,10 +175,11 @@ impl TrialUser {
         Ok(())
     }
 
-    pub(super) fn set_secrets(&self, trial: &mut Trial<'_>) -> Result<(), RequestFailure> {
+    pub(super) fn set_secrets(&mut self, trial: &mut Trial<'_>) -> Result<(), RequestFailure> {
         for (name, value) in &self.secrets {
             trial.cluster.intervene(&Intervention::SetSecret { name: name.clone(), value: *value })?;
             trial.note(name, format!("user: set the secret to {value}"));
+            self.secrets_set_at = Some(trial.cluster.now());
         }
         Ok(())
     }
@@ -200,6 +202,9 @@ impl TrialUser {
             details.summary.state.has_ended()
         };
         if !is_over {
+            if details.summary.waiting == Some(WaitReason::Recovery) && has_outlived_migration(trial, job) {
+                self.submit(trial, job)?;
+            }
             // A migration fails for good if its only suitable agent is broken.
             let was_broken = trial.record.faults.iter().any(|fault| fault.mishap == Mishap::BrokenAgent);
             let has_failed = details.runs.last().is_some_and(|run| run.exit_status == NOT_STARTED);
@@ -296,6 +301,18 @@ impl TrialUser {
     }
 }
 
+/// Reports whether the migration of another release has run during the confirmation of a recovery, and has ended since.
+fn has_outlived_migration(trial: &Trial<'_>, job: &DrawnJob) -> bool {
+    let Some(hold) = trial.record.hold else { return false };
+    trial.record.runs.iter().any(|run| {
+        run.program.job == job.name()
+            && run.program.part == ProgramPart::Migration
+            && !job.owns(run)
+            && run.started_at < hold.until
+            && (hold.until.saturating_sub(WATCH_INTERVAL)..trial.cluster.now()).contains(&run.ended_at())
+    })
+}
+
 /// Records the tasks that the status shows on silent hosts, releases incomplete gangs, and gives up lost volumes.
 fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure> {
     let at = trial.cluster.now();
@@ -315,18 +332,26 @@ fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure
             }
         }
     }
-    // New masters cannot tell whether a rank without a trace has run on an agent that is missing.
-    let mut launches = record.runs.iter().filter(|run| job.has_ranks() && job.owns(run));
-    let has_lone_rank = launches.any(|run| {
+    // Masters without the record of a launch cannot tell whether a rank without a trace has run elsewhere.
+    let is_lone_rank = |run: &&ProgramRun| {
         let is_peer = |other: &ProgramRun| {
-            job.owns(other) && other.element == run.element && other.rank != run.rank && other.overlaps(run)
+            other.run_name == run.run_name
+                && other.element == run.element
+                && other.rank != run.rank
+                && other.overlaps(run)
         };
-        record.hold.is_some_and(|hold| run.started_at < hold.until) && !record.runs.iter().any(is_peer)
-    });
-    if has_lone_rank
-        && let Some(held) =
-            details.runs.iter().chain([&details.summary]).find(|one| one.waiting == Some(WaitReason::Held))
-    {
+        let is_successor = |other: &ProgramRun| {
+            other.run_name == run.run_name
+                && other.element == run.element
+                && other.started_at > run.ended_at()
+        };
+        record.hold.is_some_and(|hold| run.started_at < hold.until)
+            && !record.runs.iter().any(|other| job.owns(other) && (is_peer(other) || is_successor(other)))
+    };
+    let mut held =
+        details.runs.iter().chain([&details.summary]).filter(|one| one.waiting == Some(WaitReason::Held));
+    let lone_ranks = record.runs.iter().filter(|run| job.has_ranks() && job.owns(run)).filter(is_lone_rank);
+    if let Some(held) = held.find(|one| lone_ranks.clone().any(|run| run.run_name == one.name.as_str())) {
         return trial.change(held.name.as_str(), JobAction::Release);
     }
     let has_lost_host = record.faults.iter().any(|fault| fault.mishap == Mishap::GoneHost);
