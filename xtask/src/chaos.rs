@@ -3,17 +3,20 @@
 use crate::process::{self, cargo};
 use crate::{TaskError, install, upgrades};
 
-/// Runs the test with these flags. Many clusters share the machine, so the programs are optimized.
+/// Many clusters share the machine, so the programs are optimized. They keep their assertions.
+const PROFILE: &str = "--profile=simulation";
+
+/// Runs the test with these flags.
 pub(crate) fn run(flags: &[&str]) -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("chaos")?;
     let has_flag = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
     // `cargo run` would not build the program of the tasks.
-    process::run(&mut cargo(&["build", "--release", "--package", "meseta-chaos"]))?;
-    let mut test = cargo(&["run", "--release", "--package", "meseta-chaos", "--"]);
+    process::run(&mut cargo(&["build", PROFILE, "--package", "meseta-chaos"]))?;
+    let mut test = cargo(&["run", PROFILE, "--package", "meseta-chaos", "--"]);
     test.args(flags);
     if !has_flag("--program") {
-        process::run(&mut cargo(&["build", "--release", "--package", "meseta"]))?;
+        process::run(&mut cargo(&["build", PROFILE, "--package", "meseta"]))?;
         if !has_flag("--other_program") {
             test.arg("--other_program").arg(upgrades::build(&upgrades::baseline()?)?);
         }

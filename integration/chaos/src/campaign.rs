@@ -76,6 +76,9 @@ fn run_seed(seed: u64) -> Result<SeedOutcome> {
     std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755))?;
     let mut report =
         run_isolated(seed, directory.path()).unwrap_or_else(|error| SeedOutcome::of_failure(&error));
+    if let Err(error) = system::remove_cgroups(&seed::cgroup_prefix(directory.path())) {
+        report.add_failure(&error);
+    }
     if !report.anomalies.is_empty() {
         report.details.push(format!("the logs are in {}", directory.keep().display()));
     }
@@ -98,7 +101,6 @@ fn run_isolated(seed: u64, directory: &Path) -> Result<SeedOutcome> {
         .stderr(log)
         .status()
         .context("cannot run setsid")?;
-    system::remove_cgroups(&seed::cgroup_prefix(directory))?;
     ensure!(status.success(), "{status}\n{}", std::fs::read_to_string(log_path)?);
     Ok(serde_json::from_slice(&std::fs::read(directory.join(REPORT_FILE))?)?)
 }

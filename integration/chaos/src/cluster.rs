@@ -188,7 +188,7 @@ impl LabCluster {
         body: &str,
     ) -> Result<MasterAnswer, RequestFailure> {
         let daemon = &self.daemons[master];
-        let client = self.host_of(master).client().filter(|_| daemon.is_running());
+        let client = self.host_of(master).client.get().filter(|_| daemon.is_running());
         client.ok_or(RequestFailure::Unavailable)?.send(
             method,
             &format!("http://{}{path}", daemon.address),
@@ -255,6 +255,16 @@ impl LabCluster {
             let name = &self.hosts[agent].name;
             let is_listed = listed.iter().any(|one| one.hostname == *name && (one.active || one.deactivated));
             ensure!(is_listed && self.is_reachable(agent), "the agent on {name} is not connected");
+        }
+        Ok(())
+    }
+
+    /// Checks that all agents accept tasks. While an agent is deactivated, the list does not show whether it is connected.
+    pub(crate) fn check_activity(&self) -> Result<()> {
+        let listed = self.listed_agents()?;
+        for LabHost { name, .. } in &self.hosts[AGENTS] {
+            let is_active = listed.iter().any(|one| one.hostname == *name && one.active && !one.deactivated);
+            ensure!(is_active, "the agent on {name} is not active");
         }
         Ok(())
     }

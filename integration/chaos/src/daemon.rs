@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
@@ -12,6 +13,8 @@ use crate::system::{self, DISK_OPTIONS, eventually, output_of, send_signal};
 
 /// The words with which a daemon logs a crash.
 const CRASH_MARKS: [&str; 3] = ["panicked", "contained panic", "fatal signal"];
+/// Time after the repair of a full disk within which a daemon may still exit because of it.
+const EXIT_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LabRole {
@@ -49,8 +52,8 @@ pub(crate) struct LabDaemon {
     directory: PathBuf,
     process: Option<Child>,
     is_frozen: bool,
-    /// Whether the disk has been full since the start of the process.
-    has_lacked_space: bool,
+    /// The time at which a full disk was repaired, until the process has outlived it by [`EXIT_TIME`].
+    freed_at: Option<Instant>,
 }
 
 impl LabDaemon {
@@ -66,7 +69,7 @@ impl LabDaemon {
             directory: hosts[host].directory.join(kind.name()),
             process: None,
             is_frozen: false,
-            has_lacked_space: false,
+            freed_at: None,
         };
         system::mount_disk(&daemon.directory.join("disk"))?;
         daemon.erase_disk()?;
@@ -115,7 +118,7 @@ impl LabDaemon {
         command.args(self.join_token.iter().map(|token| format!("--join_token={token}")));
         self.process = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         self.is_frozen = false;
-        self.has_lacked_space = self.ballast().exists();
+        self.freed_at = None;
         Ok(())
     }
 
@@ -146,12 +149,13 @@ impl LabDaemon {
         let Some(process) = &mut self.process else { return Ok(None) };
         let status = process.try_wait()?;
         self.process.take_if(|_| status.is_some());
+        self.freed_at.take_if(|at| status.is_none() && at.elapsed() > EXIT_TIME);
         Ok(status)
     }
 
     /// Reports whether an exit is the orderly reaction to a full disk.
     pub(crate) fn may_exit_with(&self, status: ExitStatus) -> bool {
-        self.has_lacked_space && status.code() == Some(1)
+        (self.ballast().exists() || self.freed_at.is_some()) && status.code() == Some(1)
     }
 
     /// Returns the first line of the log that reports a crash.
@@ -167,7 +171,6 @@ impl LabDaemon {
     }
 
     pub(crate) fn fill_disk(&mut self) -> Result<()> {
-        self.has_lacked_space = true;
         // The disk shrinks first, so that the ballast needs little memory.
         self.shell_on_disk(
             "mount -o remount,size=$(($(df -k --output=used . | tail -1) + 8192))k .
@@ -194,6 +197,7 @@ impl LabDaemon {
     pub(crate) fn repair(&mut self) -> Result<()> {
         if self.ballast().exists() {
             self.shell_on_disk(&format!("rm ballast; mount -o remount,{DISK_OPTIONS} ."))?;
+            self.freed_at = Some(Instant::now());
         }
         self.set_clock(0)?;
         self.signal(Signal::SIGCONT)

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use libactor::Random;
 use nix::sys::signal::Signal;
 
@@ -26,6 +26,8 @@ pub(crate) enum FaultForm {
     FullDisk,
     LockedSandboxes,
     Partition(PacketLoss),
+    /// The hosts of two masters cannot reach each other, but all others.
+    CutLink,
     ReplaceMaster,
     RemoveAndAddMaster,
     RotateKeys,
@@ -82,6 +84,14 @@ impl FaultInjector {
         range.start + self.random.below(range.end - range.start)
     }
 
+    /// Returns the leader, or sometimes a standby.
+    pub(crate) fn choose_master(&mut self, cluster: &LabCluster) -> Result<usize> {
+        let leader = cluster.find_leader()?;
+        let standbys =
+            Vec::from_iter(cluster.masters().filter(|one| *one != leader && cluster.is_reachable(*one)));
+        Ok(if self.random.chance(300) { self.random.pick(&standbys).unwrap_or(leader) } else { leader })
+    }
+
     pub(crate) fn choose(&mut self, family: FaultFamily, cluster: &LabCluster) -> FaultForm {
         use FaultForm::*;
         let partitions =
@@ -101,6 +111,7 @@ impl FaultInjector {
                 lots.extend([Kill, Kill, Kill, Freeze, FullDisk].into_iter().chain(upgrade));
                 lots.extend((!self.has_schedule).then_some(ClockJump));
                 lots.extend(self.random.pick(&partitions));
+                lots.extend(has_peers.then_some(CutLink));
                 if !self.has_backup && is_whole() {
                     lots.push(RotateKeys);
                     lots.extend([ReplaceMaster, RemoveAndAddMaster].repeat(if has_peers { 2 } else { 0 }));
@@ -116,6 +127,8 @@ impl FaultInjector {
 
     pub(crate) fn inject(&mut self, form: FaultForm, target: usize, cluster: &mut LabCluster) -> Result<()> {
         use FaultForm::*;
+        let is_standby = cluster.masters().contains(&target)
+            && cluster.known_leader().is_ok_and(|leader| leader != target);
         let daemon = &mut cluster.daemons[target];
         let kind = daemon.kind;
         match form {
@@ -133,6 +146,11 @@ impl FaultInjector {
             FullDisk => daemon.fill_disk()?,
             LockedSandboxes => daemon.lock_sandboxes(true)?,
             Partition(loss) => cluster.hosts[daemon.host].disconnect(loss)?,
+            CutLink => {
+                let peers = Vec::from_iter(cluster.masters().filter(|master| *master != target));
+                let ip = cluster.host_of(self.random.pick(&peers).context("no other master exists")?).ip();
+                cluster.hosts[cluster.daemons[target].host].cut_link(&ip)?;
+            }
             ReplaceMaster => cluster.replace_master(target)?,
             RemoveAndAddMaster => cluster.remove_and_add_master(target)?,
             RotateKeys => cluster.rotate_keys()?,
@@ -140,7 +158,7 @@ impl FaultInjector {
             RestoreSurvivor => cluster.recover_from(target, &[])?,
         }
         let is_brief = match form {
-            FullDisk => true,
+            FullDisk | CutLink => true,
             Kill | Freeze | Upgrade | ClockJump | Partition(_) => kind == LabRole::Master,
             LockedSandboxes | ReplaceMaster | RemoveAndAddMaster | RotateKeys | RestoreBackup
             | RestoreSurvivor => false,
@@ -149,7 +167,11 @@ impl FaultInjector {
             let until = Instant::now() + Duration::from_millis(self.number(BRIEF_FAULT_MS));
             self.brief.push(BriefFault { form, daemon: target, until });
         }
-        self.forms.push(format!("{kind:?}: {form:?}"));
+        self.forms.push(if is_standby {
+            format!("Standby: {form:?}")
+        } else {
+            format!("{kind:?}: {form:?}")
+        });
         Ok(())
     }
 
@@ -168,7 +190,7 @@ impl FaultInjector {
 impl BriefFault {
     fn repair(self, cluster: &mut LabCluster) -> Result<()> {
         let daemon = &mut cluster.daemons[self.daemon];
-        if matches!(self.form, FaultForm::Partition(_)) {
+        if matches!(self.form, FaultForm::Partition(_) | FaultForm::CutLink) {
             return cluster.hosts[daemon.host].reconnect();
         }
         daemon.repair()?;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
 
-use crate::requests::PlainClient;
+use crate::requests::{BootClient, PlainClient};
 use crate::system::{self, output_of, send_signal, shell};
 
 /// The namespaces of a host. No container leaves the one for time, which therefore identifies the host's processes.
@@ -33,12 +33,6 @@ pub(crate) enum PacketLoss {
     Outbound,
 }
 
-struct RunningKernel {
-    /// The process that keeps the namespaces alive.
-    holder: Child,
-    client: PlainClient,
-}
-
 pub(crate) struct LabHost {
     pub(crate) name: String,
     /// The last part of the IP address.
@@ -46,7 +40,9 @@ pub(crate) struct LabHost {
     /// The directory with the disks, the logs, and the runtime state.
     pub(crate) directory: PathBuf,
     pub(crate) cgroup: String,
-    kernel: Option<RunningKernel>,
+    pub(crate) client: BootClient,
+    /// The process that keeps the namespaces alive.
+    holder: Option<Child>,
     is_cut_off: bool,
 }
 
@@ -54,7 +50,15 @@ impl LabHost {
     /// Returns a host without power.
     pub(crate) fn new(root: &Path, cgroup_prefix: &str, name: String, number: u8) -> Self {
         let cgroup = format!("{cgroup_prefix}-{name}");
-        Self { directory: root.join(&name), name, number, cgroup, kernel: None, is_cut_off: false }
+        Self {
+            directory: root.join(&name),
+            name,
+            number,
+            cgroup,
+            client: BootClient::default(),
+            holder: None,
+            is_cut_off: false,
+        }
     }
 
     pub(crate) fn ip(&self) -> String {
@@ -66,22 +70,18 @@ impl LabHost {
     }
 
     pub(crate) fn has_power(&self) -> bool {
-        self.kernel.is_some()
+        self.holder.is_some()
     }
 
     pub(crate) fn is_reachable(&self) -> bool {
         self.has_power() && !self.is_cut_off
     }
 
-    pub(crate) fn client(&self) -> Option<&PlainClient> {
-        self.kernel.as_ref().map(|kernel| &kernel.client)
-    }
-
     /// Returns a command that runs its arguments on this host.
     pub(crate) fn enter(&self) -> Result<Command> {
-        let kernel = self.kernel.as_ref().with_context(|| format!("{} has no power", self.name))?;
+        let holder = self.holder.as_ref().with_context(|| format!("{} has no power", self.name))?;
         let mut command = Command::new("nsenter");
-        command.args(["--target", &kernel.holder.id().to_string()]).args(NAMESPACES);
+        command.args(["--target", &holder.id().to_string()]).args(NAMESPACES);
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", &self.directory);
         Ok(command)
     }
@@ -97,7 +97,8 @@ impl LabHost {
         let mut holder = command.stdout(Stdio::piped()).spawn()?;
         holder.stdout.take().context("no pipe")?.read_exact(&mut [0]).context("cannot create namespaces")?;
         let pid = holder.id();
-        self.kernel = Some(RunningKernel { holder, client: PlainClient::beside(pid)? });
+        self.holder = Some(holder);
+        self.client.set(Some(PlainClient::beside(pid)?));
         let Self { name, number, .. } = &*self;
         shell(&format!(
             "ip link add name v{name} master br0 up type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {pid}"
@@ -112,7 +113,8 @@ impl LabHost {
 
     /// Ends all processes of the host at once, without closing their connections.
     pub(crate) fn power_off(&mut self) -> Result<()> {
-        let Some(RunningKernel { mut holder, .. }) = self.kernel.take() else { return Ok(()) };
+        let Some(mut holder) = self.holder.take() else { return Ok(()) };
+        self.client.set(None);
         self.is_cut_off = false;
         let marker = std::fs::read_link(format!("/proc/{}/ns/time", holder.id()))?;
         let is_here = |path: &Path| path.join("ns/time").read_link().is_ok_and(|link| link == marker);
@@ -136,16 +138,24 @@ impl LabHost {
     /// Drops packets between this host and all others, without an answer.
     pub(crate) fn disconnect(&mut self, loss: PacketLoss) -> Result<()> {
         self.is_cut_off = true;
-        let drop_at = |hook: &str, side: &str| {
-            self.shell(&format!(
-                "nft 'add table ip chaos; add chain ip chaos cut {{ type filter hook {hook} priority -300; {side} eth0 drop; }}'"
-            ))
-        };
         match loss {
             PacketLoss::All => shell(&format!("ip link set v{} nomaster", self.name)).map(drop),
-            PacketLoss::Inbound => drop_at("prerouting", "iif"),
-            PacketLoss::Outbound => drop_at("postrouting", "oif"),
+            PacketLoss::Inbound => self.drop_at("prerouting", "iif eth0"),
+            PacketLoss::Outbound => self.drop_at("postrouting", "oif eth0"),
         }
+    }
+
+    /// Drops the packets between this host and one other.
+    pub(crate) fn cut_link(&mut self, ip: &str) -> Result<()> {
+        self.is_cut_off = true;
+        self.drop_at("prerouting", &format!("ip saddr {ip}"))?;
+        self.drop_at("postrouting", &format!("ip daddr {ip}"))
+    }
+
+    fn drop_at(&self, hook: &str, packets: &str) -> Result<()> {
+        self.shell(&format!(
+            "nft 'add table ip chaos; add chain ip chaos cut_{hook} {{ type filter hook {hook} priority -300; {packets} drop; }}'"
+        ))
     }
 
     pub(crate) fn reconnect(&mut self) -> Result<()> {

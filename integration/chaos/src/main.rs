@@ -5,7 +5,7 @@
 //! | `campaign` | many seeds side by side, and their summary |
 //! | `seed` | the two trials of one seed, in namespaces of their own |
 //! | `testbed`, `faults`, `operations` | the interface for the comparison, the forms of its faults, and the runbooks |
-//! | `counter` | a client that checks the store |
+//! | `counter` | clients that check the store |
 //! | `cluster`, `daemon`, `host` | the processes and their surroundings |
 //! | `requests`, `system` | HTTP, commands and waits |
 #![allow(clippy::print_stdout, reason = "this program reports its progress")]

@@ -2,6 +2,7 @@
 //! that it can read from a master that wrongly believes to lead.
 
 use std::fs::File;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -24,6 +25,20 @@ impl MasterAnswer {
     pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, RequestFailure> {
         serde_json::from_str(&self.body)
             .map_err(|error| RequestFailure::Refused(format!("invalid response: {error}")))
+    }
+}
+
+/// The client of a host's current boot, for all threads. It is absent while the host has no power.
+#[derive(Clone, Default)]
+pub(crate) struct BootClient(Arc<Mutex<Option<Arc<PlainClient>>>>);
+
+impl BootClient {
+    pub(crate) fn get(&self) -> Option<Arc<PlainClient>> {
+        self.0.lock().expect("no thread must panic").clone()
+    }
+
+    pub(crate) fn set(&self, client: Option<PlainClient>) {
+        *self.0.lock().expect("no thread must panic") = client.map(Arc::new);
     }
 }
 

@@ -65,8 +65,14 @@ pub(crate) struct SeedOutcome {
 
 impl SeedOutcome {
     pub(crate) fn of_failure(error: &anyhow::Error) -> Self {
-        let anomalies = vec!["testbed: the trials could not be carried out".to_owned()];
-        Self { anomalies, details: vec![format!("{error:#}")], ..Self::default() }
+        let mut outcome = Self::default();
+        outcome.add_failure(error);
+        outcome
+    }
+
+    pub(crate) fn add_failure(&mut self, error: &anyhow::Error) {
+        self.anomalies.push("testbed: the trials could not be completed".to_owned());
+        self.details.push(format!("{error:#}"));
     }
 }
 
@@ -113,11 +119,8 @@ impl SeedRun<'_> {
         if anomalies.is_empty() {
             testbed.check_leaks();
         }
-        anomalies.extend(testbed.finish(&mut observation)?);
-        std::fs::write(directory.join("story"), observation.story(""))?;
-        if !anomalies.is_empty() {
-            testbed.cluster.save_disks()?;
-        }
+        anomalies.extend(testbed.finish(&mut observation));
+        let saved = if anomalies.is_empty() { Ok(()) } else { testbed.cluster.save_disks() };
 
         let report = &mut self.report;
         for anomaly in anomalies {
@@ -132,8 +135,9 @@ impl SeedRun<'_> {
         }
         report.forms.extend_from_slice(testbed.injector.forms());
         report.runs += testbed.runs().len();
-        report.store_writes += testbed.counter.writes();
-        Ok(observation)
+        report.store_writes += testbed.counter.history().writes;
+        std::fs::write(directory.join("story"), observation.story(""))?;
+        saved.map(|()| observation)
     }
 }
 
@@ -142,7 +146,9 @@ pub(crate) fn run(flags: &ChaosFlags, seed: u64, directory: &Path) -> Result<()>
     tools.install()?;
     let scenario = scenario(seed, flags.extra_faults);
     let mut run = SeedRun { directory, tools, seed, report: SeedOutcome::default() };
-    let reference = run.observe(&scenario.without_faults(), None)?;
-    run.observe(&scenario, Some(&reference))?;
+    let reference = run.observe(&scenario.without_faults(), None);
+    if let Err(error) = reference.and_then(|reference| run.observe(&scenario, Some(&reference))) {
+        run.report.add_failure(&error);
+    }
     Ok(std::fs::write(directory.join(REPORT_FILE), serde_json::to_vec(&run.report)?)?)
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::Signal;
@@ -17,13 +17,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The options of a disk that is not full.
 pub(crate) const DISK_OPTIONS: &str = "size=8g,mode=755";
 
-/// Repeats a step until it succeeds. Returns its last error after [`PATIENCE`].
+/// Repeats a step until it succeeds. After [`PATIENCE`], returns only the text of its last error, so that no caller
+/// takes it for a passing failure.
 pub(crate) fn eventually<T>(mut step: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         match step() {
             Err(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-            result => return result.with_context(|| format!("no progress in {PATIENCE:?}")),
+            result => return result.map_err(|error| anyhow!("no progress in {PATIENCE:?}: {error:#}")),
         }
     }
 }

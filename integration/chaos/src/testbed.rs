@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api::jobs::{ChangeRequest, JobAction, JobDetails, JobState};
 use comparison::{
-    Anomaly, Ending, HostNumber, Intervention, JobFeature, Observation, ProgramRun, RequestFailure,
-    ResultFile, Scenario, Testbed,
+    Anomaly, HostNumber, Intervention, JobFeature, Observation, ProgramRun, RequestFailure, ResultFile,
+    Scenario, Testbed, chosen_attempts, recorded_results,
 };
 use libactor::Random;
 use programs::{RunRecorder, read_results};
@@ -20,17 +20,13 @@ use crate::counter::StoreCounter;
 use crate::faults::{FaultFamily, FaultForm, FaultInjector};
 use crate::system::{eventually, remove_directory};
 
-/// Time between two increments of the counter, unless a brief fault lasts.
-const COUNTER_INTERVAL: Duration = Duration::from_secs(5);
-
 pub(crate) struct RealTestbed {
     pub(crate) cluster: LabCluster,
     pub(crate) injector: FaultInjector,
     pub(crate) counter: StoreCounter,
     recorder: RunRecorder,
-    next_increment: Duration,
-    /// Whether an agent has lost its disk, and with it the results of its tasks.
-    has_lost_sandboxes: bool,
+    /// The times at which hosts have lost their disks, and with them the results of their tasks.
+    erased_at: BTreeMap<String, Duration>,
     /// The first violation of each of the testbed's own rules.
     breaches: BTreeMap<&'static str, String>,
     /// Lines for the story, by their times.
@@ -42,11 +38,10 @@ impl RealTestbed {
         cluster.found()?;
         Ok(Self {
             recorder: RunRecorder::listen(&cluster.recorder_socket())?,
+            counter: StoreCounter::start(&cluster),
             cluster,
             injector: FaultInjector::new(random, scenario.uses(JobFeature::Schedule)),
-            counter: StoreCounter::default(),
-            next_increment: Duration::ZERO,
-            has_lost_sandboxes: false,
+            erased_at: BTreeMap::new(),
             breaches: BTreeMap::new(),
             notes: RefCell::default(),
         })
@@ -72,7 +67,9 @@ impl RealTestbed {
 
     /// Checks that all nodes are back, and that no program and no container outlives the removal of all jobs.
     pub(crate) fn check_leaks(&mut self) {
-        if let Err(error) = eventually(|| self.cluster.check_nodes()) {
+        if let Err(error) =
+            eventually(|| self.cluster.check_nodes().and_then(|()| self.cluster.check_activity()))
+        {
             self.object("nodes", format!("{error:#}"));
         } else if let Err(error) = self.remove_jobs().and_then(|()| eventually(|| self.check_emptiness())) {
             self.object("leaks", format!("{error:#}"));
@@ -106,26 +103,40 @@ impl RealTestbed {
         Ok(())
     }
 
-    /// Switches the cluster off, completes the story, and returns the violations of the testbed's own rules.
-    pub(crate) fn finish(&mut self, observation: &mut Observation) -> Result<Vec<Anomaly>> {
+    fn switch_off(&mut self) -> Result<()> {
         for host in 0..self.cluster.hosts.len() {
             self.cluster.power_off(host)?;
         }
+        // The copies of the program fill much memory, and are no evidence.
+        self.cluster
+            .daemons
+            .iter()
+            .try_for_each(|daemon| remove_directory(&daemon.work_dir().join("programs")))
+    }
+
+    fn check_logs(&mut self) -> Result<()> {
         for daemon in 0..self.cluster.daemons.len() {
-            // The copies of the program fill much memory, and are no evidence.
-            remove_directory(&self.cluster.daemons[daemon].work_dir().join("programs"))?;
             if let Some(line) = self.cluster.daemons[daemon].logged_crash()? {
                 self.object("daemons", format!("{} has crashed: {line}", self.cluster.daemons[daemon].name));
             }
         }
-        if self.counter.writes() == 0 {
+        Ok(())
+    }
+
+    /// Switches the cluster off, completes the story, and returns the violations of the testbed's own rules.
+    pub(crate) fn finish(&mut self, observation: &mut Observation) -> Vec<Anomaly> {
+        for error in [self.switch_off(), self.check_logs()].into_iter().filter_map(Result::err) {
+            self.object("testbed", format!("{error:#}"));
+        }
+        self.check_store();
+        if self.counter.history().writes == 0 {
             self.object("store", "no write has succeeded".to_owned());
         }
         for (at, text) in self.notes.take() {
             observation.note(at, "", format!("testbed: {text}"));
         }
         let breaches = std::mem::take(&mut self.breaches).into_iter();
-        Ok(breaches.map(|(rule, text)| Anomaly { rule, job: String::new(), text }).collect())
+        breaches.map(|(rule, text)| Anomaly { rule, job: String::new(), text }).collect()
     }
 
     /// Ends brief faults, and starts the daemons that have ended by themselves, as systemd would.
@@ -145,23 +156,19 @@ impl RealTestbed {
         Ok(())
     }
 
-    fn use_store(&mut self) {
-        if self.now() < self.next_increment && !self.injector.has_brief_faults() {
-            return;
+    fn check_store(&mut self) {
+        let breach = self.counter.history().breach.take();
+        if let Some(text) = breach {
+            self.object("store", text);
         }
-        for master in self.cluster.masters() {
-            if let Err(error) = self.counter.increment(&self.cluster, master) {
-                self.object("store", format!("{}: {error}", self.cluster.daemons[master].name));
-            }
-        }
-        self.next_increment = self.now() + COUNTER_INTERVAL;
     }
 
     fn inject(&mut self, family: FaultFamily, daemon: usize) -> Result<()> {
+        let floor = self.counter.history().floor;
         let form = self.injector.choose(family, &self.cluster);
         self.note(format!("{form:?} of {}", self.cluster.daemons[daemon].name));
         if matches!(form, FaultForm::RestoreSurvivor) {
-            self.counter.note_backup();
+            self.counter.history().note_backup(floor);
         }
         let result = self.injector.inject(form, daemon, &mut self.cluster);
         // The operator's next attempt may take another form, which must not hide this failure.
@@ -179,6 +186,10 @@ impl RealTestbed {
         let loses_state = matches!(intervention, RestoreBackup | RestoreCopies | EraseMasters);
         if loses_state || matches!(intervention, Disconnect(_) | RestartLeader | CopyMasters | EraseKeys) {
             self.injector.repair_all(cluster)?;
+        }
+        let floor = self.counter.history().floor;
+        if loses_state {
+            self.counter.history().begin_restore();
         }
         match *intervention {
             KillAgent(host) => self.inject(FaultFamily::AgentRestart, position(host))?,
@@ -202,14 +213,17 @@ impl RealTestbed {
             }
             Reactivate(host) => cluster.reactivate(host)?,
             MarkGone(host) => {
-                self.has_lost_sandboxes = true;
+                self.erased_at.insert(host.to_string(), self.recorder.now());
                 cluster.mark_gone(position(host))?;
             }
             MoveLeader(host) => {
                 let id = cluster.id_of(cluster.masters().start + position(host));
                 cluster.administer(SHORT_COMMAND, &["masters", "transfer", &id.to_string()])?;
             }
-            RestartLeader => self.inject(FaultFamily::NewLeader, self.cluster.find_leader()?)?,
+            RestartLeader => {
+                let master = self.injector.choose_master(cluster)?;
+                self.inject(FaultFamily::NewLeader, master)?;
+            }
             BackUp => cluster.back_up()?,
             RestoreBackup => self.inject(FaultFamily::Restore, self.cluster.masters().start)?,
             CopyMasters => cluster.copy_masters()?,
@@ -225,9 +239,9 @@ impl RealTestbed {
             CrashService(ref name) => self.recorder.crash(name)?,
         }
         if loses_state {
-            self.counter.note_restore();
+            self.counter.history().finish_restore();
         } else if matches!(intervention, BackUp | CopyMasters) {
-            self.counter.note_backup();
+            self.counter.history().note_backup(floor);
             self.injector.note_backup();
         }
         Ok(())
@@ -240,19 +254,14 @@ impl RealTestbed {
         read_results(directory.path())
     }
 
-    /// Returns the files that the attempts which count have written, according to the record of their runs.
-    fn recorded_results(&self, job: &JobDetails) -> Vec<ResultFile> {
-        let mut attempts = BTreeMap::new();
-        for task in job.tasks.iter().filter(|task| !task.earlier && !task.superseded) {
-            attempts.entry([task.index, task.rank]).or_insert(task);
-        }
-        let chosen = self.runs().into_iter().filter(|run| attempts.values().any(|task| task.id == run.task));
-        let file = |run: ProgramRun| ResultFile {
-            element: run.element,
-            rank: run.rank,
-            is_complete: run.has_ended(Ending::Completed),
-        };
-        chosen.map(file).collect()
+    /// Reports whether the sandbox of a chosen attempt was on a disk that has been erased since.
+    fn has_lost_sandbox(&self, job: &JobDetails) -> bool {
+        let runs = self.runs();
+        chosen_attempts(job).iter().any(|task| {
+            let starts_after =
+                |at: Duration| runs.iter().any(|run| run.task == task.id && at < run.started_at);
+            self.erased_at.get(&task.host).is_some_and(|at| !starts_after(*at))
+        })
     }
 }
 
@@ -266,7 +275,7 @@ impl Testbed for RealTestbed {
         if let Err(error) = self.supervise() {
             self.object("testbed", format!("{error:#}"));
         }
-        self.use_store();
+        self.check_store();
         let has_leader = self.cluster.known_leader().or_else(|_| self.cluster.find_leader()).is_ok();
         if has_leader && let Err(error) = self.cluster.spread_trust() {
             self.log(&format!("{error:#}"));
@@ -286,11 +295,11 @@ impl Testbed for RealTestbed {
         let is_promised = job.summary.state == JobState::Succeeded && !job.spec.results().is_empty();
         // The command needs the agents of the job, with their sandboxes.
         if !is_promised
-            || self.has_lost_sandboxes
+            || self.has_lost_sandbox(job)
             || self.injector.has_brief_faults()
             || !self.has_all_agents()
         {
-            return self.recorded_results(job);
+            return recorded_results(job, &self.runs());
         }
         self.copy_results(job).unwrap_or_else(|error| {
             self.note(format!("{error:#}"));

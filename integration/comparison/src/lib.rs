@@ -33,6 +33,9 @@ pub use program::{
 };
 pub use rules::{Anomaly, compare};
 pub use scenario::{Encounter, Mishap, Scenario};
-pub use testbed::{AGENT_RESOURCES, HostNumber, Intervention, RequestFailure, ResultFile, Testbed};
+pub use testbed::{
+    AGENT_RESOURCES, HostNumber, Intervention, RequestFailure, ResultFile, Testbed, chosen_attempts,
+    recorded_results,
+};
 pub use trial::run_trial;
 pub use workload::JobFeature;

@@ -101,6 +101,8 @@ pub struct ProgramRun {
     pub task: TaskId,
     /// The value of `MESETA_JOB`, which includes the number of a scheduled run.
     pub run_name: String,
+    /// The value of `MESETA_SCHEDULED_AT`, in a run of a scheduled job.
+    pub scheduled_at: Option<String>,
     /// The index in an array, or the number of an instance.
     pub element: u32,
     /// The rank in a gang, or else 0.

@@ -1,13 +1,14 @@
 //! The interface between a trial and its cluster.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use api::jobs::JobDetails;
+use api::jobs::{JobDetails, TaskReport};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::ProgramRun;
+use crate::{Ending, ProgramRun};
 
 /// The resources of each agent: enough for two batch tasks beside all services.
 pub const AGENT_RESOURCES: &str = "cpus:16;mem:16384;disk:4096;ports:[31000-31099]";
@@ -106,6 +107,27 @@ pub struct ResultFile {
     pub rank: u32,
     /// Whether the program has written the whole file.
     pub is_complete: bool,
+}
+
+/// Returns the attempts whose sandboxes `meseta results` reads.
+pub fn chosen_attempts(job: &JobDetails) -> Vec<&TaskReport> {
+    let mut attempts = BTreeMap::new();
+    for task in job.tasks.iter().filter(|task| !task.earlier && !task.superseded) {
+        attempts.entry([task.index, task.rank]).or_insert(task);
+    }
+    attempts.into_values().collect()
+}
+
+/// Returns the files that the [chosen attempts](chosen_attempts) have written, according to the record of their runs.
+pub fn recorded_results(job: &JobDetails, runs: &[ProgramRun]) -> Vec<ResultFile> {
+    let attempts = chosen_attempts(job);
+    let chosen = runs.iter().filter(|run| attempts.iter().any(|task| task.id == run.task));
+    let file = |run: &ProgramRun| ResultFile {
+        element: run.element,
+        rank: run.rank,
+        is_complete: run.has_ended(Ending::Completed),
+    };
+    chosen.map(file).collect()
 }
 
 /// A running cluster with default settings, whose tasks execute [`Program`](crate::Program)s.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
@@ -82,6 +83,7 @@ fn identify() -> Result<RunIdentity> {
         program: serde_json::from_str(&variable(PROGRAM_VARIABLE)?)?,
         task: variable("MESOS_TASK_ID")?,
         run_name: variable("MESETA_JOB")?,
+        scheduled_at: variable("MESETA_SCHEDULED_AT").ok(),
         element: number(if rank.is_some() { "SLURM_ARRAY_TASK_ID" } else { "MESETA_INDEX" }).unwrap_or(0),
         rank: rank.unwrap_or(0),
         retries_used: number("MESETA_ATTEMPT").unwrap_or(0),
@@ -168,7 +170,14 @@ fn work(run: &RunIdentity, teamwork: Teamwork) -> Result<Ending> {
             work_with(PEER.get_or_init(|| stream), time).is_ok()
         }
         (Teamwork::Script, _) => {
-            Command::new("meseta").args(["step", PROGRAM_NAME, STEP_ARGUMENT]).status()?.success()
+            // `env` unblocks the signals that this process has blocked.
+            let step = ["--default-signal", "meseta", "step", PROGRAM_NAME, STEP_ARGUMENT];
+            let status = Command::new("env").args(step).status()?;
+            // The signal for the whole task can reach the child first.
+            if status.signal() == Some(Signal::SIGTERM as i32) {
+                return Ok(Ending::Stopped);
+            }
+            status.success()
         }
         (_, time) => {
             thread::sleep(time.unwrap_or(Duration::MAX));

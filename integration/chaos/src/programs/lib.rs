@@ -24,6 +24,7 @@ struct RunIdentity {
     program: Program,
     task: String,
     run_name: String,
+    scheduled_at: Option<String>,
     element: u32,
     rank: u32,
     retries_used: u32,

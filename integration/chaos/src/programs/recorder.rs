@@ -142,12 +142,14 @@ impl RunRecorder {
 }
 
 fn new_run(identity: RunIdentity, started_at: Duration) -> ProgramRun {
-    let RunIdentity { program, task, run_name, element, rank, retries_used, host, rows_found } = identity;
+    let RunIdentity { program, task, run_name, scheduled_at, element, rank, retries_used, host, rows_found } =
+        identity;
     let task = task.as_str().into();
     ProgramRun {
         program,
         task,
         run_name,
+        scheduled_at,
         element,
         rank,
         retries_used,

@@ -247,10 +247,40 @@ pub(super) fn retry_host(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     Ok(())
 }
 
+/// Reports whether two hosts with masters were silent at the same time.
+fn has_lost_majority(facts: &TrialFacts<'_>) -> bool {
+    let silent = || facts.trial.faults.iter().filter(|fault| fault.mishap.silences_host());
+    facts.has_masters_on_hosts
+        && silent().any(|one| {
+            silent()
+                .any(|other| one.host != other.host && one.span.touches(other.span.from, other.span.until))
+        })
+}
+
+/// Checks that each scheduled time has one run, and each run one time.
+fn scheduled_times(facts: &TrialFacts<'_>, job: &DrawnJob) -> Result<(), Breach> {
+    for (number, run) in facts.runs_of(job).enumerate() {
+        for earlier in facts.runs_of(job).take(number) {
+            let is_same_time = earlier.scheduled_at == run.scheduled_at;
+            let holds = if earlier.run_name == run.run_name {
+                // Masters that have lost their state begin the intervals anew.
+                is_same_time || facts.has_recovery(Duration::ZERO, run.started_at)
+            } else {
+                !is_same_time
+            };
+            require(holds, job, || {
+                format!("{earlier} is for {:?}, and {run} for {:?}", earlier.scheduled_at, run.scheduled_at)
+            })?;
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn schedule(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     for job in
         facts.workload.jobs().filter(|job| job.has(JobFeature::Schedule) && facts.trial.unfinished.is_empty())
     {
+        scheduled_times(facts, job)?;
         let Some(seen) = facts.trial.seen.iter().rfind(|seen| seen.job.program == job.program) else {
             continue;
         };
@@ -266,10 +296,11 @@ pub(super) fn schedule(facts: &TrialFacts<'_>) -> Result<(), Breach> {
                 format!("{} has succeeded, but only its elements {done:?} have finished their work", run.name)
             })?;
         }
-        let names: BTreeSet<&String> = facts.runs_of(job).map(|run| &run.run_name).collect();
-        // Two silent hosts can leave the masters without a majority.
-        let may_skip = facts.has_recovery(Duration::ZERO, seen.at)
-            || facts.trial.faults.iter().filter(|fault| fault.mishap.silences_host()).count() > 1;
+        let mut names: BTreeSet<&str> = facts.runs_of(job).map(|run| run.run_name.as_str()).collect();
+        // Such runs have passed the check above only if no agent could launch them.
+        let unstarted = seen.details.runs.iter().filter(|run| run.exit_status == NOT_STARTED);
+        names.extend(unstarted.map(|run| run.name.as_str()));
+        let may_skip = facts.has_recovery(Duration::ZERO, seen.at) || has_lost_majority(facts);
         let fewest = if may_skip { 1 } else { SCHEDULED_RUNS };
         require((fewest..=SCHEDULED_RUNS).contains(&(names.len() as u32)), job, || {
             format!("a schedule with {SCHEDULED_RUNS} times has had the runs {names:?}")

@@ -43,6 +43,7 @@ pub(crate) const RULES: &[PromiseRule] = &[
     PromiseRule { name: "replacement", check: hosts::replacement },
     PromiseRule { name: "readiness", check: hosts::readiness },
     PromiseRule { name: "batch-timeout", check: hosts::batch_timeout },
+    PromiseRule { name: "task-ids", check: task_ids },
 ];
 
 /// The first violation of a promise in a trial.
@@ -73,7 +74,12 @@ fn require(holds: bool, job: &DrawnJob, text: impl FnOnce() -> String) -> Result
 
 /// Checks a trial against its programs, and against the `reference` without faults. To check the reference, pass it twice.
 pub fn compare(scenario: &Scenario, reference: &Observation, trial: &Observation) -> Vec<Anomaly> {
-    let facts = TrialFacts { workload: &scenario.workload, reference, trial };
+    let facts = TrialFacts {
+        workload: &scenario.workload,
+        has_masters_on_hosts: scenario.has_masters_on_hosts,
+        reference,
+        trial,
+    };
     let check = |rule: &PromiseRule| {
         let Breach { job, text } = (rule.check)(&facts).err()?;
         Some(Anomaly { rule: rule.name, job, text })
@@ -83,6 +89,7 @@ pub fn compare(scenario: &Scenario, reference: &Observation, trial: &Observation
 
 struct TrialFacts<'t> {
     workload: &'t DrawnWorkload,
+    has_masters_on_hosts: bool,
     reference: &'t Observation,
     trial: &'t Observation,
 }
@@ -197,6 +204,23 @@ fn is_same_element(one: &ProgramRun, other: &ProgramRun) -> bool {
 fn progress(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     if let Some(line) = facts.trial.unfinished.first() {
         return Err(Breach { job: line.job.clone(), text: line.text.clone() });
+    }
+    Ok(())
+}
+
+fn task_ids(facts: &TrialFacts<'_>) -> Result<(), Breach> {
+    for (number, run) in facts.trial.runs.iter().enumerate() {
+        // A task can have several companions.
+        let is_same = |other: &&ProgramRun| {
+            other.task == run.task
+                && other.rank == run.rank
+                && other.program.part == run.program.part
+                && (run.program.part != ProgramPart::Companion || other.program == run.program)
+        };
+        if let Some(earlier) = facts.trial.runs[..number].iter().find(is_same) {
+            let text = format!("the task {} starts as {earlier}, and again as {run}", run.task);
+            return Err(Breach { job: run.program.job.clone(), text });
+        }
     }
     Ok(())
 }

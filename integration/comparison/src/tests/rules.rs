@@ -29,6 +29,7 @@ impl MadeUp {
             program: self.job.program.clone(),
             task: start.to_string().into(),
             run_name: String::new(),
+            scheduled_at: None,
             element: 0,
             rank: 0,
             retries_used: 0,
@@ -108,6 +109,25 @@ fn no_fault_excuses_company_for_single_and_exclusive_tasks() {
     batch.run(0, Completed);
     batch.run(90, Completed).element = 1;
     assert_eq!(batch.objections(Mishap::LongPartition, 1), ["exclusive"]);
+}
+
+#[test]
+fn no_fault_excuses_a_second_start_of_a_task_id() {
+    let mut history = MadeUp::new(JobFeature::Array);
+    let task = history.run(0, Vanished).task.clone();
+    history.run(200, Completed).task = task;
+    assert_eq!(history.objections(Mishap::Reboot, 1), ["task-ids"]);
+}
+
+#[test]
+fn no_fault_excuses_two_runs_for_one_scheduled_time() {
+    let mut history = MadeUp::new(JobFeature::Schedule);
+    history.run(0, Completed).scheduled_at = Some("noon".to_owned());
+    history.run(200, Completed).run_name = "second".to_owned();
+    history.trial.runs[1].scheduled_at = Some("midnight".to_owned());
+    assert_eq!(history.objections(Mishap::Restore, 1), NONE);
+    history.trial.runs[1].scheduled_at = Some("noon".to_owned());
+    assert_eq!(history.objections(Mishap::Restore, 1), ["schedule"]);
 }
 
 #[test]

@@ -97,10 +97,14 @@ impl<'s> TrialOperator<'s> {
         self.planned.is_empty() && self.open.is_empty()
     }
 
-    /// Describes the step of a runbook that does not succeed.
+    /// Describes the step of a runbook that does not succeed, or the fault that does not begin.
     pub(super) fn complaint(&self, trial: &Trial<'_>) -> Option<StoryLine> {
-        let fault = self.open.first()?;
-        let text = format!("the operator cannot finish {:?}: {:?}", fault.steps.front()?, fault.last_failure);
+        let text = match self.open.first() {
+            Some(fault) => {
+                format!("the operator cannot finish {:?}: {:?}", fault.steps.front()?, fault.last_failure)
+            }
+            None => format!("the fault {:?} has never begun", self.planned.front()?.mishap),
+        };
         Some(StoryLine { at: trial.cluster.now(), job: String::new(), text })
     }
 

@@ -88,6 +88,7 @@ impl ProgramContainer {
             program: self.program.clone(),
             task: self.info.task_id.clone(),
             run_name: variable(&self.info, "MESETA_JOB").unwrap_or_default().to_owned(),
+            scheduled_at: variable(&self.info, "MESETA_SCHEDULED_AT").map(str::to_owned),
             element: self
                 .number(if rank.is_some() { "SLURM_ARRAY_TASK_ID" } else { "MESETA_INDEX" })
                 .unwrap_or(0),

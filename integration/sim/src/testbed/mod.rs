@@ -22,8 +22,7 @@ use std::time::Duration;
 use agent::core::AgentConfig;
 use api::jobs::JobDetails;
 use comparison::{
-    AGENT_RESOURCES, Ending, HostNumber, Intervention, ProgramRun, RequestFailure, ResultFile, Scenario,
-    Testbed,
+    AGENT_RESOURCES, HostNumber, Intervention, ProgramRun, RequestFailure, ResultFile, Scenario, Testbed,
 };
 use libactor::Pid;
 use libactor::sim::{Fault, Network, START_TIME, SimEvent, Simulation};
@@ -192,20 +191,7 @@ impl Testbed for SimulatedTestbed {
     }
 
     fn results(&self, job: &JobDetails) -> Vec<ResultFile> {
-        let world = self.world.borrow();
-        // As `meseta results`, this reads the sandbox of the attempt that counts for each task.
-        let mut attempts = BTreeMap::new();
-        for task in job.tasks.iter().filter(|task| !task.earlier && !task.superseded) {
-            attempts.entry([task.index, task.rank]).or_insert(task);
-        }
-        let runs = world.processes.iter().map(|process| &process.run);
-        let chosen = runs.filter(|run| attempts.values().any(|task| task.id == run.task));
-        let file = |run: &ProgramRun| ResultFile {
-            element: run.element,
-            rank: run.rank,
-            is_complete: run.has_ended(Ending::Completed),
-        };
-        chosen.map(file).collect()
+        comparison::recorded_results(job, &self.runs())
     }
 
     fn intervene(&mut self, intervention: &Intervention) -> Result<(), RequestFailure> {
