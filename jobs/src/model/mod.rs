@@ -459,12 +459,14 @@ impl ModelCluster {
                 self.revived.extend(roles);
             }
             Call::Suppress { roles } => self.revived.retain(|role| !roles.contains(role)),
-            Call::Kill { task_id, .. }
-                if self.running.get(&task_id).is_some_and(|task| command(&task.info) == "slow") => {}
             Call::Kill { task_id, kill_policy, .. } => {
                 let is_interruption = kill_policy.is_some_and(|policy| policy.is_interruption);
                 let cause = is_interruption.then_some(protocol::task::StatusCause::Interruption);
-                self.report(&task_id, TaskState::Killed, |status| status.cause = cause);
+                if self.running.get(&task_id).is_none_or(|task| command(&task.info) != "slow") {
+                    self.report(&task_id, TaskState::Killed, |status| status.cause = cause);
+                } else if !is_interruption {
+                    self.witnesses.cancelled.insert(task_id);
+                }
             }
             Call::Reconcile { tasks } if tasks.is_empty() => {
                 self.report_running(self.running.keys().cloned().collect::<Vec<_>>())

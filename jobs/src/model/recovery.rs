@@ -1,19 +1,22 @@
 //! The ledgers of the agents, and the master's findings after a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::recovery::{
     AgentInventory, Epoch, Ledger, RecoveryHold, RecoveryUpdate, SurvivingTask, TaskOrigin,
 };
-use protocol::{AgentId, FrameworkId, Task, TaskInfo, TaskState, TaskStatus};
+use protocol::{AgentId, FrameworkId, Task, TaskId, TaskInfo, TaskState, TaskStatus};
 
 use super::{ModelCluster, RunningTask};
+use crate::launch::SIDECAR_SEPARATOR;
 
 #[derive(Debug, Default)]
 pub(crate) struct Witnesses {
     pub(crate) hold: Option<RecoveryHold>,
     pub(crate) ledgers: BTreeMap<AgentId, Ledger>,
     pub(crate) missing_agents: usize,
+    /// The slow tasks that have got a final kill.
+    pub(crate) cancelled: BTreeSet<TaskId>,
 }
 
 impl Witnesses {
@@ -27,7 +30,7 @@ impl Witnesses {
     }
 }
 
-fn survivor(task: &RunningTask) -> Option<SurvivingTask> {
+fn survivor(task: &RunningTask, witnesses: &Witnesses) -> Option<SurvivingTask> {
     Some(SurvivingTask {
         id: task.info.task_id.clone(),
         framework_id: task.framework_id.clone(),
@@ -35,6 +38,7 @@ fn survivor(task: &RunningTask) -> Option<SurvivingTask> {
         origin: TaskOrigin::of(&Task::new(task.framework_id.clone(), &task.info, TaskState::Running))?,
         resources: task.info.resources.clone(),
         since: None,
+        is_cancelled: witnesses.cancelled.contains(&task.info.task_id),
     })
 }
 
@@ -44,9 +48,19 @@ impl ModelCluster {
         let inventory = |id: &AgentId| {
             let mut ledger = self.witnesses.ledgers.get(id).cloned().unwrap_or_default();
             ledger.pages.retain(|_, page| page.work.epoch != epoch);
-            let tasks = self.running.values().filter(|task| task.info.agent_id == *id).filter_map(survivor);
+            let tasks = self
+                .running
+                .values()
+                .filter(|task| task.info.agent_id == *id)
+                .filter_map(|task| survivor(task, &self.witnesses));
             let tasks = tasks.filter(|task| task.origin.work.epoch != epoch).collect();
-            AgentInventory { tasks, ledger: Some(ledger.into()), ..AgentInventory::default() }
+            let on_agent = self.running.values().filter(|task| task.info.agent_id == *id);
+            let pods = on_agent.filter_map(|task| task.info.task_id.as_str().split_once(SIDECAR_SEPARATOR));
+            let unlabeled = pods
+                .map(|(own, _)| TaskId::from(own))
+                .filter(|own| !self.running.contains_key(own))
+                .collect();
+            AgentInventory { tasks, ledger: Some(ledger.into()), unlabeled }
         };
         Some(RecoveryUpdate {
             epoch,

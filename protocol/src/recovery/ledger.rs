@@ -92,6 +92,17 @@ impl TaskStatus {
     }
 }
 
+impl Task {
+    /// Reports whether the task is in the grace period of a [final kill](LedgerEntry::is_final_kill).
+    pub fn is_cancelled(&self) -> bool {
+        self.statuses.last().is_some_and(|last| {
+            last.state == TaskState::Killing
+                && last.cause != Some(StatusCause::Interruption)
+                && is_ordered_kill(TaskState::Killed, last.reason, last.healthy)
+        })
+    }
+}
+
 fn is_ordered_kill(state: TaskState, reason: Option<Reason>, healthy: Option<bool>) -> bool {
     let has_own_reason = matches!(
         reason,

@@ -94,4 +94,6 @@ pub struct SurvivingTask {
     pub resources: Resources,
     /// The time of the first status update.
     pub since: Option<UnixTime>,
+    /// Whether the task is in the grace period of a kill, and its work is no longer wanted.
+    pub is_cancelled: bool,
 }

@@ -73,7 +73,10 @@ impl<'t> TrialFacts<'t> {
     /// the command of such a task has started.
     fn has_lost_launch(&self, job: &DrawnJob) -> bool {
         let own = self.ended_jobs().filter(|seen| seen.job.program == job.program);
-        own.flat_map(|seen| &seen.details.tasks).filter(|task| task.started_at.is_none()).any(|task| {
+        let tasks: Vec<_> = own.flat_map(|seen| &seen.details.tasks).collect();
+        let has_stopped_rank =
+            tasks.iter().any(|task| task.cause.as_deref() == Some("other_rank") && !task.superseded);
+        tasks.iter().filter(|task| task.started_at.is_none()).any(|task| {
             let is_there =
                 |fault: &&InjectedFault| fault.host.is_some_and(|host| host.to_string() == task.host);
             self.trial.faults.iter().filter(is_there).any(|fault| match task.cause.as_deref() {
@@ -81,7 +84,7 @@ impl<'t> TrialFacts<'t> {
                 Some("agent_restart") => fault.mishap.cuts_power(),
                 Some("drain") => fault.mishap == Mishap::Drain,
                 Some("preemption") => fault.mishap == Mishap::Preemption,
-                Some("launch_fault") => fault.mishap == Mishap::BrokenAgent && job.has_ranks(),
+                Some("launch_fault") => fault.mishap == Mishap::BrokenAgent && has_stopped_rank,
                 _ => false,
             })
         })

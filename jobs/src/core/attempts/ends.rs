@@ -91,6 +91,7 @@ impl Attempt {
         if let Some(used) = MeasuredUse::of(status).filter(|used| used.cpu_ms >= report.used.cpu_ms) {
             report.used = used;
         }
+        report.was_terminating |= self.state == TaskState::Killing;
         report.fault = stated_fault(status).or(report.fault);
     }
 
@@ -120,7 +121,7 @@ impl Attempt {
                 self.may_succeed_despite(stop.cause, &circumstances.current.spec)
             }
             _ if self.element.pending_end.as_ref().is_some_and(|pending| pending.follows_limit(reported)) => {
-                true
+                self.final_report.as_ref().is_none_or(|report| !report.was_terminating)
             }
             // A step server never fails because of a stop, so this node may have lost a step of the script.
             EndCause::Task(

@@ -1,15 +1,14 @@
 //! Passes the ends that have happened before a recovery to the code that handles every end.
 
 use api::job_file::{JobId, JobKind};
-use api::jobs::RowState;
 use libactor::Time;
 use protocol::{Source, TaskState, TaskStatus};
 
 use crate::core::Jobs;
 use crate::core::alarms::Alarm;
 use crate::core::attempts::has_ended;
-use crate::core::recovery::{JobFate, PastLaunch, PastTask};
-use crate::core::store::{ClusterFault, ElementResult, StopCause, TaskKey, only};
+use crate::core::recovery::{PastLaunch, PastTask};
+use crate::core::store::{ClusterFault, StopCause};
 use crate::limits::MAX_RETRYING;
 
 impl Jobs {
@@ -61,8 +60,9 @@ impl Jobs {
     /// `has_gap`: another member was lost, which excuses a failure.
     fn replay_end(&mut self, PastTask { key, entry, .. }: PastTask, has_gap: bool) {
         let now = self.clock.now();
-        let version = self.current(&key.job).clone();
-        let task = self.tables.tasks.edit_in_memory(&key);
+        let version = self.tables.version(&key.job, self.tables.tasks[&key].version).clone();
+        let has_containers = self.recovery.has_unlabeled(&self.tables.tasks[&key]);
+        let task = self.tables.tasks.edit(&key);
         let mut status = match entry {
             Some(entry) => entry.status(task.id.clone()),
             None => TaskStatus::new(task.id.clone(), TaskState::Gone, Source::Master),
@@ -76,32 +76,20 @@ impl Jobs {
         if has_gap || entry.is_none_or(|entry| entry.is_ordered_kill() && !task.is_stopping()) {
             task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
         }
-        // A ledger has no sidecars.
-        for sidecar in task.sidecars.iter_mut().filter(|sidecar| !has_ended(sidecar.state)) {
-            sidecar.state = status.state;
+        // A ledger has no sidecars. One that is a part of the work may still run, and then reports its end.
+        for (sidecar, described) in task.sidecars.iter_mut().zip(&version.spec.task.sidecars) {
+            let is_awaited = described.main && has_containers && status.state == TaskState::Finished;
+            if !has_ended(sidecar.state) && !is_awaited {
+                sidecar.state = status.state;
+            }
         }
-        self.end_task(&key);
-    }
-
-    /// Stops the work of a task whose grace period has outlasted the confirmation, if the lost scheduler had stopped it.
-    pub(super) fn repeat_lost_stop(&mut self, key: &TaskKey) {
-        let name = &key.job;
-        let Some(task) = self.tables.tasks.get(key) else { return };
-        let is_stop = task.final_report.as_ref().is_some_and(|report| report.is_lost_stop);
-        if !is_stop || task.has_failed_sidecar() || task.is_stopping() || self.tables.is_frozen(name) {
-            return;
+        if task.awaits_sidecars() {
+            task.confirmed = false;
+            self.timers.set(Alarm::Reconcile, now);
+            self.book_task(&key);
+        } else {
+            self.end_task(&key);
         }
-        let spec = &self.current(name).spec;
-        if spec.array().is_none() {
-            return self.apply_fate(name, JobFate::Stopped);
-        }
-        let element = only(spec.element(task.position)).intersection(&self.tables.open_elements(name));
-        self.cancel_elements(
-            name,
-            &element,
-            &ElementResult::new(RowState::Cancelled, ""),
-            StopCause::JobStopped,
-        );
     }
 
     /// Records that the current version of a job has had a task, so that it had met its conditions.

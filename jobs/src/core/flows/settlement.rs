@@ -184,7 +184,7 @@ impl Jobs {
         self.stale.insert(name.clone());
     }
 
-    pub(super) fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
+    fn apply_fate(&mut self, name: &JobId, fate: JobFate) {
         let Some(finding) = fate.finding().filter(|_| self.is_active(name)) else { return };
         match fate {
             JobFate::Continues => {}

@@ -4,7 +4,6 @@ use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use protocol::messages::Call;
 use protocol::planning::LaunchConflict;
-use protocol::task::StatusCause;
 use protocol::{TaskId, TaskState, TaskStatus};
 
 use crate::core::attempts::{
@@ -118,9 +117,7 @@ impl Jobs {
         let is_lost_kill = self.recovery().is_lost_kill(key, status);
         let task = self.tables.tasks.edit_in_memory(key);
         if is_lost_kill {
-            let report = task.final_report.get_or_insert_default();
-            report.fault = Some(ClusterFault::Restore);
-            report.is_lost_stop = status.cause != Some(StatusCause::Interruption);
+            task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
         }
         task.update(&applied.spec, status, self.clock.now());
         let has_changed = *task != old;
@@ -184,7 +181,6 @@ impl Jobs {
     pub(super) fn end_task(&mut self, key: &TaskKey) {
         let name = &key.job;
         let _focus = self.focus.on(name);
-        self.repeat_lost_stop(key);
         let Some(mut task) = self.remove_task(key) else { return };
         let version = self.tables.version(name, task.version).clone();
         let end = self.close_attempt(name, &mut task);
@@ -215,8 +211,11 @@ impl Jobs {
         }
         let restarts = self.tables.ended_runs(name, task.position);
         let current = self.current(name).clone();
-        // The request to stop has counted the restart, unless this end now replaces that of another rank.
-        let replaces_end = task.element.pending_end.as_ref().is_some_and(|pending| pending.yields_to(end));
+        // The request to stop has counted the restart, unless this end now replaces the own end of another rank.
+        let replaces_end =
+            task.element.pending_end.as_ref().is_some_and(|pending| {
+                matches!(pending.end.cause, EndCause::Task(_)) && pending.yields_to(end)
+            });
         if (!task.is_stopping() || replaces_end) && end.effect() != EndEffect::Success {
             self.tables.jobs.edit(name).note_attempt(&current.spec, task, end);
             if end.is_trouble() {

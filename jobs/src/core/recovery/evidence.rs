@@ -174,13 +174,17 @@ impl RecoveryMemory {
 
     /// Reports whether the agent of a restored task has reported, and does not run it.
     fn is_missing(&self, name: &JobId, task: &Attempt) -> bool {
-        // The sidecars that outlast the job's own container have no label.
         let has_ended = || self.ends(name).iter().any(|end| end.suffix() == suffix_of(task));
         self.agents.get(&task.agent_id).is_some_and(|agent| {
             agent.inventory.ledger.is_some()
                 && !agent.listed.contains_key(&task.id)
-                && (!agent.inventory.unlabeled.contains(&task.id) || has_ended())
+                && (!self.has_unlabeled(task) || has_ended())
         })
+    }
+
+    /// Reports whether a task has only containers without a label left, as its sidecars are.
+    pub(crate) fn has_unlabeled(&self, task: &Attempt) -> bool {
+        self.agents.get(&task.agent_id).is_some_and(|agent| agent.inventory.unlabeled.contains(&task.id))
     }
 
     /// Reports whether the ledger of a task's agent would have the task if its launch had arrived.

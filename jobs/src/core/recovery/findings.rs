@@ -273,6 +273,12 @@ impl RecoveryView<'_> {
             || (lacks_result && !running.is_empty() && !self.may_repeat(name))
         {
             JobFate::Uncertain
+        } else if is_restored
+            && !is_fresh
+            && !running.is_empty()
+            && running.is_subset(&self.cancelled_positions(name, findings))
+        {
+            JobFate::Stopped
         } else if !is_restored || unexplained.is_empty() {
             JobFate::Continues
         } else if !is_fresh && self.memory.works(name).any(is_successor) {
@@ -284,6 +290,18 @@ impl RecoveryView<'_> {
         } else {
             JobFate::Continues
         };
+    }
+
+    /// Returns the positions of the tasks that are in the grace period of a kill which only a stop explains.
+    fn cancelled_positions(&self, name: &JobId, findings: &JobFindings) -> BTreeSet<u32> {
+        let spec = &self.tables.current(name).spec;
+        let decided = findings.past.iter().filter(|launch| launch.may_decide(spec));
+        let mut explained: BTreeSet<u32> = decided.map(|launch| launch.element).collect();
+        let ending = self.tables.tasks(name).filter(|task| task.is_stopping() || task.has_failed_sidecar());
+        explained.extend(ending.map(|task| spec.element(task.position)));
+        let cancelled = self.memory.survivors(name).filter(|(_, task)| task.is_cancelled);
+        let positions = cancelled.map(|(_, task)| task.origin.position);
+        positions.filter(|position| !explained.contains(&spec.element(*position))).collect()
     }
 
     /// Reports whether an incomplete gang may start again without the consent of its user.

@@ -104,6 +104,7 @@ impl RecoveryView<'_> {
             (spec.task.has_data() && volume.job() == Some(name))
                 || volume.key.as_ref().is_some_and(|key| named.contains(key))
         };
+        let accepts_copies = self.has_flag(name, |own| own.has_doubtful_copies && own.blocker.is_none());
         let mut candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>> = BTreeMap::new();
         for FoundVolume { key, claim } in
             self.found_volumes().into_iter().chain(self.absent_volumes()).filter(is_own)
@@ -120,13 +121,13 @@ impl RecoveryView<'_> {
                 is_reviewed || self.could_run_on(spec, &claim.agent_id)
             } else {
                 // Nobody could remove a second generation from an agent that never returns.
-                candidates.get(&key).is_none_or(|others| others.iter().all(|other| !other.created))
+                !accepts_copies
+                    || candidates.get(&key).is_none_or(|others| others.iter().all(|other| !other.created))
             };
             if is_genuine && !is_decided && is_candidate {
                 candidates.entry(key).or_default().push(claim);
             }
         }
-        let accepts_copies = self.has_flag(name, |own| own.has_doubtful_copies && own.blocker.is_none());
         let mut doubtful = Vec::new();
         for (key, found) in candidates {
             match self.generations_in_question(&key, found, is_reviewed).as_slice() {
@@ -142,6 +143,14 @@ impl RecoveryView<'_> {
                     findings.problem = Some(format!(
                         "has its volume {id} in the role '{}'; submit it with that role",
                         reserver.role
+                    ));
+                }
+                [one, other, ..] if !self.memory.has_reported(&other.agent_id) => {
+                    findings.has_doubtful_copies = true;
+                    findings.problem = Some(format!(
+                        "has two generations of a volume, {} on {} and {} on {}, which is away; submit the job again \
+                         when that host is back, or now to use the first one",
+                        one.id, one.host, other.id, other.host
                     ));
                 }
                 [one, other, ..] => {
@@ -223,11 +232,14 @@ impl RecoveryView<'_> {
         for key in keys {
             let home = self.tables.volumes.get(&key).map(|claim| &claim.agent_id);
             let users = self.users_of(&key).into_iter();
-            owners.extend(users.filter(|name| {
-                home.is_none_or(|home| self.strays(name).iter().any(|stray| stray.agent_id == *home))
-            }));
+            owners.extend(users.filter(|name| home.is_none_or(|home| self.has_stray_on(name, home))));
         }
         owners
+    }
+
+    fn has_stray_on(&self, name: &JobId, agent_id: &AgentId) -> bool {
+        let runs = self.memory.runs_of(name);
+        runs.iter().chain([name]).flat_map(|own| self.strays(own)).any(|stray| stray.agent_id == *agent_id)
     }
 
     /// Returns warnings for the jobs that use other volumes than those which an agent has for them.

@@ -78,6 +78,12 @@ impl PastLaunch {
         !self.is_followed && !self.is_stopping && entry.is_some_and(|entry| entry.is_final_kill())
     }
 
+    /// Reports whether the ends may have given the element its result, after which its other tasks are killed.
+    pub(super) fn may_decide(&self, spec: &JobSpec) -> bool {
+        let has_success = self.ended.iter().any(|task| task.has_state(TaskState::Finished));
+        !self.was_cancelled(spec) && (!self.is_followed || has_success)
+    }
+
     /// Reports whether no agent can have had a later launch of the element.
     pub(super) fn is_last(&self, spec: &JobSpec) -> bool {
         let has_retries = spec.batch().is_some_and(|batch| batch.retry.retries > 0);

@@ -61,6 +61,7 @@ fn stray_gets_a_free_key_and_only_the_template_of_an_equal_description() {
             gpus: None,
             resources: Default::default(),
             since: None,
+            is_cancelled: false,
         };
         let known = SurvivingTask { id: state.tables.tasks[&recorded].id.clone(), ..stray.clone() };
         let inventory = AgentInventory { tasks: vec![known, stray], ..AgentInventory::default() };

@@ -129,9 +129,9 @@ pub(crate) struct FinalReport {
     /// Whether a sidecar has ended in a way for which the executor kills the other containers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_failed_sidecar: bool,
-    /// Whether the kill seems to be a stop that a recovery has removed from the records.
+    /// Whether the task had got SIGTERM before this report.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) is_lost_stop: bool,
+    pub(crate) was_terminating: bool,
 }
 
 /// A further container of a batch task.

@@ -235,5 +235,6 @@ fn gang_with_no_requeue_starts_again_only_if_no_rank_has_started() {
         }
         cluster.run(10);
         assert_eq!(cluster.launched.len(), launches);
+        assert_eq!(cluster.jobs.tables.ended_runs(&id("train"), 0), 0);
     }
 }

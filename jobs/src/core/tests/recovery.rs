@@ -808,8 +808,8 @@ fn rank_that_the_lost_scheduler_has_killed_does_not_fail_its_gang_during_the_hol
 }
 
 #[test]
-fn kill_after_a_confirmation_is_a_lost_stop_only_within_its_grace_period() {
-    for (seconds, result) in [(0, Some(JobResult::Stopped)), (200, Some(JobResult::Failed))] {
+fn kill_after_a_confirmation_is_excused_only_within_its_grace_period() {
+    for (seconds, result) in [(0, None), (200, Some(JobResult::Failed))] {
         let cluster = &mut ModelCluster::new(1);
         cluster.submit("sim", "batch", "command='slow';kill_grace=100", 2);
         cluster.restore(cluster.store.clone());
@@ -854,6 +854,7 @@ fn gang_with_no_requeue_is_held_if_only_one_of_its_launches_has_arrived() {
     cluster.restore(cluster.store.clone());
     cluster.confirm();
     assert_eq!(cluster.launched.len(), 2);
+    assert!(cluster.jobs.tables.jobs["sim"].hold.is_some());
 }
 
 #[test]
@@ -872,5 +873,35 @@ fn late_job_waits_for_a_volume_whose_agent_has_left_after_the_confirmation() {
         cluster.run(5);
         assert_eq!(cluster.launched.len(), 1);
         assert_eq!(cluster.jobs.tasks(&id("db")).count(), 1);
+    }
+}
+
+#[test]
+fn stopped_job_stays_stopped_if_its_grace_period_outlasts_the_confirmation() {
+    for lines in ["", "array='1-9%2'", "nodes=2"] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("sim", "batch", &format!("command='slow';kill_grace=100;{lines}"), 2);
+        let backup = cluster.store.clone();
+        cluster.jobs.stop(&id("sim"));
+        cluster.run(2);
+        cluster.restore(backup);
+        cluster.assert_untouched(ModelCluster::confirm);
+        assert_eq!(cluster.jobs.tables.jobs["sim"].result(), Some(JobResult::Stopped), "{lines}");
+    }
+}
+
+#[test]
+fn sidecar_that_outlasts_the_confirmation_delays_the_result_only_if_it_is_a_part_of_the_work() {
+    for (main, result) in [(false, Some(JobResult::Succeeded)), (true, None)] {
+        let cluster = &mut ModelCluster::new(1);
+        let lines = format!("command='work';sidecars=[{{name='ship',command='ship',main={main}}}]");
+        cluster.submit("sim", "batch", &lines, 2);
+        let backup = cluster.store.clone();
+        cluster.end_first(TaskState::Finished);
+        assert_eq!(cluster.census(command), "ship");
+        cluster.restore(backup);
+        cluster.confirm();
+        assert_eq!(cluster.result("sim"), result);
+        assert_eq!(cluster.launched.len(), 2);
     }
 }

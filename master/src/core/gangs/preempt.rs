@@ -70,7 +70,12 @@ impl Master {
                 let least = if framework.info.planning { period } else { PREEMPTION_KILL_GRACE };
                 let own = framework.tasks.get(&task_id).and_then(|record| record.task.kill_policy);
                 let grace_period = Some(own.unwrap_or_default().grace().max(least));
-                self.kill_task(turn, &framework_id, task_id, Some(KillPolicy::new(grace_period)));
+                self.kill_task(
+                    turn,
+                    &framework_id,
+                    task_id,
+                    Some(KillPolicy { grace_period, is_interruption: true }),
+                );
             }
         }
     }
