@@ -267,7 +267,7 @@ fn scheduled_times(facts: &TrialFacts<'_>, job: &DrawnJob) -> Result<(), Breach>
             let is_same_time = earlier.scheduled_at == run.scheduled_at;
             let holds = if earlier.run_name == run.run_name {
                 // Masters that have lost their state begin the intervals anew.
-                is_same_time || facts.has_recovery(Duration::ZERO, run.started_at)
+                is_same_time || facts.has_recovery(earlier.started_at, run.started_at)
             } else {
                 !is_same_time
             };

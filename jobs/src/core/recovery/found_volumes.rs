@@ -31,7 +31,7 @@ pub(in crate::core) struct VolumeFindings {
     pub(crate) adoptable: BTreeMap<VolumeKey, VolumeClaim>,
     /// The reason why an instance would start without its data.
     pub(crate) problem: Option<String>,
-    /// Whether the problem lists copies that may be incomplete.
+    /// Whether the problem lists volumes that may be incomplete or outdated. The next submission accepts them.
     pub(crate) has_doubtful_copies: bool,
 }
 
@@ -129,6 +129,7 @@ impl RecoveryView<'_> {
             }
         }
         let mut doubtful = Vec::new();
+        let mut questions = Vec::new();
         for (key, found) in candidates {
             match self.generations_in_question(&key, found, is_reviewed).as_slice() {
                 [] => {}
@@ -145,11 +146,14 @@ impl RecoveryView<'_> {
                         reserver.role
                     ));
                 }
-                [one, other, ..] if !self.memory.has_reported(&other.agent_id) => {
-                    findings.has_doubtful_copies = true;
-                    findings.problem = Some(format!(
-                        "has two generations of a volume, {} on {} and {} on {}, which is away; submit the job again \
-                         when that host is back, or now to use the first one",
+                [one, other, ..]
+                    if !self.memory.has_reported(&other.agent_id)
+                        && !self.tables.volumes.contains_key(&key) =>
+                {
+                    let doubt = if one.is_copy() { " (a copy that may be incomplete)" } else { "" };
+                    questions.push(format!(
+                        "has two generations of a volume, {} on {}{doubt} and {} on {}, which is away; submit the job \
+                         again when that host is back, or now to use the first one",
                         one.id, one.host, other.id, other.host
                     ));
                 }
@@ -162,13 +166,16 @@ impl RecoveryView<'_> {
                 }
             }
         }
-        if findings.problem.is_none() && !doubtful.is_empty() {
-            findings.has_doubtful_copies = true;
-            findings.problem = Some(format!(
+        if !doubtful.is_empty() {
+            questions.push(format!(
                 "has volumes from a move or a restore: {}; if that command has succeeded, submit the job again; \
                  otherwise they are incomplete, so first remove them with 'meseta volume rm'",
                 doubtful.join(", ")
             ));
+        }
+        if findings.problem.is_none() && !questions.is_empty() {
+            findings.has_doubtful_copies = true;
+            findings.problem = Some(questions.join("; it also "));
         }
         findings
     }

@@ -81,7 +81,8 @@ impl PastLaunch {
     /// Reports whether the ends may have given the element its result, after which its other tasks are killed.
     pub(super) fn may_decide(&self, spec: &JobSpec) -> bool {
         let has_success = self.ended.iter().any(|task| task.has_state(TaskState::Finished));
-        !self.was_cancelled(spec) && (!self.is_followed || has_success)
+        let concerns_all = spec.members() == 1 || self.has_gap || self.leading_end(spec).is_some();
+        concerns_all && !self.was_cancelled(spec) && (!self.is_followed || has_success)
     }
 
     /// Reports whether no agent can have had a later launch of the element.

@@ -70,7 +70,9 @@ impl Comparison<'_> {
         let mut by_executor: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
         for (framework_id, task_id) in &agent.tasks {
             let framework = self.frameworks.get(framework_id).filter(|one| one.info.is_built_in());
-            if let Some(record) = framework.and_then(|framework| framework.tasks.get(task_id)) {
+            if let Some(record) = framework.and_then(|framework| framework.tasks.get(task_id))
+                && !record.task.state.is_terminal()
+            {
                 let executor = (framework_id.clone(), record.task.executor_id.clone());
                 by_executor.entry(executor).or_default().push(&record.task);
             }
@@ -86,7 +88,7 @@ impl Comparison<'_> {
                 continue;
             };
             let is_recorded = origin.work.epoch == self.marker.epoch() && Some(&main.framework_id) == own;
-            if is_recorded || main.state.is_terminal() {
+            if is_recorded {
                 continue;
             }
             let of_executor = agent.executors.get(&executor).map(|executor| &executor.info.resources);

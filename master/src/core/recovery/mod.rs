@@ -173,7 +173,10 @@ impl Master {
     pub(super) fn update_inventory(&mut self, task: &Task) {
         let is_older = self.recovery.marker.last().is_some()
             && self.frameworks.get(&task.framework_id).is_some_and(|framework| framework.info.is_built_in())
-            && TaskOrigin::of(task).is_some_and(|origin| origin.work.epoch != self.recovery.marker.epoch());
+            && match TaskOrigin::of(task) {
+                Some(origin) => origin.work.epoch != self.recovery.marker.epoch(),
+                None => self.recovery.marker.hold().is_some(),
+            };
         if is_older {
             if task.state.is_terminal()
                 && let Some(ledger) = self.recovery.ledgers.get_mut(&task.agent_id)
