@@ -84,8 +84,10 @@ pub(crate) enum DeedKind {
     Crash,
     /// The team gives up the volumes of a lost host.
     VolumesGivenUp,
-    /// A batch job is submitted again or released after the confirmation of a recovery.
+    /// A batch job is submitted again after the confirmation of a recovery.
     FreshStart,
+    /// A gang that a recovery has held, because it had only one rank, is released.
+    Release,
 }
 
 /// An action, with the time until its user has seen the effect.

@@ -192,7 +192,11 @@ pub(super) fn reruns(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             facts.trial.has_deed(job.name(), DeedKind::FreshStart, previous.started_at, run.started_at);
         // New masters number the versions of a service from 1 again, and with them its migrations.
         let is_other_migration = job.is_service && facts.has_recovery(previous.started_at, run.started_at);
-        let is_lost = !job.has(JobFeature::NoRequeue) && facts.is_disturbed(JobRun { job, run: previous });
+        let is_released = facts.peer_of(previous).is_none()
+            && facts.trial.hold.is_some_and(|hold| previous.started_at < hold.until)
+            && facts.trial.has_deed(job.name(), DeedKind::Release, previous.started_at, run.started_at);
+        let is_lost = (!job.has(JobFeature::NoRequeue) || is_released)
+            && facts.is_disturbed(JobRun { job, run: previous });
         require(
             is_lost || is_requested || is_other_migration || previous.has_ended(Ending::UnfitHost),
             job,

@@ -352,6 +352,7 @@ fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure
         details.runs.iter().chain([&details.summary]).filter(|one| one.waiting == Some(WaitReason::Held));
     let lone_ranks = record.runs.iter().filter(|run| job.has_ranks() && job.owns(run)).filter(is_lone_rank);
     if let Some(held) = held.find(|one| lone_ranks.clone().any(|run| run.run_name == one.name.as_str())) {
+        trial.record.add_deed(at, job.name(), DeedKind::Release);
         return trial.change(held.name.as_str(), JobAction::Release);
     }
     let has_lost_host = record.faults.iter().any(|fault| fault.mishap == Mishap::GoneHost);
