@@ -3977,7 +3977,7 @@ class VolumeReplacement(Model):
     """The jobs that cannot use their volumes meanwhile."""
 
     stage: ReplacementStage
-    """The progress."""
+    """The stage that the replacement has reached."""
 
     volumes: Sequence[VolumePair]
     """The volumes, with their successors."""
