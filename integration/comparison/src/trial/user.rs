@@ -202,9 +202,6 @@ impl TrialUser {
             details.summary.state.has_ended()
         };
         if !is_over {
-            if details.summary.waiting == Some(WaitReason::Recovery) && has_outlived_migration(trial, job) {
-                self.submit(trial, job)?;
-            }
             // A migration fails for good if its only suitable agent is broken.
             let was_broken = trial.record.faults.iter().any(|fault| fault.mishap == Mishap::BrokenAgent);
             let has_failed = details.runs.last().is_some_and(|run| run.exit_status == NOT_STARTED);
@@ -299,18 +296,6 @@ impl TrialUser {
         self.is_interrupted = false;
         Ok(())
     }
-}
-
-/// Reports whether the migration of another release has run during the confirmation of a recovery, and has ended since.
-fn has_outlived_migration(trial: &Trial<'_>, job: &DrawnJob) -> bool {
-    let Some(hold) = trial.record.hold else { return false };
-    trial.record.runs.iter().any(|run| {
-        run.program.job == job.name()
-            && run.program.part == ProgramPart::Migration
-            && !job.owns(run)
-            && run.started_at < hold.until
-            && (hold.until.saturating_sub(WATCH_INTERVAL)..trial.cluster.now()).contains(&run.ended_at())
-    })
 }
 
 /// Records the tasks that the status shows on silent hosts, releases incomplete gangs, and gives up lost volumes.

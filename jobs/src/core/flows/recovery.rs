@@ -34,6 +34,7 @@ impl Jobs {
         }
         let mut named: BTreeSet<JobId> = BTreeSet::new();
         let mut arrived = Vec::new();
+        let mut released = BTreeSet::new();
         for (id, capacity) in &mut update.agents {
             if let Some((capacity, inventory)) = capacity.as_mut().zip(found.inventories.remove(id)) {
                 named.extend(inventory.tasks.iter().map(|task| task.origin.work.job.as_str().into()));
@@ -44,7 +45,9 @@ impl Jobs {
                 let has =
                     |claim: &str| capacity.info.resources.iter().any(|one| claim_of(one) == Some(claim));
                 self.tables.unowned_volumes.retain(|one| one.claim.agent_id != *id || has(&one.claim.id));
-                self.recovery.insert(id, capacity.clone(), inventory);
+                if self.recovery.insert(id, capacity.clone(), inventory) {
+                    released.extend(self.recovery().jobs_released_by(id));
+                }
                 *capacity = self.recovery().capacity_with_strays(id);
             } else {
                 self.recovery.remove_agent(id);
@@ -57,6 +60,11 @@ impl Jobs {
                 self.adopt_early(&name);
             }
         } else if self.recovery.last_recovery().is_some() {
+            for name in released {
+                self.edit_recovery(&name).blocker = None;
+                self.rebook_job(&name);
+                self.settle(&name, None);
+            }
             for name in self.recovery().owners_of_volumes_on(&arrived) {
                 self.settle(&name, None);
             }

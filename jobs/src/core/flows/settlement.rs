@@ -66,7 +66,7 @@ impl Jobs {
             && positions.into_iter().eq(0..self.job(name).size())
             && self.tasks(name).all(|task| task.template == self.current(name).template)
             && named.iter().all(|key| self.tables.volumes.contains_key(key))
-            && self.recovery().stray_run_problem(name).is_none()
+            && self.recovery().stray_run(name).is_none()
         {
             self.edit_recovery(name).is_exempt = true;
             self.skip_used_serials(name, 0);
@@ -107,12 +107,15 @@ impl Jobs {
         if is_restored && !is_overruled {
             self.protect_files(name);
         }
-        let problem = volume_problem
-            .or(disk_problem)
-            .or_else(|| self.recovery().stray_problem(name, is_restored))
-            .or_else(|| self.recovery().stray_run_problem(name));
+        let problem =
+            volume_problem.or(disk_problem).or_else(|| self.recovery().stray_problem(name, is_restored));
         if let Some(problem) = problem.filter(|_| self.is_active(name)) {
             self.block(name, problem);
+        } else if let Some(stray) = self.recovery().stray_run(name)
+            && self.recovery().blocker(name).is_none()
+        {
+            self.block(name, stray.describe_wait());
+            self.edit_recovery(name).awaited_agent = Some(stray.agent_id);
         }
     }
 
@@ -203,6 +206,7 @@ impl Jobs {
         self.record_event(name, problem.clone());
         self.edit_recovery(name).blocker =
             Some(problem.chars().take(2 * crate::limits::MAX_MESSAGE_CHARS).collect());
+        self.edit_recovery(name).awaited_agent = None;
         // The job could not carry out a preemption.
         self.rebook_job(name);
     }

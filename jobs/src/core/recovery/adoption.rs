@@ -1,11 +1,11 @@
 //! The records that a job gets for the tasks which it adopts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
 use libactor::Time;
-use protocol::FrameworkId;
 use protocol::recovery::Work;
+use protocol::{AgentId, FrameworkId};
 
 use super::RecoveryView;
 use super::evidence::Stray;
@@ -23,6 +23,16 @@ pub(in crate::core) struct AdoptedTask {
     pub(crate) attempt: Attempt,
     /// Whether the task has a token that these masters cannot verify.
     pub(crate) has_lost_token: bool,
+}
+
+impl Stray {
+    /// Describes the wait of a job for this task of one of its runs.
+    pub(in crate::core) fn describe_wait(&self) -> String {
+        format!(
+            "waits for the task {} of an earlier run; if its host is lost, submit the job again",
+            self.task.id
+        )
+    }
 }
 
 impl RecoveryView<'_> {
@@ -125,22 +135,32 @@ impl RecoveryView<'_> {
         attempt.agent_address.clone_from(&agent.address);
     }
 
-    /// Describes a run that its job can neither adopt nor start beside: a migration, or one that has the job's data.
-    pub(in crate::core) fn stray_run_problem(&self, name: &JobId) -> Option<String> {
+    /// Returns a task of a run that its job can neither adopt nor start beside: a migration, or one that has the job's data.
+    pub(in crate::core) fn stray_run(&self, name: &JobId) -> Option<Stray> {
         let spec = self
             .tables
             .active_spec(name)
             .filter(|spec| spec.service().is_some() || spec.task.disk().is_some() || spec.task.has_data())?;
         let runs = self.memory.runs_of(name).into_iter().filter(|run| !self.tables.is_active(run));
-        let stray = runs.flat_map(|run| self.strays(&run)).find(|stray| {
+        runs.flat_map(|run| self.strays(&run)).find(|stray| {
             let awaits_adoption =
                 self.hold().is_some() && stray.task.origin.work.fingerprint == fingerprint(spec);
             !awaits_adoption && self.could_run_on(spec, &stray.agent_id)
-        })?;
-        Some(format!(
-            "cannot adopt the task {} of an earlier run; wait for its end, and submit the job again",
-            stray.task.id
-        ))
+        })
+    }
+
+    /// Returns the blocked jobs whose earlier runs have ended on an agent.
+    pub(in crate::core) fn jobs_released_by(&self, id: &AgentId) -> BTreeSet<JobId> {
+        let pages = self.memory.agents[id].inventory.ledger.iter().flat_map(|ledger| ledger.pages.values());
+        let mut names: BTreeSet<_> =
+            pages.filter_map(|page| JobId::from(page.work.job.as_str()).parent()).collect();
+        names.retain(|name| {
+            let own = self.tables.jobs.get(name).and_then(|job| job.recovery.as_ref());
+            own.is_some_and(|own| own.blocker.is_some() && own.awaited_agent.as_ref() == Some(id))
+                && !self.tables.is_frozen(name)
+                && self.stray_run(name).is_none_or(|stray| stray.agent_id != *id)
+        });
+        names
     }
 
     /// Returns the highest serial number of a job in its records and in the reports.

@@ -108,10 +108,16 @@ impl RecoveryMemory {
         Some(old)
     }
 
-    pub(crate) fn insert(&mut self, id: &AgentId, capacity: AgentCapacity, inventory: AgentInventory) {
+    /// Records the report of an agent. Returns whether its inventory has changed.
+    pub(crate) fn insert(
+        &mut self,
+        id: &AgentId,
+        capacity: AgentCapacity,
+        inventory: AgentInventory,
+    ) -> bool {
         if let Some(same) = self.agents.get_mut(id).filter(|old| old.inventory == inventory) {
             same.capacity = capacity;
-            return;
+            return false;
         }
         let mut old = self.remove_agent(id).map(|old| old.listed).unwrap_or_default();
         let listed =
@@ -126,6 +132,7 @@ impl RecoveryMemory {
         self.dropped_until =
             self.dropped_until.max(inventory.ledger.as_ref().and_then(|ledger| ledger.dropped_until));
         self.agents.insert(id.clone(), AgentEvidence { capacity, inventory, listed });
+        true
     }
 
     /// Returns the jobs and runs that any agent names.

@@ -215,7 +215,9 @@ impl RecoveryView<'_> {
         for claim in volumes.adoptable.values() {
             add(format!("has the volume {} on {}", claim.id, claim.host), "adopted");
         }
-        if let Some(problem) = volumes.problem.or_else(|| self.stray_run_problem(name)) {
+        if let Some(problem) =
+            volumes.problem.or_else(|| self.stray_run(name).map(|stray| stray.describe_wait()))
+        {
             add(problem, "starts no tasks until then");
         }
         for (key, claim) in self.tables.volumes.of(name) {

@@ -479,6 +479,8 @@ pub(in crate::core) struct JobRecovery {
     pub(crate) has_doubtful_copies: bool,
     /// The reason why the job is not reviewed before its next submission.
     pub(crate) blocker: Option<String>,
+    /// The agent of an earlier run, if that run is the only reason for the blocker.
+    pub(crate) awaited_agent: Option<protocol::AgentId>,
 }
 
 /// The reason why an instance does not start again.

@@ -698,7 +698,7 @@ fn migration_does_not_start_beside_one_from_before_the_recovery() {
     cluster.restore(BTreeMap::new());
     cluster.submit("api", "service", file, 5);
     cluster.assert_untouched(ModelCluster::confirm);
-    cluster.assert_explains("api", "wait for its end");
+    cluster.assert_explains("api", "of an earlier run");
 }
 
 #[test]
@@ -904,4 +904,17 @@ fn sidecar_that_outlasts_the_confirmation_delays_the_result_only_if_it_is_a_part
         assert_eq!(cluster.result("sim"), result);
         assert_eq!(cluster.launched.len(), 2);
     }
+}
+
+#[test]
+fn service_starts_by_itself_after_the_end_of_an_earlier_migration() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", "command='v1';before_update.command='migrate'", 2);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("web", "service", "command='v2';before_update.command='exit 0'", 2);
+    cluster.assert_untouched(ModelCluster::confirm);
+    cluster.assert_explains("web", "of an earlier run");
+    cluster.end_first(TaskState::Finished);
+    cluster.run(10);
+    assert_eq!(cluster.census(command), "v2");
 }
