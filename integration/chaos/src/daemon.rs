@@ -171,9 +171,10 @@ impl LabDaemon {
     }
 
     pub(crate) fn fill_disk(&mut self) -> Result<()> {
-        // The disk shrinks first, so that the ballast needs little memory.
+        // The disk shrinks first, so that the ballast needs little memory. That fails if the daemon outgrows the new size.
         self.shell_on_disk(
-            "mount -o remount,size=$(($(df -k --output=used . | tail -1) + 8192))k .
+            "shrink() { mount -o remount,size=$(($(df -k --output=used . | tail -1) + $1))k .; }
+            shrink 8192 || shrink 262144
             LC_ALL=C cat /dev/zero 2>&1 >>ballast | grep 'No space left'",
         )
     }

@@ -27,6 +27,8 @@ pub(crate) struct RealTestbed {
     recorder: RunRecorder,
     /// The times at which hosts have lost their disks, and with them the results of their tasks.
     erased_at: BTreeMap<String, Duration>,
+    /// The hosts whose agents have had a full disk, and may have removed sandboxes to make room.
+    filled: BTreeSet<String>,
     /// The first violation of each of the testbed's own rules.
     breaches: BTreeMap<&'static str, String>,
     /// Lines for the story, by their times.
@@ -42,6 +44,7 @@ impl RealTestbed {
             cluster,
             injector: FaultInjector::new(random, scenario.uses(JobFeature::Schedule)),
             erased_at: BTreeMap::new(),
+            filled: BTreeSet::new(),
             breaches: BTreeMap::new(),
             notes: RefCell::default(),
         })
@@ -169,6 +172,9 @@ impl RealTestbed {
         self.note(format!("{form:?} of {}", self.cluster.daemons[daemon].name));
         if matches!(form, FaultForm::RestoreSurvivor) {
             self.counter.history().note_backup(floor);
+        }
+        if matches!(form, FaultForm::FullDisk) && matches!(family, FaultFamily::BrokenAgent) {
+            self.filled.insert(HostNumber::ALL[daemon].to_string());
         }
         let result = self.injector.inject(form, daemon, &mut self.cluster);
         // The operator's next attempt may take another form, which must not hide this failure.
@@ -302,8 +308,11 @@ impl Testbed for RealTestbed {
             return recorded_results(job, &self.runs());
         }
         self.copy_results(job).unwrap_or_else(|error| {
-            self.note(format!("{error:#}"));
-            Vec::new()
+            let text = format!("{error:#}");
+            let was_collected = text.contains("The sandbox was removed")
+                && chosen_attempts(job).iter().any(|task| self.filled.contains(&task.host));
+            self.note(text);
+            if was_collected { recorded_results(job, &self.runs()) } else { Vec::new() }
         })
     }
 
