@@ -94,17 +94,15 @@ impl RecoveryView<'_> {
         adoptable: &[Stray],
         is_reviewed: bool,
     ) -> VolumeFindings {
-        let mut findings = VolumeFindings::default();
         let spec = &self.tables.current(name).spec;
         let named = named_keys(spec);
         if (!spec.task.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
-            return findings;
+            return VolumeFindings::default();
         }
         let is_own = |volume: &FoundVolume| {
             (spec.task.has_data() && volume.job() == Some(name))
                 || volume.key.as_ref().is_some_and(|key| named.contains(key))
         };
-        let accepts_copies = self.has_flag(name, |own| own.has_doubtful_copies && own.blocker.is_none());
         let mut candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>> = BTreeMap::new();
         for FoundVolume { key, claim } in
             self.found_volumes().into_iter().chain(self.absent_volumes()).filter(is_own)
@@ -121,20 +119,36 @@ impl RecoveryView<'_> {
                 is_reviewed || self.could_run_on(spec, &claim.agent_id)
             } else {
                 // Nobody could remove a second generation from an agent that never returns.
-                !accepts_copies
+                !self.accepts_copies(name)
                     || candidates.get(&key).is_none_or(|others| others.iter().all(|other| !other.created))
             };
             if is_genuine && !is_decided && is_candidate {
                 candidates.entry(key).or_default().push(claim);
             }
         }
+        self.choose_generations(name, candidates, is_reviewed)
+    }
+
+    /// Reports whether a user has submitted the job again after the warning about its volumes.
+    fn accepts_copies(&self, name: &JobId) -> bool {
+        self.has_flag(name, |own| own.has_doubtful_copies && own.blocker.is_none())
+    }
+
+    fn choose_generations(
+        &self,
+        name: &JobId,
+        candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>>,
+        is_reviewed: bool,
+    ) -> VolumeFindings {
+        let spec = &self.tables.current(name).spec;
+        let mut findings = VolumeFindings::default();
         let mut doubtful = Vec::new();
         let mut questions = Vec::new();
         for (key, found) in candidates {
             match self.generations_in_question(&key, found, is_reviewed).as_slice() {
                 [] => {}
                 [claim] if claim.is_copy() && !claim.created => {}
-                [claim] if claim.is_copy() && !self.is_mounted(claim) && !accepts_copies => {
+                [claim] if claim.is_copy() && !self.is_mounted(claim) && !self.accepts_copies(name) => {
                     doubtful.push(format!("{} on {}", claim.id, claim.host));
                 }
                 [claim] if claim.reserver.role == spec.role() => {

@@ -158,29 +158,7 @@ impl RecoveryView<'_> {
                 "started again, unless a successor runs",
             );
         }
-        if !findings.adoptable.is_empty() {
-            add(self.describe_strays(&findings.adoptable), "adopted");
-        }
-        if findings.past.iter().any(|launch| launch.has_gap && !launch.running.is_empty()) {
-            add(
-                "runs without one of its nodes".to_owned(),
-                "its other nodes are stopped, so that all can start again",
-            );
-        }
-        let mut reported: BTreeSet<_> =
-            findings.past.iter().flat_map(|launch| &launch.abandoned).map(|task| &task.id).collect();
-        if !reported.is_empty() {
-            add(format!("may still run {} of an earlier launch", counted(reported.len(), "task")), "killed");
-        }
-        reported.extend(findings.adoptable.iter().map(|stray| &stray.task.id));
-        let mut others = self.strays(name);
-        others.retain(|stray| !reported.contains(&stray.task.id));
-        if !others.is_empty() && self.tables.is_active(name) {
-            add(
-                self.describe_strays(&others),
-                "left alone; the job cannot adopt such tasks, and starts none beside them",
-            );
-        }
+        self.report_survivors(name, &findings, &mut add);
         if let Some(last) = findings.runs.last() {
             let finding =
                 format!("has started {}, up to number {}", counted(findings.runs.len(), "run"), last.number);
@@ -204,6 +182,33 @@ impl RecoveryView<'_> {
         list.extend(self.grant_differences(name, &findings.adoptable));
         list.extend(self.volume_differences_of(name, &findings));
         list
+    }
+
+    /// Passes the findings about the running tasks of a job to `add`, each with its consequence.
+    fn report_survivors(&self, name: &JobId, findings: &JobFindings, mut add: impl FnMut(String, &str)) {
+        if !findings.adoptable.is_empty() {
+            add(self.describe_strays(&findings.adoptable), "adopted");
+        }
+        if findings.past.iter().any(|launch| launch.has_gap && !launch.running.is_empty()) {
+            add(
+                "runs without one of its nodes".to_owned(),
+                "its other nodes are stopped, so that all can start again",
+            );
+        }
+        let mut reported: BTreeSet<_> =
+            findings.past.iter().flat_map(|launch| &launch.abandoned).map(|task| &task.id).collect();
+        if !reported.is_empty() {
+            add(format!("may still run {} of an earlier launch", counted(reported.len(), "task")), "killed");
+        }
+        reported.extend(findings.adoptable.iter().map(|stray| &stray.task.id));
+        let mut others = self.strays(name);
+        others.retain(|stray| !reported.contains(&stray.task.id));
+        if !others.is_empty() && self.tables.is_active(name) {
+            add(
+                self.describe_strays(&others),
+                "left alone; the job cannot adopt such tasks, and starts none beside them",
+            );
+        }
     }
 
     fn volume_differences_of(&self, name: &JobId, findings: &JobFindings) -> Vec<StateDifference> {
