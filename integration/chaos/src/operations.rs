@@ -152,7 +152,9 @@ impl LabCluster {
         self.kill_masters()?;
         self.masters().try_for_each(|master| self.daemons[master].erase_disk())?;
         self.distrustful.extend(AGENTS);
-        self.start_masters_from(self.first_available_master()?)
+        let first = self.masters().min_by_key(|master| self.id_of(*master));
+        let first = first.filter(|master| self.host_of(*master).is_reachable());
+        self.start_masters_from(first.ok_or(RequestFailure::Unavailable)?)
     }
 
     pub(crate) fn erase_keys(&mut self) -> Result<()> {
