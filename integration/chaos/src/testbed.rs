@@ -309,8 +309,12 @@ impl Testbed for RealTestbed {
         }
         self.copy_results(job).unwrap_or_else(|error| {
             let text = format!("{error:#}");
-            let was_collected = text.contains("The sandbox was removed")
-                && chosen_attempts(job).iter().any(|task| self.filled.contains(&task.host));
+            let is_collected = |line: &str| {
+                self.filled.iter().any(|host| line.contains(&format!(" on {host}: The sandbox was removed")))
+            };
+            let mut failures =
+                text.lines().filter(|line| line.contains("cannot read the results")).peekable();
+            let was_collected = failures.peek().is_some() && failures.all(is_collected);
             self.note(text);
             if was_collected { recorded_results(job, &self.runs()) } else { Vec::new() }
         })

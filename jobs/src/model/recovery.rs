@@ -55,11 +55,13 @@ impl ModelCluster {
                 .filter_map(|task| survivor(task, &self.witnesses));
             let tasks = tasks.filter(|task| task.origin.work.epoch != epoch).collect();
             let on_agent = self.running.values().filter(|task| task.info.agent_id == *id);
-            let pods = on_agent.filter_map(|task| task.info.task_id.as_str().split_once(SIDECAR_SEPARATOR));
-            let unlabeled = pods
-                .map(|(own, _)| TaskId::from(own))
-                .filter(|own| !self.running.contains_key(own))
-                .collect();
+            let mut unlabeled = BTreeSet::new();
+            for task in on_agent {
+                if let Some((own, _)) = task.info.task_id.as_str().split_once(SIDECAR_SEPARATOR) {
+                    unlabeled.insert(task.info.task_id.clone());
+                    unlabeled.extend(Some(TaskId::from(own)).filter(|own| !self.running.contains_key(own)));
+                }
+            }
             AgentInventory { tasks, ledger: Some(ledger.into()), unlabeled }
         };
         Some(RecoveryUpdate {

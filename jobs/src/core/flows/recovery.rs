@@ -61,8 +61,7 @@ impl Jobs {
             }
         } else if self.recovery.last_recovery().is_some() {
             for name in released {
-                self.edit_recovery(&name).blocker = None;
-                self.rebook_job(&name);
+                self.unblock(&name);
                 self.settle(&name, None);
             }
             for name in self.recovery().owners_of_volumes_on(&arrived) {
@@ -111,9 +110,19 @@ impl Jobs {
         let epoch = self.recovery.epoch();
         let own = self.tables.jobs.edit(name).recovery.get_or_insert_default();
         if own.epoch != epoch {
-            **own = JobRecovery { epoch, blocker: own.blocker.take(), ..JobRecovery::default() };
+            **own = JobRecovery {
+                epoch,
+                blocker: own.blocker.take(),
+                awaited_agent: own.awaited_agent.take(),
+                ..JobRecovery::default()
+            };
         }
         own
+    }
+
+    fn unblock(&mut self, name: &JobId) {
+        self.edit_recovery(name).blocker = None;
+        self.rebook_job(name);
     }
 
     /// Lets a user stop a job during the hold, with the tasks that it would have adopted.
@@ -188,6 +197,10 @@ impl Jobs {
     }
 
     fn settle_all(&mut self, choice: Confirmation) {
+        let released = self.recovery.reporting_agents().flat_map(|id| self.recovery().jobs_released_by(id));
+        for name in released.collect::<Vec<_>>() {
+            self.unblock(&name);
+        }
         let all = self.tables.jobs.keys_where(|_| true);
         let (schedules, others): (BTreeSet<_>, BTreeSet<_>) =
             all.into_iter().partition(|name| self.current(name).spec.kind() == JobKind::Scheduled);

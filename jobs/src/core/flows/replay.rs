@@ -61,7 +61,7 @@ impl Jobs {
     fn replay_end(&mut self, PastTask { key, entry, .. }: PastTask, has_gap: bool) {
         let now = self.clock.now();
         let version = self.tables.version(&key.job, self.tables.tasks[&key].version).clone();
-        let has_containers = self.recovery.has_unlabeled(&self.tables.tasks[&key]);
+        let working = self.recovery.working_sidecars(&self.tables.tasks[&key], &version.spec);
         let task = self.tables.tasks.edit(&key);
         let mut status = match entry {
             Some(entry) => entry.status(task.id.clone()),
@@ -77,8 +77,8 @@ impl Jobs {
             task.final_report.get_or_insert_default().fault = Some(ClusterFault::Restore);
         }
         // A ledger has no sidecars. One that is a part of the work may still run, and then reports its end.
-        for (sidecar, described) in task.sidecars.iter_mut().zip(&version.spec.task.sidecars) {
-            let is_awaited = described.main && has_containers && status.state == TaskState::Finished;
+        for sidecar in &mut task.sidecars {
+            let is_awaited = working.contains(&sidecar.name) && status.state == TaskState::Finished;
             if !has_ended(sidecar.state) && !is_awaited {
                 sidecar.state = status.state;
             }

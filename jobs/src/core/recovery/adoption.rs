@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::job_file::JobId;
 use libactor::Time;
 use protocol::recovery::Work;
-use protocol::{AgentId, FrameworkId};
+use protocol::{AgentId, FrameworkId, TaskState};
 
 use super::RecoveryView;
 use super::evidence::Stray;
@@ -99,7 +99,14 @@ impl RecoveryView<'_> {
         attempt.gpus = task.gpus;
         attempt.confirmed = false;
         // A sidecar that has ended already will not report that again.
-        attempt.sidecars = Vec::new();
+        let working = self.memory.working_sidecars(&attempt, &version.spec);
+        if working.is_empty() {
+            attempt.sidecars.clear();
+        }
+        for sidecar in &mut attempt.sidecars {
+            sidecar.state =
+                if working.contains(&sidecar.name) { TaskState::Running } else { TaskState::Finished };
+        }
         attempt.token_hash =
             self.tables.verify_token(version, &attempt, task.origin.grants.token).map(Box::new);
         let has_lost_token = task.origin.grants.token.is_some() && attempt.token_hash.is_none();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::cluster::AgentCapacity;
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 use protocol::recovery::{
     AgentInventory, Epoch, HoldCause, LedgerEntry, RecoveryHold, RecoveryUpdate, SurvivingTask, Work,
@@ -14,7 +14,7 @@ use protocol::{AgentId, TaskId, TaskStatus, UnixTime};
 
 use super::RecoveryView;
 use crate::core::store::{Attempt, TaskKey, ThawedJob};
-use crate::launch::strip_job;
+use crate::launch::{sidecar_id, strip_job};
 
 /// Highest job number that an agent can report. A false report must leave room to continue counting.
 const MAX_REPORTED_NUMBER: u64 = 1 << 40;
@@ -181,17 +181,21 @@ impl RecoveryMemory {
 
     /// Reports whether the agent of a restored task has reported, and does not run it.
     fn is_missing(&self, name: &JobId, task: &Attempt) -> bool {
+        // The sidecars that outlast the job's own container have no label.
         let has_ended = || self.ends(name).iter().any(|end| end.suffix() == suffix_of(task));
         self.agents.get(&task.agent_id).is_some_and(|agent| {
             agent.inventory.ledger.is_some()
                 && !agent.listed.contains_key(&task.id)
-                && (!self.has_unlabeled(task) || has_ended())
+                && (!agent.inventory.unlabeled.contains(&task.id) || has_ended())
         })
     }
 
-    /// Reports whether a task has only containers without a label left, as its sidecars are.
-    pub(crate) fn has_unlabeled(&self, task: &Attempt) -> bool {
-        self.agents.get(&task.agent_id).is_some_and(|agent| agent.inventory.unlabeled.contains(&task.id))
+    /// Returns the names of the sidecars of a task that are a part of its work, and still run.
+    pub(crate) fn working_sidecars(&self, task: &Attempt, spec: &JobSpec) -> BTreeSet<String> {
+        let Some(agent) = self.agents.get(&task.agent_id) else { return BTreeSet::new() };
+        let names =
+            spec.task.sidecars.iter().filter(|sidecar| sidecar.main).map(|sidecar| sidecar.name.clone());
+        names.filter(|name| agent.inventory.unlabeled.contains(&sidecar_id(&task.id, name))).collect()
     }
 
     /// Reports whether the ledger of a task's agent would have the task if its launch had arrived.

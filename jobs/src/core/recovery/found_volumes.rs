@@ -180,6 +180,11 @@ impl RecoveryView<'_> {
                 }
             }
         }
+        // The message may be cut, so it begins with what the next submission accepts.
+        let count = questions.len() + doubtful.len();
+        if count > 1 {
+            questions.insert(0, format!("has {count} volumes that may be outdated or incomplete, all of which the next submission accepts"));
+        }
         if !doubtful.is_empty() {
             questions.push(format!(
                 "has volumes from a move or a restore: {}; if that command has succeeded, submit the job again; \
@@ -189,7 +194,7 @@ impl RecoveryView<'_> {
         }
         if findings.problem.is_none() && !questions.is_empty() {
             findings.has_doubtful_copies = true;
-            findings.problem = Some(questions.join("; it also "));
+            findings.problem = Some(questions.join("; it "));
         }
         findings
     }

@@ -341,8 +341,10 @@ impl RecoveryView<'_> {
         let mut reported_agents = 0;
         for agent in self.memory.agents.values().filter(|_| horizon.is_some()) {
             let host = &agent.capacity.info.hostname;
-            for id in agent.inventory.unlabeled.iter().filter(|id| !self.tables.task_keys().contains_key(*id))
-            {
+            for id in agent.inventory.unlabeled.iter().filter(|id| {
+                !id.as_str().contains(crate::launch::SIDECAR_SEPARATOR)
+                    && !self.tables.task_keys().contains_key(*id)
+            }) {
                 let finding = format!("on {host} has no readable label that names its job");
                 differences.push(DifferenceKind::Task.of(
                     id.as_str(),

@@ -918,3 +918,16 @@ fn service_starts_by_itself_after_the_end_of_an_earlier_migration() {
     cluster.run(10);
     assert_eq!(cluster.census(command), "v2");
 }
+
+#[test]
+fn adopted_task_fails_with_a_sidecar_that_is_a_part_of_its_work() {
+    let cluster = &mut ModelCluster::new(1);
+    let lines = "command='work';sidecars=[{name='ship',command='ship',main=true}]";
+    cluster.submit("sim", "batch", lines, 2);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("sim", "batch", lines, 2);
+    cluster.confirm();
+    cluster.end_first(TaskState::Finished);
+    cluster.end_first(TaskState::Failed);
+    assert_eq!(cluster.result("sim"), Some(JobResult::Failed));
+}

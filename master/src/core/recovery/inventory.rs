@@ -80,10 +80,13 @@ impl Comparison<'_> {
         let ledger = self.ledgers.get(&agent.id).cloned();
         let mut inventory = AgentInventory { ledger, ..AgentInventory::default() };
         for (executor, tasks) in by_executor {
+            let sidecars =
+                tasks.iter().filter(|task| TaskOrigin::of(task).is_none()).map(|task| task.task_id.clone());
             let Some((main, origin)) = tasks.iter().find_map(|task| Some((task, TaskOrigin::of(task)?)))
             else {
                 if self.marker.hold().is_some() {
                     inventory.unlabeled.insert(executor.1.as_str().into());
+                    inventory.unlabeled.extend(sidecars);
                 }
                 continue;
             };
@@ -91,6 +94,7 @@ impl Comparison<'_> {
             if is_recorded {
                 continue;
             }
+            inventory.unlabeled.extend(sidecars);
             let of_executor = agent.executors.get(&executor).map(|executor| &executor.info.resources);
             inventory.tasks.push(SurvivingTask {
                 id: main.task_id.clone(),
