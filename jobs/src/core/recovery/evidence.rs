@@ -207,8 +207,10 @@ impl RecoveryMemory {
 
     /// Retains the end of a stray, in case a job adopts it before the next inventory arrives.
     pub(crate) fn note_end_of_stray(&mut self, status: &TaskStatus) {
-        let agent = status.agent_id.as_ref().and_then(|id| self.agents.get_mut(id));
-        if let Some(end) = agent.and_then(|agent| agent.listed.get_mut(&status.task_id)) {
+        let Some(agent) = status.agent_id.as_ref().and_then(|id| self.agents.get_mut(id)) else { return };
+        // No new inventory follows the end of a sidecar, and an adopted task would wait for it.
+        agent.inventory.unlabeled.remove(&status.task_id);
+        if let Some(end) = agent.listed.get_mut(&status.task_id) {
             *end = Some(status.clone());
         }
     }

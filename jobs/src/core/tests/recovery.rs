@@ -931,3 +931,18 @@ fn adopted_task_fails_with_a_sidecar_that_is_a_part_of_its_work() {
     cluster.end_first(TaskState::Failed);
     assert_eq!(cluster.result("sim"), Some(JobResult::Failed));
 }
+
+#[test]
+fn adopted_task_does_not_wait_for_a_sidecar_whose_end_has_overtaken_the_inventory() {
+    let cluster = &mut ModelCluster::new(1);
+    let lines = "command='work';sidecars=[{name='ship',command='ship',main=true}]";
+    cluster.submit("sim", "batch", lines, 2);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("sim", "batch", lines, 2);
+    let sidecar = cluster.running_ids()[1].clone();
+    cluster.report(&sidecar, TaskState::Finished, |status| status.agent_id = Some("a0".into()));
+    cluster.settle();
+    cluster.confirm();
+    cluster.end_first(TaskState::Finished);
+    assert_eq!(cluster.result("sim"), Some(JobResult::Succeeded));
+}
