@@ -130,8 +130,9 @@ class Job:
             warnings.warn(message, IncompleteOutputWarning, stacklevel=2)
 
     def read_file(self, path: str, *, index: int = 0) -> bytes:
-        """Returns a file from the sandbox of the attempt that counts for an index, or raises `NotFoundError`."""
-        for task in sorted(reversed(self._snapshot().tasks), key=lambda task: task.rank or 0):
+        """Returns a file of the attempt that counts for an index, or raises `NotFoundError`."""
+        tasks = reversed(self._snapshot().tasks)
+        for task in sorted(tasks, key=lambda task: task.rank or 0):
             if task.index == index and not task.superseded:
                 return self._transport.request(sandbox_target("download", task, path=path))
         raise NotFoundError(
