@@ -73,7 +73,7 @@ pub struct RecoveryUpdate {
 pub struct AgentInventory {
     /// Active tasks of earlier epochs, or of other frameworks of the scheduler.
     pub tasks: Vec<SurvivingTask>,
-    /// During the hold: the scheduler's tasks without a readable [`TaskOrigin`].
+    /// The live sidecars of older tasks. During the hold, also the scheduler's tasks without a readable [`TaskOrigin`].
     pub unlabeled: BTreeSet<TaskId>,
     /// The ended tasks of earlier epochs. Absent until the agent has reported them.
     pub ledger: Option<Arc<Ledger>>,
