@@ -48,7 +48,7 @@
 //! | access to a machine from other tasks | [`Feeder`], [`View`], [`PendingRequests`] |
 //! | leader detection | [`detect`] |
 //! | values that many nodes follow | [`publish`] |
-//! | supervision | [`Node::supervise`], [`Context::supervise`], [`Backoff`] |
+//! | supervision | [`Node::supervise`], [`Context::supervise`], [`Node::supervise_in_place`], [`Backoff`] |
 //! | groups of actors | [`ActorGroup`] |
 //! | time and randomness | [`Clock`], [`Time`], [`Timers`], [`RateLimiter`]; [`Random`], [`entropy`](entropy()) |
 //! | HTTP (feature `http`) | [`http`] |
@@ -139,7 +139,7 @@ pub mod __private {
 pub use {actix, serde};
 
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
-pub use actor::{LocalAddress, LocalSendError, Stateless};
+pub use actor::{Flush, Handles, LocalAddress, LocalSendError, Stateless};
 pub use advice::Advice;
 pub use attributes::{actor, main, message, test};
 pub use clock::{Clock, Sleep};
@@ -159,7 +159,8 @@ pub use log::log_to_stderr;
 pub use machine::{Machine, Random};
 pub use message::{Message, Rejection, Request, RequestOf, message_name};
 pub use metrics::{Counter, Gauge, Metrics};
-pub use node::{EnvironmentError, LogLevelError, Node, NodeConfig};
+pub use net::Dialer;
+pub use node::{EnvironmentError, InPlace, LogLevelError, Node, NodeConfig};
 pub use pending::{PendingRequests, RequestError, RequestId};
 pub use pid::{MAX_NAME_BYTES, ParsePidError, Pid, valid_name};
 pub use rate_limiter::RateLimiter;

@@ -159,6 +159,9 @@ pub enum Rejection {
     /// The response is larger than a frame.
     #[error("the response is too large")]
     TooLarge,
+    /// The `Serialize` implementation of the response returned an error.
+    #[error("cannot encode the response")]
+    Unencodable,
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use actix::Actor;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::actor::{Context, Ending};
@@ -106,7 +108,7 @@ impl Node {
         name: &str,
         naming: Naming,
         backoff: Backoff,
-        parent: Option<Me>,
+        parent: Option<BoxFuture<'static, ()>>,
         mut make: F,
     ) -> Result<Pid, SpawnError>
     where
@@ -140,7 +142,7 @@ impl<P: Actor<Context = Self>> Context<P> {
         F: FnMut() -> A + Send + 'static,
     {
         let name = format!("{}.{name}", self.pid().name());
-        let parent = Some(self.me().clone());
+        let parent = Some(self.me().entry.mailbox.closed().boxed());
         self.node().supervise_as(&name, Naming::InPlace, Backoff::default(), parent, make)
     }
 }
@@ -149,8 +151,8 @@ impl<P: Actor<Context = Self>> Context<P> {
 struct Supervision {
     node: Node,
     backoff: Backoff,
-    /// The actor with which the supervision ends.
-    parent: Option<Me>,
+    /// The end of the actor with which the supervision ends.
+    parent: Option<BoxFuture<'static, ()>>,
     /// Address of the current incarnation.
     pid: Pid,
 }
@@ -163,12 +165,8 @@ impl Supervision {
         mut spawn: impl FnMut(oneshot::Sender<Ending>) -> Result<Pid, SpawnError>,
     ) {
         let parent = self.parent.take();
-        let orphaned = async {
-            match &parent {
-                Some(parent) => parent.entry.mailbox.closed().await,
-                None => pending().await,
-            }
-        };
+        let is_child = parent.is_some();
+        let orphaned = parent.unwrap_or_else(|| pending().boxed());
         let restarting = async {
             let restarts = self.node.metrics().counter("libactor/actors_restarted");
             let mut pause = self.backoff.min;
@@ -193,7 +191,7 @@ impl Supervision {
                             break;
                         }
                         // Another actor uses the name at the moment. That of a child can only be its replacement.
-                        Err(SpawnError::NameTaken(_)) if parent.is_none() => {}
+                        Err(SpawnError::NameTaken(_)) if !is_child => {}
                         Err(_) => return,
                     }
                 }

@@ -90,7 +90,11 @@ pub fn message_size<T: Serialize>(value: &T) -> usize {
     measure(value).unwrap_or(0)
 }
 
-fn measure<T: Serialize>(value: &T) -> Result<usize, EncodeError> {
+/// Does the same as [`message_size`], but reports a value that cannot be encoded.
+///
+/// # Errors
+/// The `Serialize` implementation of the type fails.
+pub fn measure<T: Serialize>(value: &T) -> Result<usize, EncodeError> {
     let mut writer = SizeWriter::default();
     bincode::serde::encode_into_writer(value, &mut writer, CONFIG.with_fixed_int_encoding())?;
     Ok(writer.bytes_written)

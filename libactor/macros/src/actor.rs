@@ -30,8 +30,8 @@ struct Methods {
     life_cycle: TokenStream,
     exits: TokenStream,
     has_exited: bool,
-    /// Types of the handled messages, as text.
-    handled: Vec<String>,
+    /// Types of the handled messages.
+    handled: Vec<TokenStream>,
 }
 
 pub(crate) fn expand(options: TokenStream, item: TokenStream) -> Result<TokenStream> {
@@ -169,11 +169,11 @@ impl Methods {
         let name = &signature.ident;
         let message = message(signature, parameters)?;
         let text = message.to_token_stream().to_string();
-        if self.handled.contains(&text) {
+        if self.handled.iter().any(|handled| handled.to_string() == text) {
             let text = format!("`{name}` handles '{text}' like a method above: each message has one handler");
             return Err(Error::new_spanned(signature, text));
         }
-        self.handled.push(text);
+        self.handled.push(message.to_token_stream());
         let span = signature.span();
         let arguments = arguments(parameters);
         let context = quote!(_ctx: &mut ::libactor::Context<Self>);
@@ -206,9 +206,11 @@ impl Methods {
     }
 
     fn expand(self, block: &ItemImpl, mailbox: Option<LitInt>) -> TokenStream {
-        let Self { installs, life_cycle, exits, has_exited, .. } = self;
+        let Self { installs, life_cycle, exits, has_exited, mut handled } = self;
         let actor = &block.self_ty;
         let (parameters, _, conditions) = block.generics.split_for_impl();
+        // A type parameter could stand for another handled message, so that the implementations would overlap.
+        handled.retain(|message| block.generics.type_params().all(|one| one.ident != message.to_string()));
         let mailbox = mailbox.map(|capacity| quote!(install.mailbox(#capacity);));
         let install_exited = has_exited.then(|| quote!(install.exited();));
         let on_exited = (!exits.is_empty()).then(|| {
@@ -235,6 +237,8 @@ impl Methods {
                     #installs
                 }
             }
+
+            #(impl #parameters ::libactor::Handles<#handled> for #actor #conditions {})*
 
             #on_exited
         }

@@ -9,8 +9,8 @@ use actix::Actor;
 use super::entry::{Deliver, Delivery, EXITED, Finish, LinkEnded, Undelivered};
 use super::mailbox::{Mailbox, Messages, Permit, Queue, Rejected};
 use super::{
-    Accepted, Answer, Behavior, Context, Incoming, IncomingRequest, InstalledMessage, LinkEnd, OnExited,
-    Origin, Receive, RemoteReply, Reply,
+    Accepted, Answer, Behavior, Context, Flush, Incoming, IncomingRequest, InstalledMessage, LinkEnd,
+    OnExited, Origin, Receive, RemoteReply, Reply,
 };
 use crate::limits::MAILBOX_CAPACITY;
 use crate::sync::lock;
@@ -61,7 +61,8 @@ impl<A: Actor<Context = Context<A>>> Clone for Installed<A> {
 pub(crate) fn installed<A: Behavior>() -> Installed<A> {
     static TYPES: Mutex<BTreeMap<TypeId, Box<dyn Any + Send>>> = Mutex::new(BTreeMap::new());
     let mut types = lock(&TYPES);
-    let known = types.entry(TypeId::of::<A>()).or_insert_with(|| Box::new(Installed::<A>::by(A::install)));
+    let install = |install: &mut Install<A>| A::install(install.on_request(|_, Flush, _| ()));
+    let known = types.entry(TypeId::of::<A>()).or_insert_with(|| Box::new(Installed::by(install)));
     known.downcast_ref::<Installed<A>>().expect("each type has its own entry").clone()
 }
 

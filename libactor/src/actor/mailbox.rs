@@ -61,6 +61,8 @@ struct State {
     used: usize,
     /// Whether the actor has ended.
     closed: bool,
+    /// Whether the actor was asked to stop, as opposed to having failed.
+    is_stopped: bool,
     /// Wakes the actor. Present while it waits for messages.
     actor: Option<Waker>,
     /// Created on demand, because most actors never need it.
@@ -161,6 +163,11 @@ impl Mailbox {
 
     /// Lets the actor stop after its current message.
     pub(crate) fn stop(&self) {
+        lock(&self.state).is_stopped = true;
+        self.interrupt();
+    }
+
+    fn interrupt(&self) {
         self.stopping.store(true, Ordering::Release);
         let actor = lock(&self.state).actor.take();
         actor.into_iter().for_each(Waker::wake);
@@ -169,7 +176,20 @@ impl Mailbox {
     /// Ends the actor as failed. The first reason counts.
     pub(crate) fn fail(&self, reason: String) {
         lock(&self.state).rare.get_or_insert_default().failure.get_or_insert(reason);
-        self.stop();
+        self.interrupt();
+    }
+
+    /// Ends the waits for a failed actor, so that a new state can take over. Returns `false` if the actor was also stopped.
+    pub(crate) fn recover(&self) -> bool {
+        let mut state = lock(&self.state);
+        let continues = !state.is_stopped;
+        self.stopping.store(!continues, Ordering::Release);
+        let ended = state.rare.as_mut().map(|rare| std::mem::take(&mut rare.ended));
+        drop(state);
+        if let Some(ended) = ended {
+            ended.cancel();
+        }
+        continues
     }
 
     /// Returns why the actor has failed, once.
@@ -196,15 +216,14 @@ impl Mailbox {
     }
 
     /// Waits until the actor has ended.
-    pub(crate) async fn closed(&self) {
-        let ended = {
-            let mut state = lock(&self.state);
-            if state.closed {
-                return;
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut state = lock(&self.state);
+        let ended = (!state.closed).then(|| state.rare.get_or_insert_default().ended.clone());
+        async move {
+            if let Some(ended) = ended {
+                ended.cancelled().await;
             }
-            state.rare.get_or_insert_default().ended.clone()
-        };
-        ended.cancelled().await;
+        }
     }
 
     pub(crate) fn capacity(&self) -> usize {

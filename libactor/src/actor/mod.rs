@@ -48,7 +48,25 @@ impl Actor for Stateless {
 pub trait Behavior: Actor<Context = Context<Self>> {
     /// Registers what actors of this type accept. Called once, before the first one is spawned.
     fn install(install: &mut Install<Self>);
+
+    /// Returns the capacity that actors of this type have installed for their mailboxes, in deliveries.
+    fn mailbox_capacity() -> usize {
+        installed::<Self>().capacity
+    }
 }
+
+/// Marks an actor that has a method for messages of type `M`, so that typed handles can reject others at compile time.
+/// [`actor`](macro@crate::actor) implements it.
+#[diagnostic::on_unimplemented(
+    message = "the actor `{Self}` does not handle `{M}`",
+    note = "add a method with a parameter of type `{M}` to its `#[actor]` block"
+)]
+pub trait Handles<M> {}
+
+/// A request that every [`Behavior`] accepts. Its response shows that the sender's earlier messages have left the mailbox.
+#[crate::message(name = "libactor.Flush", reply = ())]
+#[derive(Debug)]
+pub struct Flush;
 
 /// An actor that accepts messages of type `M`.
 pub trait Receive<M: Message>: Actor<Context = Context<Self>> {

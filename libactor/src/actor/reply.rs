@@ -56,7 +56,7 @@ impl<T: Serialize + Send + 'static> Reply<T> {
                 match codec::encode(&answer, &mut body, MAX_BODY_BYTES) {
                     Ok(()) => remote.answer(body.into()),
                     Err(EncodeFailure::TooLarge) => remote.reject(Rejection::TooLarge),
-                    Err(EncodeFailure::Rejected(_)) => remote.reject(Rejection::NoAnswer),
+                    Err(EncodeFailure::Rejected(_)) => remote.reject(Rejection::Unencodable),
                 }
             }
         }

@@ -11,7 +11,7 @@ use std::task::{Context as Task, Poll};
 use actix::{Actor, ActorContext, ActorState, AsyncContext, Running};
 use tokio::sync::oneshot;
 
-use super::{ActorEntry, Batch, Context, EXITED, Ending, FINISH, Handlers, Me};
+use super::{ActorEntry, Batch, Context, Ending, Handlers, Me};
 use crate::incident::Incident;
 use crate::limits::MAX_DELIVERIES_PER_TURN;
 
@@ -29,6 +29,8 @@ pub(crate) struct RunningActor<A: Actor<Context = Context<A>>> {
     context: Context<A>,
     handlers: Arc<Handlers<A>>,
     result: Option<oneshot::Sender<Ending>>,
+    /// Whether the name and the mailbox outlive this state. The supervisor must release them.
+    pub(crate) keeps_mailbox: bool,
 }
 
 // No field is structurally pinned.
@@ -41,7 +43,7 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
         handlers: Arc<Handlers<A>>,
         result: Option<oneshot::Sender<Ending>>,
     ) -> Self {
-        Self { actor, context: Context::new(me), handlers, result }
+        Self { actor, context: Context::new(me), handlers, result, keeps_mailbox: false }
     }
 
     fn entry(&self) -> &Arc<ActorEntry> {
@@ -96,6 +98,7 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
                 let message = turn.front().and_then(|batch| entry.accepted.name_of(batch.handler));
                 let during = message.map_or_else(String::new, |name| format!(" while handling '{name}'"));
                 self.fail(format!("panicked{during}: {text}"));
+                turn.retain(|batch| batch.messages.len() > 0);
             }
             entry.mailbox.finish(handled, &mut turn);
             entry.count_handled(handled as u64);
@@ -167,16 +170,9 @@ impl<A: Actor<Context = Context<A>>> Drop for RunningActor<A> {
         if let Ending::Failed(reason) = &ending {
             node.report_incident(Incident::ActorFailed, &format_args!("'{}': {reason}", entry.pid));
         }
-        let rest = entry.mailbox.close();
-        node.actor_ended(&entry);
-        let messages = rest.iter().filter(|batch| ![EXITED, FINISH].contains(&batch.handler));
-        let abandoned: usize = messages.map(|batch| batch.messages.len()).sum();
-        drop(rest);
-        node.report_incidents(
-            Incident::Abandoned,
-            abandoned as u64,
-            &format_args!("'{}' stopped", entry.pid),
-        );
+        if !self.keeps_mailbox {
+            node.release_actor(&entry);
+        }
         if let Some(result) = self.result.take() {
             // An error means that nobody supervises this actor any more.
             let _ = result.send(ending);

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::BufMut;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -11,6 +12,24 @@ use super::Stream;
 use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, TLS_MAGIC};
 use crate::Node;
 use crate::limits::HANDSHAKE_TIMEOUT;
+
+/// Provides the connections of a node, for example through tunnels. TLS and the handshake run inside them as usual.
+pub trait Dialer: std::fmt::Debug + Send + Sync + 'static {
+    /// Opens a connection that leads to the node with this address.
+    fn connect(&self, address: SocketAddr) -> BoxFuture<'_, std::io::Result<TcpStream>>;
+
+    /// Waits until the present connection to this address must end, as if the peer had reset it.
+    fn severed(&self, address: SocketAddr) -> BoxFuture<'_, ()>;
+}
+
+/// Waits until the node's dialer ends the connection to an address.
+pub(super) async fn severed(node: &Node, address: SocketAddr) -> ConnectionError {
+    match &node.config().dialer {
+        Some(dialer) => dialer.severed(address).await,
+        None => std::future::pending().await,
+    }
+    ConnectionError::Closed
+}
 
 /// Connects to the node at an address.
 pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, ConnectionError> {
@@ -25,7 +44,11 @@ pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, Con
 }
 
 pub(super) async fn connect(node: &Node, address: SocketAddr) -> Result<TcpStream, ConnectionError> {
-    let connect = timeout(node.config().connect_timeout, TcpStream::connect(address)).await;
+    let connect = match &node.config().dialer {
+        Some(dialer) => dialer.connect(address),
+        None => Box::pin(TcpStream::connect(address)),
+    };
+    let connect = timeout(node.config().connect_timeout, connect).await;
     let stream = connect.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
     stream.set_nodelay(true)?;
     Ok(stream)

@@ -22,9 +22,9 @@ use super::{AcceptedConnection, Outgoing, Stream};
 use crate::actor::RemoteReply;
 use crate::incident::Incident;
 use crate::limits::{
-    ANSWER_QUEUE, FRAME_TIMEOUT, LAST_FRAME_TIMEOUT, MAILBOX_WAIT, MAX_CONNECTION_LINKS,
-    MAX_DELIVERIES_PER_TURN, MAX_FRAMES_PER_WRITE, READ_BYTES, RECEIVED_BYTES, SHARE_MESSAGE_BYTES,
-    SHARE_MESSAGES, SHARE_PENDING_REPLIES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow,
+    FRAME_TIMEOUT, LAST_FRAME_TIMEOUT, MAILBOX_WAIT, MAX_CONNECTION_LINKS, MAX_DELIVERIES_PER_TURN,
+    MAX_FRAMES_PER_WRITE, READ_BYTES, RECEIVED_BYTES, SHARE_MESSAGE_BYTES, SHARE_MESSAGES,
+    SHARE_PENDING_REPLIES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow,
 };
 use crate::security::{HeldAddress, Security};
 use crate::{Counter, Identity, Node};
@@ -70,7 +70,7 @@ pub(crate) async fn serve(
     };
     let _logged_in = is_logged_in.then(|| security.logged_in(remote));
     connection.received();
-    let (out, waiting) = mpsc::channel(ANSWER_QUEUE);
+    let (out, waiting) = mpsc::channel(node.config().max_queued_responses.max(1));
     let mut inbound = Inbound {
         id: node.next_number(),
         remote,

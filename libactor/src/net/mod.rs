@@ -36,6 +36,7 @@ mod writer;
 
 pub(crate) use accept::{Sniffed, accept, accept_unix, listen};
 pub(crate) use connections::{AcceptedConnection, Connections};
+pub use dial::Dialer;
 #[cfg(feature = "tls")]
 pub(crate) use handshake::PeerCertificate;
 pub(crate) use outbox::{Limit, Outbox, Refused};

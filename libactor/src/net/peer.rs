@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::dial::dial;
+use super::dial::{dial, severed};
 use super::frame::{self, ConnectionError, Head};
 use super::stream::{StreamReader, StreamWriter};
 use super::writer::FrameWriter;
@@ -34,9 +34,9 @@ impl Peer {
     /// Creates a peer and the task that serves it, which the caller must spawn.
     pub(crate) fn new(node: Node, address: SocketAddr) -> (Arc<Self>, impl Future<Output = ()> + Send) {
         let peer = Arc::new(Self { address, outbox: Outbox::default(), ended: CancellationToken::new() });
-        let dialer =
-            Dialer { node, peer: peer.clone(), buffer: Vec::new(), logged: false, login_problem: None };
-        (peer, dialer.run())
+        let outbound =
+            Outbound { node, peer: peer.clone(), buffer: Vec::new(), logged: false, login_problem: None };
+        (peer, outbound.run())
     }
 
     /// Waits until the node is shut down and the queue has been written as far as possible.
@@ -45,7 +45,7 @@ impl Peer {
     }
 }
 
-struct Dialer {
+struct Outbound {
     node: Node,
     peer: Arc<Peer>,
     /// The frames that are being written.
@@ -56,7 +56,7 @@ struct Dialer {
     login_problem: Option<String>,
 }
 
-impl Dialer {
+impl Outbound {
     async fn run(mut self) {
         let mut pause = REDIAL_MIN;
         while self.has_frames().await {
@@ -139,6 +139,7 @@ impl Dialer {
             result = read_frames(&node, address, read, &last_received) => result,
             result = self.write_frames(write) => result,
             error = distrusted => Err(error),
+            error = severed(&node, address) => Err(error),
             result = watch_silence(&node, address, last_received_watch) => result,
         }
     }

@@ -5,6 +5,7 @@ mod end;
 mod environment;
 #[cfg(feature = "http")]
 mod http;
+mod in_place;
 mod links;
 mod log_level;
 mod send;
@@ -30,6 +31,7 @@ use tokio_util::task::TaskTracker;
 
 use actor_table::ActorTable;
 pub use environment::EnvironmentError;
+pub use in_place::InPlace;
 pub use log_level::LogLevelError;
 use log_level::LogLevelHook;
 pub(crate) use spawn::Naming;
@@ -68,6 +70,10 @@ pub struct NodeConfig {
     pub connect_timeout: Duration,
     /// Maximum number of accepted connections.
     pub max_connections: usize,
+    /// Maximum number of responses that wait for one connection. Further ones are dropped and counted.
+    pub max_queued_responses: usize,
+    /// Opens the connections to other nodes. By default, the node connects to their addresses.
+    pub dialer: Option<Arc<dyn net::Dialer>>,
     /// HTTP limits of the node.
     #[cfg(feature = "http")]
     pub http: HttpLimits,
@@ -98,6 +104,8 @@ impl Default for NodeConfig {
             silence: Duration::from_secs(15),
             connect_timeout: limits::CONNECT_TIMEOUT,
             max_connections: limits::MAX_CONNECTIONS,
+            max_queued_responses: limits::ANSWER_QUEUE,
+            dialer: None,
             #[cfg(feature = "http")]
             http: HttpLimits::default(),
             #[cfg(feature = "http")]

@@ -56,6 +56,24 @@ impl Node {
         self.ask_from(None, to, message, deadline).await
     }
 
+    /// Sends a request as soon as there is room for it, and returns the future of its response. That future has no
+    /// deadline. Unlike with [`Node::ask`], the caller can send further messages in order while it waits.
+    ///
+    /// # Errors
+    /// As [`Node::send`].
+    ///
+    /// # Cancel safety
+    /// If the outer future is dropped, nothing was sent.
+    pub async fn send_request<M: Request>(
+        &self,
+        to: &Pid,
+        message: M,
+    ) -> Result<impl Future<Output = Result<M::Reply, AskError>> + Send + use<M>, SendError> {
+        let response = self.request_from(None, to, message).await?;
+        let to = to.clone();
+        Ok(async move { response.receive(&to).await })
+    }
+
     pub(crate) fn tell_from<M: Message>(
         &self,
         from: Option<&Pid>,
@@ -101,13 +119,7 @@ impl Node {
         deadline: Duration,
     ) -> Result<M::Reply, AskError> {
         let mut sleep = self.clock().sleep(deadline);
-        let answer = async {
-            if to.address() == self.address() {
-                self.ask_here::<M>(from, to, message).await
-            } else {
-                self.ask_there::<M>(from, to, message).await
-            }
-        };
+        let answer = async { self.request_from(from, to, message).await?.receive(to).await };
         tokio::select! {
             biased;
             answer = answer => answer,
@@ -115,43 +127,42 @@ impl Node {
         }
     }
 
-    async fn ask_here<M: Request>(
+    async fn request_from<M: Request>(
         &self,
         from: Option<&Pid>,
         to: &Pid,
         message: M,
-    ) -> Result<M::Reply, AskError> {
+    ) -> Result<AwaitedResponse<M::Reply>, SendError> {
+        if to.address() != self.address() {
+            return self.request_there(from, to, message).await;
+        }
         let (entry, installed) = self.receiver::<M>(to)?;
         if !installed.request {
-            return Err(SendError::NotInstalled { actor: to.clone(), message: type_name::<M>() }.into());
+            return Err(SendError::NotInstalled { actor: to.clone(), message: type_name::<M>() });
         }
         if !self.passes(from, to, installed.name) {
-            // The filter has dropped the request: no response ever arrives, as with a real loss.
-            return std::future::pending().await;
+            return Ok(AwaitedResponse::Filtered);
         }
         let (sender, receiver) = oneshot::channel::<M::Reply>();
         let request = IncomingRequest { message, origin: Origin::local(from), reply: Reply::local(sender) };
         entry.mailbox.send(installed.handler, request).await.map_err(|_| SendError::Stopped(to.clone()))?;
-        let rejected = |_| AskError::Rejected { pid: to.clone(), rejection: crate::Rejection::NoAnswer };
-        receiver.await.map_err(rejected)
+        Ok(AwaitedResponse::Local(receiver))
     }
 
-    async fn ask_there<M: Request>(
+    async fn request_there<M: Request>(
         &self,
         from: Option<&Pid>,
         to: &Pid,
         message: M,
-    ) -> Result<M::Reply, AskError> {
+    ) -> Result<AwaitedResponse<M::Reply>, SendError> {
         let (tell, answer) = oneshot::channel();
         let id = self.next_number();
         lock(&self.0.asks).insert(id, Pending { to: to.clone(), tell });
-        let _forget = RemoveOnDrop { node: self, id };
+        let registration = RemoveOnDrop { node: self.clone(), id };
         if let Some(outgoing) = self.offer(Limit::WRITE, Some(id), from, to, &message)? {
             self.send_to(to.address(), &outgoing).await.map_err(|rejected| rejected.of(to))?;
         }
-        let body = answer.await.unwrap_or_else(|_| Err(AskError::Lost(to.clone())))?;
-        codec::decode(&body)
-            .map_err(|error| AskError::Undecodable { pid: to.clone(), reason: error.to_string() })
+        Ok(AwaitedResponse::Remote { answer, registration })
     }
 
     /// Handles a response, whose receiver may no longer wait.
@@ -176,9 +187,11 @@ impl Node {
         let sleep = self.clock().sleep(after);
         let entry = entry.clone();
         let handler = entry.accepted.message(TypeId::of::<M>()).map(|installed| installed.handler);
+        let ended = entry.mailbox.closed();
         let task = self.0.runtime.spawn(async move {
             tokio::select! {
-                () = entry.mailbox.closed() => return,
+                biased;
+                () = ended => return,
                 () = sleep => {}
             }
             let Some(handler) = handler else {
@@ -339,13 +352,41 @@ impl NotSent {
     }
 }
 
+/// The response to a request that has been sent.
+enum AwaitedResponse<R> {
+    /// A filter has dropped the request: no response ever arrives, as with a real loss.
+    Filtered,
+    Local(oneshot::Receiver<R>),
+    Remote {
+        answer: oneshot::Receiver<Result<Bytes, AskError>>,
+        registration: RemoveOnDrop,
+    },
+}
+
+impl<R: Message> AwaitedResponse<R> {
+    async fn receive(self, pid: &Pid) -> Result<R, AskError> {
+        match self {
+            Self::Filtered => std::future::pending().await,
+            Self::Local(answer) => answer
+                .await
+                .map_err(|_| AskError::Rejected { pid: pid.clone(), rejection: crate::Rejection::NoAnswer }),
+            Self::Remote { answer, registration } => {
+                let body = answer.await.unwrap_or_else(|_| Err(AskError::Lost(pid.clone())))?;
+                drop(registration);
+                codec::decode(&body)
+                    .map_err(|error| AskError::Undecodable { pid: pid.clone(), reason: error.to_string() })
+            }
+        }
+    }
+}
+
 /// Guard that removes a request from the table of pending requests.
-struct RemoveOnDrop<'a> {
-    node: &'a Node,
+struct RemoveOnDrop {
+    node: Node,
     id: u64,
 }
 
-impl Drop for RemoveOnDrop<'_> {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         lock(&self.node.0.asks).remove(&self.id);
     }

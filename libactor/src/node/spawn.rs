@@ -7,8 +7,10 @@ use tokio::sync::oneshot;
 
 use super::Node;
 use crate::actor::{
-    ActorEntry, Behavior, Context, Ending, Handlers, Install, Installed, LinkEnd, Me, RunningActor, installed,
+    ActorEntry, Behavior, Context, EXITED, Ending, FINISH, Handlers, Install, Installed, LinkEnd, Me,
+    RunningActor, installed,
 };
+use crate::incident::Incident;
 use crate::pid::stream_id;
 use crate::sync::{lock, write};
 use crate::{Pid, SpawnError, valid_name};
@@ -25,14 +27,14 @@ pub(crate) enum Naming {
 }
 
 /// An actor that has its name and gets messages, but does not run yet. Dropping it releases the name.
-struct Unstarted {
+pub(super) struct Unstarted {
     me: Option<Me>,
     /// The worker thread on which it will run.
     worker: usize,
 }
 
 impl Unstarted {
-    fn me(&self) -> &Me {
+    pub(super) fn me(&self) -> &Me {
         self.me.as_ref().expect("the handle is only taken when the actor starts")
     }
 
@@ -53,8 +55,7 @@ impl Unstarted {
 impl Drop for Unstarted {
     fn drop(&mut self) {
         if let Some(me) = self.me.take() {
-            drop(me.entry.mailbox.close());
-            me.node.actor_ended(&me.entry);
+            me.node.release_actor(&me.entry);
         }
     }
 }
@@ -159,7 +160,7 @@ impl Node {
     }
 
     /// Creates the record of an actor and gives it its name.
-    fn prepare<A: Actor<Context = Context<A>>>(
+    pub(super) fn prepare<A: Actor<Context = Context<A>>>(
         &self,
         name: &str,
         naming: Naming,
@@ -187,10 +188,18 @@ impl Node {
         result: Option<oneshot::Sender<Ending>>,
     ) -> Result<(), SpawnError> {
         let worker = unstarted.worker;
-        let start = move || {
+        self.run_on_worker(worker, move || {
             let actor = make(unstarted.me());
             unstarted.start(actor, handlers, result);
-        };
+        })
+    }
+
+    /// Calls a function on a worker thread, or on this thread if there are no workers.
+    pub(super) fn run_on_worker(
+        &self,
+        worker: usize,
+        start: impl FnOnce() + Send + 'static,
+    ) -> Result<(), SpawnError> {
         if !self.0.workers.is_empty() {
             self.0.workers.run(worker, Box::new(start));
         } else if std::thread::current().id() == self.0.thread {
@@ -239,6 +248,20 @@ impl Node {
             }
             None => false,
         }
+    }
+
+    /// Closes the mailbox of an actor that has ended, and counts the messages in it.
+    pub(crate) fn release_actor(&self, entry: &Arc<ActorEntry>) {
+        let rest = entry.mailbox.close();
+        self.actor_ended(entry);
+        let messages = rest.iter().filter(|batch| ![EXITED, FINISH].contains(&batch.handler));
+        let abandoned: usize = messages.map(|batch| batch.messages.len()).sum();
+        drop(rest);
+        self.report_incidents(
+            Incident::Abandoned,
+            abandoned as u64,
+            &format_args!("'{}' stopped", entry.pid),
+        );
     }
 
     /// Handles the end of an actor: releases its name, removes its links, and notifies the actors that have

@@ -79,6 +79,11 @@ impl NodeCertificate {
         Ok(Self { certificate, authority: authority.into(), key, identity, ancestry: Ancestry::default() })
     }
 
+    /// Returns the parts that [`Self::new`] combines, in its order.
+    pub fn to_parts(&self) -> [Vec<u8>; 3] {
+        [self.certificate.to_vec(), self.authority.to_vec(), self.key.clone()]
+    }
+
     pub(super) fn with_ancestry(self, ancestry: Ancestry) -> Self {
         Self { ancestry, ..self }
     }
