@@ -32,7 +32,7 @@ pub enum SessionTool {
         /// The port at that host.
         port: u16,
     },
-    /// Relays a connection to the Unix socket at this path, in the same way.
+    /// Relays a connection to the Unix socket at this path, in the same way. A relative path starts at the sandbox.
     ConnectSocket(String),
     /// Serves SFTP on its standard streams.
     Sftp,

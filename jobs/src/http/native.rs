@@ -8,8 +8,8 @@ use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
     ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobPlan, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobText, JobUpdate, ServiceEndpoints, SignalScope, SubmitRequest, SubmitterEnvironment,
-    WatchQuery,
+    JobTasksQuery, JobText, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, SubmitRequest,
+    SubmitterEnvironment, WatchQuery,
 };
 use protocol::TeamName;
 
@@ -141,12 +141,13 @@ impl Caller<'_> {
         if let Some(spread) = request.spread {
             submission = self.jobs.admission().choose_nodes(&submission, spread)?;
         }
+        submission.lease = request.lease_ms.map(Duration::from_millis);
         if request.require_fit {
             self.jobs.admission().require_fit(&submission)?;
         }
         let size = &submission.spec.task.resources;
         let is_size_open = request.job.takes_fair_size() && (size.cpus.is_default() || size.mem.is_default());
-        Ok(Submission { is_size_open, lease: request.lease_ms.map(Duration::from_millis), ..submission })
+        Ok(Submission { is_size_open, ..submission })
     }
 
     /// Removes the environment from a request. A member without an account gets that of the team by default, and must
@@ -232,10 +233,11 @@ impl Caller<'_> {
         Ok(receipt)
     }
 
-    pub(super) fn renew(&mut self, name: &JobId) -> Result<JobReceipt, Refusal> {
-        let name = &self.resolve(name)?;
+    pub(super) fn renew(&mut self, request: &RenewRequest) -> Result<JobReceipt, Refusal> {
+        let name = &self.resolve(&request.name)?;
         self.may_change(name)?;
         self.jobs.renew(name)?;
+        self.jobs.give_up_tasks(name, &request.lost_tasks)?;
         Ok(self.receipt(name, false))
     }
 

@@ -363,7 +363,7 @@ async fn confirm(session: ClientSession, Json(choice): Json<Confirmation>) -> Js
 #[utoipa::path(post, path = jobs::RENEW, tag = "jobs", operation_id = "renew_job", request_body = RenewRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> JsonResult<JobReceipt> {
-    session.ask(Timing::default(), move |caller| caller.renew(&request.name)).await
+    session.ask(Timing::default(), move |caller| caller.renew(&request)).await
 }
 
 /// Lists the agents that are in quarantine, and the services that still have instances on a draining agent.

@@ -24,7 +24,7 @@ const NO_SCHEDULER: &str =
 const WATCH_MARGIN: Duration = Duration::from_secs(10);
 
 /// Returns a text that no other request has. It need not be secret.
-fn new_token() -> String {
+pub(crate) fn new_token() -> String {
     format!("{:016x}", RandomState::new().hash_one(std::process::id()))
 }
 
@@ -279,11 +279,18 @@ impl Client {
         self.ask_scheduler(&Request::post(jobs::LIFT_QUARANTINE, &request))
     }
 
-    /// Renews the lease of an attached job.
+    /// Renews the lease of an attached job, and reports the tasks that the client has given up.
     ///
     /// # Errors
     /// The code is `not_found` if there is no such job, and `conflict` if it has no lease.
-    pub fn renew_job(&self, name: &JobId) -> Result<JobReceipt, ClientError> {
-        self.ask_scheduler(&Request::post(jobs::RENEW, &RenewRequest { name: self.qualified(name) }))
+    pub fn renew_job(
+        &self,
+        name: &JobId,
+        lost_tasks: Vec<protocol::TaskId>,
+    ) -> Result<JobReceipt, ClientError> {
+        self.ask_scheduler(&Request::post(
+            jobs::RENEW,
+            &RenewRequest { name: self.qualified(name), lost_tasks },
+        ))
     }
 }

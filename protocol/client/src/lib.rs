@@ -9,8 +9,9 @@
 //! | `leader`, `status` | the search for the leading master, and requests of any kind |
 //! | `calls`, `jobs`, `mesos` | one method for each call of Meseta's and of Mesos's API |
 //! | [`membership`] | adding, replacing and removing masters |
-//! | `agents`, `containers` | calls to agents: images, and sessions in containers |
+//! | `agents`, `containers`, [`session`] | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
+//! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta login` |
 //! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
@@ -34,6 +35,7 @@
 mod agents;
 mod applications;
 mod calls;
+mod chunks;
 mod containers;
 pub mod contexts;
 mod error;
@@ -51,6 +53,7 @@ mod mesos_output;
 mod probe;
 mod provider_login;
 mod sandbox;
+pub mod session;
 mod status;
 mod teams;
 mod tickets;
@@ -58,6 +61,7 @@ mod uploads;
 mod usage;
 mod volumes;
 
+pub use chunks::{ChunkSender, SentUpload, UploadTarget};
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ContextError, Selection};
 pub use error::{ClientError, ConnectionError, if_found, if_served};

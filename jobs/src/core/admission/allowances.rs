@@ -73,6 +73,14 @@ impl Admission<'_> {
                 return;
             }
         }
+        if submission.lease.is_some() && spec.kind() == JobKind::Service {
+            // A pool competes with batch jobs.
+            let class = allowance.classes.range(..=JobClass::Normal).next_back().copied();
+            spec.placement.class = spec.placement.class.or(class);
+            if spec.placement.queue.partitions.is_empty() && !spec.task.is_bound() {
+                spec.placement.queue.partitions = self.queue.sites.default_partition.to_vec();
+            }
+        }
         if spec.placement.class.is_none() && !allowance.classes.contains(&spec.class()) {
             spec.placement.class = allowance.classes.range(..spec.class()).next_back().copied();
         }

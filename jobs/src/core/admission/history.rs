@@ -303,7 +303,8 @@ impl Retention<'_> {
                 }
                 HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
                 HistoryKey::Job(name) => {
-                    is_over(name) && self.tables.current(name).spec.kind() == JobKind::Batch
+                    let version = self.tables.current(name);
+                    is_over(name) && (version.spec.kind() == JobKind::Batch || version.is_pool())
                 }
             }
         });

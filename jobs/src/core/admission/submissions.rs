@@ -394,8 +394,11 @@ impl Admission<'_> {
             }
             return Ok(());
         };
-        if submission.spec.kind() != JobKind::Batch {
-            return Err(Refusal::Invalid("only a batch job can have a lease".to_owned()));
+        if submission.spec.kind() == JobKind::Scheduled {
+            return Err(Refusal::Invalid("a scheduled job cannot have a lease".to_owned()));
+        }
+        if submission.spec.service().is_some() && submission.spec.task.session.is_some() {
+            return Err(Refusal::Invalid("only a batch job can be interactive".to_owned()));
         }
         if !(MIN_LEASE..=MAX_LEASE).contains(&lease) {
             let bounds = format!("{} to {}", Span(MIN_LEASE), Span(MAX_LEASE));

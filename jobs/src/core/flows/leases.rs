@@ -5,9 +5,12 @@
 //! because no client could renew while no scheduler ran.
 
 use api::job_file::JobId;
+use api::jobs::MAX_PAGE;
+use protocol::TaskId;
 
 use crate::core::Jobs;
 use crate::core::answers::Refusal;
+use crate::core::store::StopCause;
 
 impl Jobs {
     /// Extends the lease of an attached job. This has no effect once the job has a result.
@@ -19,6 +22,36 @@ impl Jobs {
             return Err(Refusal::Conflict(format!("the job '{name}' has no lease")));
         }
         self.grant_lease(name);
+        Ok(())
+    }
+
+    /// Kills the tasks that the client of a job cannot reach. If their agent is away too, they count as unreachable at
+    /// once. Tasks that have ended are skipped.
+    ///
+    /// # Errors
+    /// The list is too long.
+    pub fn give_up_tasks(&mut self, name: &JobId, tasks: &[TaskId]) -> Result<(), Refusal> {
+        if tasks.len() > MAX_PAGE {
+            return Err(Refusal::Invalid(format!("'lost_tasks' can have at most {MAX_PAGE} entries")));
+        }
+        if self.tables.is_frozen(name) || self.recovery().suspends(name) {
+            return Ok(());
+        }
+        let _focus = self.focus.on(name);
+        for id in tasks {
+            let Some(key) = self.tables.task_keys().get(id).filter(|key| key.job == *name).cloned() else {
+                continue;
+            };
+            self.stop_task(&key, StopCause::Kill);
+            let task = &self.tables.tasks[&key];
+            let is_away =
+                !self.fleet.is_connected(&task.agent_id) || self.fleet.silence(&task.agent_id).is_some();
+            if is_away && task.unreachable_since.is_none() {
+                let mut out = Vec::new();
+                self.presume_unreachable(&key, &mut out);
+                self.held.extend(out);
+            }
+        }
         Ok(())
     }
 

@@ -70,7 +70,7 @@ impl Jobs {
         }
     }
 
-    fn presume_unreachable(&mut self, key: &TaskKey, out: &mut Vec<Output>) {
+    pub(super) fn presume_unreachable(&mut self, key: &TaskKey, out: &mut Vec<Output>) {
         for id in self.tables.tasks[key].live_ids() {
             self.status_update(TaskStatus::new(id, TaskState::Unreachable, Source::Master), out);
         }

@@ -30,16 +30,16 @@ pub(in crate::core) struct BookingTerms {
 pub(super) enum Tenure {
     /// The time limit and the grace after it.
     Limited(Duration),
-    /// A batch task without a time limit.
+    /// A task of a pool, or a batch task without a time limit.
     Unknown,
     /// An instance of a service.
     Endless,
 }
 
 impl Tenure {
-    pub(super) fn of(spec: &JobSpec) -> Self {
+    pub(super) fn of(spec: &JobSpec, is_pool: bool) -> Self {
         match spec.time_limit() {
-            _ if spec.kind() == JobKind::Service => Self::Endless,
+            _ if spec.kind() == JobKind::Service && !is_pool => Self::Endless,
             Some(limit) => Self::Limited(limit + spec.kill_grace()),
             None => Self::Unknown,
         }
@@ -107,7 +107,7 @@ impl<'v> QueueView<'v> {
             size: size_of_task(&version.spec),
             load: Load::of(&resources),
             resources,
-            is_batch: version.spec.kind() != JobKind::Service,
+            is_batch: version.spec.kind() != JobKind::Service || version.is_pool(),
             tenancy: Tenancy::of(&version.spec),
             start: self.now,
             end: NEVER,
@@ -151,7 +151,8 @@ impl QueueEditor<'_> {
             booking.size = Resources::new();
         }
         booking.start = task.launched_at;
-        booking.end = Tenure::of(&self.tables.current(&key.job).spec).end(task.launched_at);
+        let current = self.tables.current(&key.job);
+        booking.end = Tenure::of(&current.spec, current.is_pool()).end(task.launched_at);
         match task.stop.map(|stop| stop.kill_at) {
             Some(at) if task.is_preempted() => booking.end = booking.end.min(at + notice),
             Some(at) => booking.end = booking.end.min(at + version.spec.kill_grace()),

@@ -83,13 +83,36 @@ impl QueueView<'_> {
         self.check_partitions(&version.spec)?;
         let demand = self.demand_of(&Arc::new(version));
         let fleet = self.fleet;
-        if fleet.usable_agents() == 0
-            || self.queue.awaits_agents(self.now)
-            || self.fits_on(&demand, fleet.all())
-        {
+        if fleet.usable_agents() == 0 || self.queue.awaits_agents(self.now) {
             return Ok(());
         }
-        Err(self.refuse_unfit(&demand))
+        if !self.fits_on(&demand, fleet.all()) {
+            return Err(self.refuse_unfit(&demand));
+        }
+        if demand.version().is_pool() { self.check_pool_size(&demand) } else { Ok(()) }
+    }
+
+    /// Checks that idle agents would have room for all tasks of a pool at once. Only the first ones of a huge pool count.
+    fn check_pool_size(&self, demand: &Demand) -> Result<(), Refusal> {
+        let size = demand.version().spec.size();
+        let wanted = size.min(MAX_NODES);
+        let placer = Placer::new(&self.sites, demand.version(), []);
+        let mut placed = 0;
+        for host in self.fleet.all() {
+            let mut free = host.total.clone();
+            while placed < wanted
+                && let Ok(fit) = placer.fit(&self.sites, host, &free, placed)
+            {
+                free = fit.rest;
+                placed += 1;
+            }
+            if placed == wanted {
+                return Ok(());
+            }
+        }
+        Err(Refusal::Conflict(format!(
+            "the job can never fit: even idle agents have room for only {placed} of its {size} tasks; request fewer or smaller ones"
+        )))
     }
 
     /// Returns a version with the fewest nodes on which its processes fit. It counts on drained agents only if the

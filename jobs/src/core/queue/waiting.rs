@@ -219,7 +219,7 @@ impl QueueView<'_> {
 
     fn demand_without(&self, shunned: Vec<AgentId>, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
-        let tenure = Tenure::of(current);
+        let tenure = Tenure::of(current, wanted.version.is_pool());
         let mut shape = Shape::of(&wanted.version.spec, self.sites.partitions_of(&wanted.version.spec));
         shape.shunned = shunned;
         if !self.sites.faults.barred_agents(name).is_empty() {

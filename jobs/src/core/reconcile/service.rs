@@ -111,10 +111,7 @@ impl JobView<'_> {
         let Census { new, old, moving, settled, leaving } = census;
         let size = self.size() as usize;
         let Bounds { min_ready, max_total } = Bounds::of(self.spec, update, size);
-        let misplaced = new
-            .iter()
-            .filter(|(_, task)| self.spec.task.is_stateful() && task.position >= self.size())
-            .count();
+        let misplaced = new.iter().filter(|(_, task)| self.is_misplaced(task)).count();
         let mut stop = stops(keys(&new[..new.len().saturating_sub(size).max(misplaced)]), StopCause::Surplus);
         let mut available =
             settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
@@ -248,6 +245,11 @@ impl JobView<'_> {
         spare
     }
 
+    /// Reports whether an instance must stop because its number matters, and is beyond the size of the service.
+    fn is_misplaced(&self, task: &Attempt) -> bool {
+        task.position >= self.size() && (self.spec.task.is_stateful() || self.version.is_pool())
+    }
+
     fn census(&self) -> Census<'_> {
         let JobVersion { spec, template, .. } = &**self.version;
         let present = self.tables.tasks.of(self.name).filter(|(_, task)| !self.is_lost(task));
@@ -255,7 +257,9 @@ impl JobView<'_> {
         let (moving, live): (Vec<_>, Vec<_>) = live.into_iter().partition(|(_, task)| self.must_move(task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
-        if !old.is_empty() || new.len() > self.size() as usize {
+        let has_surplus =
+            new.len() > self.size() as usize || new.iter().any(|(_, task)| self.is_misplaced(task));
+        if !old.is_empty() || has_surplus {
             self.sort_for_stopping(&mut new);
             self.sort_for_stopping(&mut old);
         }
@@ -272,7 +276,7 @@ impl JobView<'_> {
         }
     }
 
-    /// Orders tasks: those with surplus volumes, those that do not serve, those of the largest group, the
+    /// Orders tasks: misplaced ones, those that do not serve, those of the largest group, the
     /// highest positions.
     fn sort_for_stopping(&self, tasks: &mut [Keyed<'_>]) {
         let spec = self.spec;
@@ -288,7 +292,7 @@ impl JobView<'_> {
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Attempt| spec.task.is_stateful() && task.position >= self.size();
+        let is_surplus = |task: &Attempt| self.is_misplaced(task);
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
                 is_surplus(task),

@@ -91,6 +91,12 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
+    /// Reports whether the job is a service with a lease. Its client addresses the instances by their numbers, and the queue
+    /// treats them as batch tasks without a time limit.
+    pub(crate) fn is_pool(&self) -> bool {
+        self.lease.is_some() && self.spec.service().is_some()
+    }
+
     /// Returns the team of the job, and the principal whose rights the tasks of this version have.
     pub fn owner(&self) -> Owner {
         Owner { team: self.spec.name.team(), submitter: self.principal.clone() }

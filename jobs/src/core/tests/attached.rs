@@ -19,9 +19,12 @@ fn attach(cluster: &mut ModelCluster, name: &str, kind: &str, lines: &str) -> Re
 }
 
 #[test]
-fn lease_needs_a_new_batch_job() {
+fn lease_needs_a_new_job_without_a_schedule() {
     let cluster = &mut ModelCluster::new(1);
-    assert!(matches!(attach(cluster, "web", "service", "command='x'"), Err(Refusal::Invalid(_))));
+    assert!(matches!(
+        attach(cluster, "cron", "scheduled", "command='x';schedule.cron='* * * * *'"),
+        Err(Refusal::Invalid(_))
+    ));
     attach(cluster, "run", "batch", "command='exit 0'").unwrap();
     assert!(matches!(attach(cluster, "run", "batch", "command='exit 0'"), Err(Refusal::Conflict(_))));
     cluster.run(3);
@@ -100,4 +103,43 @@ fn only_the_newest_ended_jobs_are_retained() {
     let jobs = &cluster.jobs.tables.jobs;
     assert_eq!(jobs.len(), MAX_ENDED_ATTACHED + 1);
     assert!(jobs.contains_key("detached") && jobs.contains_key("run5") && !jobs.contains_key("run4"));
+}
+
+fn positions(cluster: &ModelCluster) -> Vec<u32> {
+    let mut all: Vec<u32> = cluster.jobs.tasks(&id("pool")).map(|task| task.position).collect();
+    all.sort_unstable();
+    all
+}
+
+#[test]
+fn pool_competes_with_batch_jobs_and_ends_with_its_lease() {
+    let cluster = &mut ModelCluster::new(1);
+    attach(cluster, "pool", "service", "command='x';instances=2").unwrap();
+    assert_eq!(cluster.jobs.current(&id("pool")).spec.class(), protocol::JobClass::Normal);
+    cluster.run(12);
+    assert_eq!(cluster.result("pool"), Some(Stopped));
+    assert!(matches!(cluster.jobs.scale(&id("pool"), 3), Err(Refusal::Conflict(_))));
+}
+
+#[test]
+fn pool_loses_its_highest_instances_even_while_a_lower_one_is_missing() {
+    let cluster = &mut ModelCluster::new(1);
+    attach(cluster, "pool", "service", "command='x';instances=3").unwrap();
+    cluster.run(2);
+    cluster.jobs.give_up_tasks(&id("pool"), &[cluster.launched[0].task_id.clone()]).unwrap();
+    cluster.jobs.scale(&id("pool"), 2).unwrap();
+    cluster.run(3);
+    assert_eq!(positions(cluster), [0, 1]);
+    assert!(cluster.running_ids().contains(&cluster.launched[1].task_id));
+}
+
+#[test]
+fn client_gives_up_only_the_tasks_of_its_own_job() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("other", "service", "command='x'", 2);
+    attach(cluster, "pool", "service", "command='x'").unwrap();
+    let foreign = [cluster.launched[0].task_id.clone()];
+    cluster.jobs.give_up_tasks(&id("pool"), &foreign).unwrap();
+    cluster.run(3);
+    assert!(cluster.running_ids().contains(&foreign[0]));
 }

@@ -1,18 +1,15 @@
 //! Finds the container of a running task, and starts sessions in it.
 
-use std::io::Read;
-
-use anyhow::Context as _;
 use api::tasks::FoundTask;
 use clap::{Args, ValueEnum};
+use client::session::{OpenConsole, RemoteConsole, RemoteStreams, Tunnel, call_of};
 use client::{Client, ClientError, ContainerEndpoint};
 use protocol::interactive::SessionTool;
+use protocol::wire::v1;
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{self, Type};
-use protocol::wire::{convert, v1};
 use protocol::{CommandInfo, TaskState};
 
-use super::console::{RemoteConsole, RemoteStreams, call_of};
 use super::lookup::{FrameworkArg, NamedTasks, is_active, short_state};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{ExitError, not_found};
@@ -70,12 +67,6 @@ pub(super) struct ReachedContainer {
     id: v1::ContainerId,
 }
 
-/// A connection to the output of a container.
-pub(super) struct OpenConsole {
-    pub(super) console: RemoteConsole,
-    pub(super) output: Box<dyn Read + Send>,
-}
-
 impl ReachedContainer {
     /// Connects to the first task of a job.
     pub(super) fn of_job(client: &Client, job: &api::jobs::JobId) -> anyhow::Result<Self> {
@@ -131,28 +122,7 @@ impl ReachedContainer {
         command: &CommandInfo,
         tty_info: Option<v1::TtyInfo>,
     ) -> anyhow::Result<OpenConsole> {
-        let random = libactor::entropy().context("the operating system provides no random numbers")?;
-        let parent = Some(Box::new(self.id.clone()));
-        let container_id = v1::ContainerId { value: format!("exec-{:016x}", random as u64), parent };
-        let has_terminal = tty_info.is_some();
-        let session = call::LaunchNestedContainerSession {
-            container_id: container_id.clone(),
-            command: Some(convert::command_to_wire(command)),
-            container: has_terminal.then(|| v1::ContainerInfo {
-                r#type: v1::container_info::Type::Mesos.into(),
-                tty_info,
-                ..Default::default()
-            }),
-        };
-        let launch = Call {
-            launch_nested_container_session: Some(session),
-            ..call_of(Type::LaunchNestedContainerSession)
-        };
-        let output = self.endpoint.call(&launch).map_err(|error| launch_error(error, command))?;
-        let endpoint = self.endpoint.clone();
-        let console =
-            RemoteConsole { endpoint, container_id, has_input: true, has_terminal, is_session: true };
-        Ok(OpenConsole { console, output: Box::new(output) })
+        self.endpoint.launch(self.id.clone(), command, tty_info).map_err(|error| launch_error(error, command))
     }
 
     /// Starts a command like [`Self::launch`], but does not block.
@@ -163,7 +133,12 @@ impl ReachedContainer {
     ) -> anyhow::Result<RemoteStreams> {
         let container = self.clone();
         let open = tokio::task::spawn_blocking(move || container.launch(&command, tty_info)).await??;
-        Ok(open.console.into_streams(open.output)?)
+        Ok(open.into_streams()?)
+    }
+
+    /// Runs a tool that connects, and waits until it has succeeded.
+    pub(super) async fn open_tunnel(&self, tool: &SessionTool) -> anyhow::Result<Tunnel> {
+        Ok(Tunnel::open(self.spawn(tool.to_command(), None).await?).await?)
     }
 }
 

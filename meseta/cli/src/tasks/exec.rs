@@ -8,11 +8,12 @@ use api::jobs::exit_status::SIGNALED;
 use api::tasks::FoundTask;
 use clap::Args;
 use client::Client;
+use client::session::OpenConsole;
 use protocol::wire::v1::TtyInfo;
 use protocol::{CommandInfo, TaskState};
 
-use super::console::{ConsoleEnd, terminal_type, window_size};
-use super::container::{ContainerFlags, OpenConsole, ReachedContainer};
+use super::console::{self, ConsoleEnd, terminal_type, window_size};
+use super::container::{ContainerFlags, ReachedContainer};
 use super::flags::Assignments;
 use super::lookup::{NamedTasks, is_active};
 use crate::exit::{self, usage};
@@ -79,7 +80,7 @@ pub(super) fn run_in(
     let terminal = streams.has_terminal.then(|| TtyInfo { window_size: window_size() });
     let OpenConsole { mut console, output } = container.launch(&command, terminal)?;
     console.has_input = streams.has_input;
-    finish(crate::block_on(console.run(output))?, || console.session_status())
+    finish(crate::block_on(console::run(&console, output))?, || console::session_status(&console))
 }
 
 impl ExecArgs {
@@ -114,8 +115,10 @@ impl AttachArgs {
                 Err(error) => print_progress("attach", &format!("showing only the output. {error}")),
             }
         }
-        finish(crate::block_on(console.run(output))?, || task_status(&container.client, &container.task))
-            .map(ExitCode::from)
+        finish(crate::block_on(console::run(&console, output))?, || {
+            task_status(&container.client, &container.task)
+        })
+        .map(ExitCode::from)
     }
 }
 

@@ -38,7 +38,6 @@ mod ssh;
 mod step;
 mod submit;
 mod task;
-mod tunnel;
 mod usage;
 mod volume;
 mod why;

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
+use client::session::TransferError;
 use protocol::interactive::SessionTool;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::container::{ContainerFlags, ReachedContainer};
-use super::tunnel::Tunnel;
 use crate::exit;
 use crate::output::print_progress;
 
@@ -134,16 +134,15 @@ async fn accept(
 
 async fn forward(mut stream: TcpStream, port: u16, container: &ReachedContainer) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
-    let tunnel =
-        Tunnel::open(container, &SessionTool::Connect { host: "localhost".to_owned(), port }).await?;
+    let tunnel = container.open_tunnel(&SessionTool::Connect { host: "localhost".to_owned(), port }).await?;
     match tunnel.relay(&mut stream).await {
         Ok(()) => Ok(()),
         // Browsers abandon connections all the time.
-        Err(error) if error.is::<io::Error>() => Ok(()),
-        Err(error) => {
+        Err(TransferError::Local(_)) => Ok(()),
+        Err(TransferError::Remote(error)) => {
             // A reset shows the local program that its data is incomplete.
             stream.set_zero_linger()?;
-            Err(error)
+            Err(error.into())
         }
     }
 }

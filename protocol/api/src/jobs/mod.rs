@@ -225,9 +225,9 @@ pub struct SubmitRequest {
     /// contains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<SubmitterEnvironment>,
-    /// Lease duration in milliseconds. Setting it attaches a new batch job to the client that reads its
+    /// Lease duration in milliseconds. Setting it attaches a new batch job or service to the client that reads its
     /// output, and the job is stopped unless the client renews the lease in time. Attached tasks wait for a
-    /// slow reader rather than drop output. Once a task has started, any rerun counts as a retry.
+    /// slow reader rather than drop output. Once a batch task has started, any rerun counts as a retry.
     #[serde(default)]
     pub lease_ms: Option<u64>,
     /// A random idempotency key that makes the request safe to retry after a failover. If it matches the key
@@ -381,6 +381,11 @@ impl JobAction {
 pub struct RenewRequest {
     /// The name of the job.
     pub name: JobId,
+    /// Up to 1,000 tasks that the client has given up. They are killed, and not awaited if their agent is away. Repeat
+    /// a task until it has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub lost_tasks: Vec<TaskId>,
 }
 
 /// Confirms that a submission, change or renewal succeeded and has been saved.

@@ -31,7 +31,13 @@ pub(super) fn run(
         None => execute(command, environment),
         Some(SessionTool::Shell(arguments)) => run_shell(arguments, environment),
         Some(SessionTool::Connect { host, port }) => run_built_in(|| tunnel::to_port(&host, port)),
-        Some(SessionTool::ConnectSocket(path)) => run_built_in(|| tunnel::to_socket(&path)),
+        Some(SessionTool::ConnectSocket(path)) => run_built_in(|| {
+            // The whole path may be too long for the address of a socket.
+            if Path::new(&path).is_relative() {
+                std::env::set_current_dir(&sandbox)?;
+            }
+            tunnel::to_socket(&path)
+        }),
         Some(SessionTool::Sftp) => run_built_in(sftp::serve),
         Some(SessionTool::Input) => run_built_in(|| {
             let mut pipe = OpenOptions::new().write(true).open(sandbox.join(INPUT_PIPE))?;

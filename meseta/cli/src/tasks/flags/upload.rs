@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use api::job_file::{FetchSpec, JobFile, VolumeSpec};
 use api::uploads::UploadQuery;
 use clap::Args;
-use client::Client;
+use client::{ChunkSender, Client, SentUpload, UploadTarget};
 use protocol::TeamName;
 use protocol::notation::ByteSize;
 use protocol::upload::ChunkHash;
@@ -16,8 +16,9 @@ use protocol::upload::ChunkHash;
 use super::workplace::WORKPLACE;
 use super::{TaskFlags, files};
 use crate::exit::invalid_flag;
-use crate::output::{print_note, units};
-use crate::tasks::project::{ChunkSender, FileTree, ResultPatterns, TreeKind, UploadTarget, scan_mount};
+use crate::output::{Progress, print_note, units};
+use crate::tasks::project::{FileTree, ResultPatterns, TreeKind, scan_mount};
+use crate::tasks::scheduler::with_patience;
 
 /// Size above which an upload is probably a mistake.
 const DEFAULT_LIMIT: ByteSize = ByteSize::from_megabytes(500);
@@ -93,7 +94,8 @@ impl TaskFlags {
 
 /// Uploads the files of one request, and keeps the earlier ones from expiring meanwhile.
 pub(in crate::tasks) struct Uploader<'a> {
-    target: Option<UploadTarget<'a>>,
+    client: &'a Client,
+    target: Option<UploadTarget>,
     mode: UploadMode,
     limit: ByteSize,
 }
@@ -108,7 +110,8 @@ impl<'a> Uploader<'a> {
     ) -> Self {
         let owner = UploadQuery { team: team.or_else(|| client.selected_team().cloned()) };
         Self {
-            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner)),
+            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client.clone(), owner)),
+            client,
             mode,
             limit: limit.unwrap_or(DEFAULT_LIMIT),
         }
@@ -146,9 +149,7 @@ impl<'a> Uploader<'a> {
         let step = || format!("cannot read the image {}", archive.display());
         let mut file = File::open(archive).with_context(step)?;
         let bytes = file.metadata().with_context(step)?.len();
-        let sent = ChunkSender::send(self.target.as_mut(), bytes, |output| {
-            io::copy(&mut file, output).map(drop).with_context(step)
-        })?;
+        let sent = self.send(bytes, |output| io::copy(&mut file, output).map(drop).with_context(step))?;
         self.report(&format!("the image of '{label}' has {}", units::size(bytes)), sent.sent_bytes);
         Ok(sent.hash.to_uri())
     }
@@ -161,8 +162,7 @@ impl<'a> Uploader<'a> {
 
     fn send_tree(&mut self, subject: &str, tree: &FileTree, base: &Path) -> anyhow::Result<ChunkHash> {
         tree.notes.print();
-        let sent =
-            ChunkSender::send(self.target.as_mut(), tree.bytes(), |output| tree.write_archive(base, output))?;
+        let sent = self.send(tree.bytes(), |output| tree.write_archive(base, output))?;
         self.report(&format!("{subject} has {}", tree.describe()), sent.sent_bytes);
         Ok(sent.hash)
     }
@@ -184,12 +184,32 @@ impl<'a> Uploader<'a> {
                 format!("it exceeds --upload-limit={}; raise that limit, or give a URL", self.limit);
             return Err(invalid_flag("file", path, problem));
         }
-        let sent = ChunkSender::send(self.target.as_mut(), metadata.len(), |output| {
-            io::copy(&mut &file, output).map(drop).map_err(invalid)
-        })?;
+        let sent =
+            self.send(metadata.len(), |output| io::copy(&mut &file, output).map(drop).map_err(invalid))?;
         self.report(&format!("'{path}' has {}", units::size(metadata.len())), sent.sent_bytes);
         fetch.uri = sent.hash.to_uri();
         Ok(())
+    }
+
+    /// Uploads whatever `produce` writes. The expected size only serves the progress bar.
+    fn send(
+        &mut self,
+        expected_bytes: u64,
+        produce: impl FnOnce(&mut dyn io::Write) -> anyhow::Result<()>,
+    ) -> anyhow::Result<SentUpload> {
+        let step = "cannot upload the job's files";
+        if self.target.is_some() {
+            with_patience(self.client, Client::job_defaults).context(step)?;
+        }
+        let text = format!("uploading {}", units::size(expected_bytes));
+        let mut progress = Progress::transient();
+        let mut show = |bytes: u64| progress.update(&text, bytes.min(expected_bytes), expected_bytes);
+        let mut sender = ChunkSender::new(self.target.as_mut(), &mut show);
+        let produced = produce(&mut sender);
+        if !sender.has_failed() {
+            produced?;
+        }
+        sender.finish().context(step)
     }
 
     fn report(&self, description: &str, sent_bytes: u64) {

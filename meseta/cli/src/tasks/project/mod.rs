@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `tree` | the files of a directory that are uploaded, and their archive |
 //! | `mounts` | the local files of a volume |
-//! | `sender` | splits content into chunks, and sends those that the masters lack |
 //! | `selection` | the files of a sandbox that are results |
 //! | `destination` | writes results without destroying a local file |
 //! | `results` | `meseta results`, and the same step at the end of `run` and `submit --wait` |
@@ -13,7 +12,6 @@ mod destination;
 mod mounts;
 mod results;
 mod selection;
-mod sender;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -21,7 +19,6 @@ mod tree;
 pub(super) use self::mounts::scan_mount;
 pub(super) use self::results::{RESULTS_INCOMPLETE, ResultsArgs, fetch_in_background, fetch_results};
 pub(super) use self::selection::ResultPatterns;
-pub(super) use self::sender::{ChunkSender, UploadTarget};
 pub(super) use self::tree::{FileTree, TreeKind};
 
 /// The file in a sandbox that has a [`stamp`] for each file of the project.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use api::job_file::{JobFile, SessionSpec};
 use clap::Args;
+use client::session::{CHUNK_BYTES, InputSender, RemoteOutput, RemoteStreams};
 use client::{Client, TaskSandbox};
 use protocol::interactive::SessionTool;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Stdin};
@@ -17,9 +18,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::exit::{self, usage};
 use crate::output::print_note;
-use crate::tasks::console::{
-    CHUNK_BYTES, InputSender, RawMode, RemoteOutput, RemoteStreams, terminal_type, window_size,
-};
+use crate::tasks::console::{RawMode, terminal_type, window_size};
 use crate::tasks::container::ReachedContainer;
 use crate::tasks::lookup::NamedTasks;
 
@@ -147,7 +146,7 @@ impl ConnectionSettings {
                 container.launch(&SessionTool::Input.to_command(), None)
             };
             match opened {
-                Ok(open) => Ok(Some(open.console.into_streams(open.output)?)),
+                Ok(open) => Ok(Some(open.into_streams()?)),
                 Err(error) if exit::status_of(&error) == exit::NOT_FOUND => Ok(None),
                 Err(error) => Err(error),
             }
@@ -195,7 +194,7 @@ impl ConnectionSettings {
         drop((input, output));
         let is_terminal = io::stdin().is_terminal();
         if has_sent_data && !is_terminal {
-            return Err(error.context(INPUT_INCOMPLETE));
+            return Err(error).context(INPUT_INCOMPLETE);
         }
         // A long computation must not end only because it has inherited a terminal or an unused pipe.
         print_note(&format!("{error:#}; the task continues without input"));

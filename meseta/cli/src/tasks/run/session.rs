@@ -162,7 +162,7 @@ impl JobLink {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            match self.client.without_retries().renew_job(&self.name) {
+            match self.client.without_retries().renew_job(&self.name, Vec::new()) {
                 // The other thread reports a lost connection and a removed job. A new leader grants a whole
                 // lease.
                 Err(error) if !error.is_unreachable() && !error.is_not_found() => {

@@ -1,6 +1,7 @@
 //! Connects each SSH channel to a session in the container.
 
 use anyhow::{Context as _, bail, ensure};
+use client::session::{InputSender, RemoteConsole, RemoteOutput, RemoteStreams};
 use nix::sys::signal::Signal;
 use protocol::CommandInfo;
 use protocol::interactive::SessionTool;
@@ -10,9 +11,8 @@ use protocol::wire::v1::tty_info::WindowSize;
 use russh::server::{ChannelOpenHandle, Msg};
 use russh::{Channel, ChannelMsg, ChannelOpenFailure, ChannelReadHalf, ChannelWriteHalf, Sig};
 
-use crate::tasks::console::{InputSender, RemoteConsole, RemoteOutput, RemoteStreams};
+use crate::tasks::console::{forward, session_status};
 use crate::tasks::container::ReachedContainer;
-use crate::tasks::tunnel::Tunnel;
 
 /// The name of the only subsystem.
 pub(super) const SFTP: &str = "sftp";
@@ -31,7 +31,7 @@ pub(super) async fn serve_tunnel(
     channel: Channel<Msg>,
     reply: ChannelOpenHandle,
 ) {
-    match Tunnel::open(&container, &tool).await {
+    match container.open_tunnel(&tool).await {
         Ok(tunnel) => {
             reply.accept().await;
             if let Err(error) = tunnel.relay(channel.into_stream()).await {
@@ -132,7 +132,8 @@ async fn copy_input(
             ChannelMsg::Signal { signal } => {
                 // OpenSSH ignores an unknown name too, and the request has no reply.
                 if let Some(signal) = signal_of(&signal) {
-                    console.signal(signal).await?;
+                    let console = console.clone();
+                    tokio::task::spawn_blocking(move || forward(&console, signal)).await??;
                 }
                 continue;
             }
@@ -159,7 +160,8 @@ async fn copy_output(output: &mut RemoteOutput, replies: &ChannelWriteHalf<Msg>)
             replies.data_bytes(chunk.data().to_vec()).await?;
         }
     }
-    output.status().await
+    let console = output.console.clone();
+    tokio::task::spawn_blocking(move || session_status(&console)).await?
 }
 
 #[cfg(test)]

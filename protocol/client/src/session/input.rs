@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::ClientError;
+use api::ApiError;
 use libactor::sync::lock;
 use protocol::wire::v1::agent::call::{AttachContainerInput, Type, attach_container_input};
 use protocol::wire::v1::agent::process_io::data;
@@ -13,26 +13,32 @@ use protocol::wire::v1::agent::{Call, ProcessIo};
 use protocol::wire::v1::tty_info::WindowSize;
 use protocol::wire::{self, Format, process_io, recordio};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::sync::mpsc;
 
-use super::{CHUNK_BYTES, ConsoleEnd, RemoteConsole, call_of, spawn, window_size};
+use super::{CHUNK_BYTES, RemoteConsole, call_of, spawn};
+use crate::ClientError;
 
 /// Interval of heartbeats in idle input, so that firewalls keep its connection open. Source: Mesos.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
-/// Ctrl-P and Ctrl-Q, which detach from a task. Source: Mesos and Docker.
-const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
 
 /// The size of the terminal, until it is sent.
 type PendingSize = Arc<Mutex<Option<WindowSize>>>;
 
 /// The input of a container.
+#[derive(Clone)]
 pub struct InputSender {
     messages: SyncSender<ProcessIo>,
     resized: PendingSize,
 }
 
 impl InputSender {
-    pub(super) fn start(console: &RemoteConsole, ends: &mpsc::Sender<ConsoleEnd>) -> io::Result<Self> {
+    /// Starts the thread that sends the input.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn start(
+        console: &RemoteConsole,
+        on_failure: impl FnOnce(ClientError) + Send + 'static,
+    ) -> io::Result<Self> {
         let (messages, receiver) = sync_channel(1);
         let resized = PendingSize::default();
         let current = Cursor::new(console.first_record());
@@ -43,28 +49,27 @@ impl InputSender {
             is_closed: false,
         };
         let sending = console.clone();
-        spawn(ends, move || {
-            sending.endpoint.stream(&mut body).err().and_then(|error| sending.input_failed(error))
+        spawn(move || {
+            sending
+                .endpoint
+                .stream(&mut body)
+                .err()
+                .and_then(|error| sending.input_failed(error))
+                .map(on_failure)
         })?;
         Ok(Self { messages, resized })
     }
 
-    /// Starts to send the standard input of this process.
-    pub(super) fn of_stdin(console: &RemoteConsole, ends: &mpsc::Sender<ConsoleEnd>) -> io::Result<Self> {
-        let input = Self::start(console, ends)?;
-        input.resize(window_size());
-        let console = console.clone();
-        let messages = input.messages.clone();
-        spawn(ends, move || read_input(&console, &messages))?;
-        Ok(input)
+    /// Sends data as [`Self::send`] does, but blocks the thread.
+    pub fn send_blocking(&self, bytes: Vec<u8>) -> bool {
+        self.messages.send(process_io::data(data::Type::Stdin, bytes.into())).is_ok()
     }
 
     /// Sends data at the pace of the container; empty data ends the input. Returns `false` if the container takes no more.
     /// Its output reports the reason.
     pub async fn send(&self, bytes: Vec<u8>) -> bool {
-        let messages = self.messages.clone();
-        let send = move || messages.send(process_io::data(data::Type::Stdin, bytes.into())).is_ok();
-        tokio::task::spawn_blocking(send).await.unwrap_or(false)
+        let input = self.clone();
+        tokio::task::spawn_blocking(move || input.send_blocking(bytes)).await.unwrap_or(false)
     }
 
     /// Sends a whole stream, and then the end of the input.
@@ -104,47 +109,18 @@ impl RemoteConsole {
 
     /// Returns `None` if the input has failed only because the container has ended: the rest of its output
     /// still counts.
-    fn input_failed(&self, error: ClientError) -> Option<ConsoleEnd> {
+    fn input_failed(&self, error: ClientError) -> Option<ClientError> {
         let error = self.check_input().err().unwrap_or(error);
         if error.is_not_found() {
             return None;
         }
-        Some(ConsoleEnd::Failed(anyhow::Error::new(error).context("cannot send the input")))
+        Some(ApiError::new(error.code(), format!("cannot send the input: {error}")).into())
     }
 }
 
 fn record(input: AttachContainerInput) -> Vec<u8> {
     let call = Call { attach_container_input: Some(input), ..call_of(Type::AttachContainerInput) };
     recordio::record(&wire::encode(Format::Protobuf, &call)).into()
-}
-
-/// Reads the standard input to its end, at the pace of the container.
-fn read_input(console: &RemoteConsole, messages: &SyncSender<ProcessIo>) -> Option<ConsoleEnd> {
-    let send = |bytes: Vec<u8>| messages.send(process_io::data(data::Type::Stdin, bytes.into())).ok();
-    let mut buffer = vec![0; CHUNK_BYTES];
-    let mut held = None;
-    loop {
-        let count = match if console.has_input { io::stdin().read(&mut buffer) } else { Ok(0) } {
-            Ok(0) => break,
-            Ok(count) => count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Some(ConsoleEnd::Failed(anyhow::anyhow!("cannot read the input: {error}"))),
-        };
-        let mut bytes = [held.take().as_slice(), &buffer[..count]].concat();
-        if !console.is_session {
-            if bytes.windows(DETACH_KEYS.len()).any(|keys| keys == DETACH_KEYS) {
-                return Some(ConsoleEnd::Detached);
-            }
-            held = bytes.pop_if(|last| *last == DETACH_KEYS[0]);
-        }
-        if !bytes.is_empty() {
-            send(bytes)?;
-        }
-    }
-    if console.is_session && (console.has_input || !console.has_terminal) {
-        send(Vec::new())?;
-    }
-    None
 }
 
 /// The body of the request ATTACH_CONTAINER_INPUT.

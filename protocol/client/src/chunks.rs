@@ -6,15 +6,13 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
 use api::uploads::UploadQuery;
-use client::Client;
+use api::{ApiError, ErrorCode};
 use fastcdc::v2020::FastCDC;
 use libactor::Time;
 use protocol::upload::{ChunkHash, MAX_CHUNK_BYTES, MAX_CHUNKS, write_index};
 
-use crate::output::{Progress, units};
-use crate::tasks::scheduler::with_patience;
+use crate::{Client, ClientError};
 
 const MIN_CHUNK_BYTES: usize = 64 << 10;
 const AVERAGE_CHUNK_BYTES: usize = 256 << 10;
@@ -26,22 +24,23 @@ const CONNECTIONS: usize = 4;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(120);
 
 /// The masters and the team that receive the uploads of one job.
-pub(in crate::tasks) struct UploadTarget<'a> {
-    client: &'a Client,
+pub struct UploadTarget {
+    client: Client,
     owner: UploadQuery,
     /// The chunks that the job will need.
     stored: Vec<ChunkHash>,
     renew_at: Time,
 }
 
-impl<'a> UploadTarget<'a> {
-    pub(in crate::tasks) fn new(client: &'a Client, owner: UploadQuery) -> Self {
-        Self { client, owner, stored: Vec::new(), renew_at: client.clock().now() + RENEWAL_INTERVAL }
+impl UploadTarget {
+    /// Prepares the uploads for one job.
+    pub fn new(client: Client, owner: UploadQuery) -> Self {
+        Self { renew_at: client.clock().now() + RENEWAL_INTERVAL, client, owner, stored: Vec::new() }
     }
 
     /// Ensures that the masters have these chunks. Returns the number of bytes that it has sent.
-    fn store(&mut self, chunks: &BTreeMap<ChunkHash, &[u8]>) -> anyhow::Result<u64> {
-        let client = self.client;
+    fn store(&mut self, chunks: &BTreeMap<ChunkHash, &[u8]>) -> Result<u64, ClientError> {
+        let client = &self.client;
         let owner = &self.owner;
         let mut first = self.stored.len();
         if client.clock().now() >= self.renew_at {
@@ -49,13 +48,16 @@ impl<'a> UploadTarget<'a> {
             first = 0;
         }
         self.stored.extend(chunks.keys());
-        let missing = with_patience(client, |client| client.missing_chunks(owner, &self.stored[first..]))?;
+        let missing = client.missing_chunks(owner, &self.stored[first..])?;
         let contents: Vec<&[u8]> = missing.iter().filter_map(|hash| chunks.get(hash).copied()).collect();
         thread::scope(|scope| {
             let mut senders = Vec::new();
             for share in contents.chunks(contents.len().div_ceil(CONNECTIONS).max(1)) {
                 let send = move || share.iter().try_for_each(|content| client.store_chunk(owner, content));
-                senders.push(thread::Builder::new().name("upload".into()).spawn_scoped(scope, send)?);
+                match thread::Builder::new().name("upload".into()).spawn_scoped(scope, send) {
+                    Ok(sender) => senders.push(sender),
+                    Err(_) => send()?,
+                }
             }
             for sender in senders {
                 sender.join().expect("a request must not panic")?;
@@ -66,67 +68,64 @@ impl<'a> UploadTarget<'a> {
 }
 
 /// A complete upload.
-pub(in crate::tasks) struct SentUpload {
-    pub(in crate::tasks) hash: ChunkHash,
+pub struct SentUpload {
+    /// The name of the upload.
+    pub hash: ChunkHash,
     /// The size of the chunks that the masters lacked.
-    pub(in crate::tasks) sent_bytes: u64,
+    pub sent_bytes: u64,
 }
 
 /// The writer of one upload.
-pub(in crate::tasks) struct ChunkSender<'a, 'b> {
+pub struct ChunkSender<'a> {
     /// Absent if only the hash is needed.
-    target: Option<&'a mut UploadTarget<'b>>,
+    target: Option<&'a mut UploadTarget>,
     buffer: Vec<u8>,
     index: Vec<ChunkHash>,
     read_bytes: u64,
-    expected_bytes: u64,
     sent_bytes: u64,
-    progress: Progress,
-    /// The reason for a failed write, whose exit status an `io::Error` would lose.
-    failure: Option<anyhow::Error>,
+    on_progress: &'a mut dyn FnMut(u64),
+    /// The reason for a failed write, whose kind an `io::Error` would lose.
+    failure: Option<ClientError>,
 }
 
-impl<'a, 'b> ChunkSender<'a, 'b> {
-    /// Uploads whatever `produce` writes. The expected size only serves the progress bar.
-    pub(in crate::tasks) fn send(
-        target: Option<&'a mut UploadTarget<'b>>,
-        expected_bytes: u64,
-        produce: impl FnOnce(&mut dyn Write) -> anyhow::Result<()>,
-    ) -> anyhow::Result<SentUpload> {
-        let mut sender = Self {
+impl<'a> ChunkSender<'a> {
+    /// Starts an upload. Without a target, it only computes the hash. `on_progress` gets the number of completed bytes.
+    pub fn new(target: Option<&'a mut UploadTarget>, on_progress: &'a mut dyn FnMut(u64)) -> Self {
+        Self {
             target,
             buffer: Vec::new(),
             index: Vec::new(),
             read_bytes: 0,
-            expected_bytes,
             sent_bytes: 0,
-            progress: Progress::transient(),
+            on_progress,
             failure: None,
-        };
-        let produced = produce(&mut sender);
-        let sent = match sender.failure.take() {
-            Some(failure) => Err(failure),
-            None => {
-                produced?;
-                sender.finish()
-            }
-        };
-        sent.context("cannot upload the job's files")
+        }
     }
 
-    fn finish(mut self) -> anyhow::Result<SentUpload> {
+    /// Reports whether a write has failed. [`Self::finish`] returns the reason.
+    pub fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// Sends the remaining chunks and the index.
+    ///
+    /// # Errors
+    /// The masters have not stored a chunk, or the content is too large.
+    pub fn finish(mut self) -> Result<SentUpload, ClientError> {
+        if let Some(failure) = self.failure {
+            return Err(failure);
+        }
         self.drain(0)?;
         let index = write_index(&self.index);
         let hash = ChunkHash::of(&index);
         if let Some(target) = &mut self.target {
             target.store(&[(hash, index.as_slice())].into())?;
         }
-        self.progress.erase();
         Ok(SentUpload { hash, sent_bytes: self.sent_bytes })
     }
 
     /// Sends chunks until the buffer has at most this many bytes.
-    fn drain(&mut self, remaining: usize) -> anyhow::Result<()> {
+    fn drain(&mut self, remaining: usize) -> Result<(), ClientError> {
         let mut chunks = BTreeMap::new();
         let mut end = 0;
         for chunk in FastCDC::new(&self.buffer, MIN_CHUNK_BYTES, AVERAGE_CHUNK_BYTES, MAX_CHUNK_BYTES) {
@@ -140,13 +139,11 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
             chunks.insert(hash, content);
         }
         if self.index.len() > MAX_CHUNKS {
-            bail!(
-                "they are too large for the masters; put large data on a web server or in S3, and give its URL"
-            );
+            let problem = "they are too large for the masters; put large data on a web server or in S3, and give its URL";
+            return Err(ApiError::new(ErrorCode::Conflict, problem).into());
         }
         if let Some(target) = &mut self.target {
-            let text = format!("uploading {}", units::size(self.expected_bytes));
-            self.progress.update(&text, self.read_bytes.min(self.expected_bytes), self.expected_bytes);
+            (self.on_progress)(self.read_bytes);
             self.sent_bytes += target.store(&chunks)?;
         }
         self.read_bytes += end as u64;
@@ -155,7 +152,7 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
     }
 }
 
-impl Write for ChunkSender<'_, '_> {
+impl Write for ChunkSender<'_> {
     fn write(&mut self, content: &[u8]) -> io::Result<usize> {
         if self.failure.is_none() && self.buffer.len() >= BATCH_BYTES {
             // The end of a chunk that starts later would depend on the end of the buffer.

@@ -1,21 +1,21 @@
-//! A connection that starts inside a container, for `meseta port-forward` and `ssh -L`.
+//! A connection that starts inside a container, for `meseta port-forward`, `ssh -L` and pools of actors.
 
 use std::collections::VecDeque;
 
-use anyhow::bail;
-use protocol::interactive::{MAX_TUNNEL_RECORD_BYTES, SessionTool};
+use api::{ApiError, ErrorCode};
+use protocol::interactive::MAX_TUNNEL_RECORD_BYTES;
 use protocol::wire::recordio::Decoder;
 use protocol::wire::v1::agent::process_io::data;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::console::{InputSender, RemoteOutput, RemoteStreams};
-use super::container::ReachedContainer;
+use super::{InputSender, RemoteOutput, RemoteStreams, TransferError};
+use crate::ClientError;
 
 /// Size from which further text of an error is dropped, in bytes.
 const MAX_ERROR_BYTES: usize = 4096;
 
 /// An open connection.
-pub(super) struct Tunnel {
+pub struct Tunnel {
     input: InputSender,
     records: TunnelRecords,
 }
@@ -28,9 +28,11 @@ struct TunnelRecords {
 }
 
 impl Tunnel {
-    /// Runs a tool that connects, and waits until it has succeeded.
-    pub(super) async fn open(container: &ReachedContainer, tool: &SessionTool) -> anyhow::Result<Self> {
-        let RemoteStreams { input, output } = container.spawn(tool.to_command(), None).await?;
+    /// Waits until the session of a [tool](protocol::interactive::SessionTool::Connect) has connected.
+    ///
+    /// # Errors
+    /// The tool cannot connect, or the session fails.
+    pub async fn open(RemoteStreams { input, output }: RemoteStreams) -> Result<Self, ClientError> {
         let decoder = Decoder::new(MAX_TUNNEL_RECORD_BYTES);
         let mut records = TunnelRecords { output, decoder, decoded: VecDeque::new(), stderr: String::new() };
         records.next().await?;
@@ -38,7 +40,7 @@ impl Tunnel {
     }
 
     /// Copies both directions, each at the pace of its receiver, until both have ended.
-    pub(super) async fn relay(mut self, local: impl AsyncRead + AsyncWrite) -> anyhow::Result<()> {
+    pub async fn relay(mut self, local: impl AsyncRead + AsyncWrite) -> Result<(), TransferError> {
         let (reader, writer) = tokio::io::split(local);
         tokio::select! {
             Err(error) = self.input.send_all(reader) => Err(error.into()),
@@ -48,23 +50,25 @@ impl Tunnel {
 }
 
 impl TunnelRecords {
-    async fn next(&mut self) -> anyhow::Result<Vec<u8>> {
+    async fn next(&mut self) -> Result<Vec<u8>, ClientError> {
         loop {
             if let Some(record) = self.decoded.pop_front() {
                 return Ok(record);
             }
             let Some(chunk) = self.output.next().await? else {
-                bail!("{}", self.stderr.lines().next_back().unwrap_or("the task has ended"));
+                let reason = self.stderr.lines().next_back().unwrap_or("the task has ended");
+                return Err(ApiError::new(ErrorCode::BadGateway, reason).into());
             };
             if chunk.r#type() == data::Type::Stdout {
-                self.decoded.extend(self.decoder.feed(chunk.data())?.into_iter().map(Vec::from));
+                let records = self.decoder.feed(chunk.data()).map_err(ClientError::invalid_response)?;
+                self.decoded.extend(records.into_iter().map(Vec::from));
             } else if self.stderr.len() < MAX_ERROR_BYTES {
                 self.stderr += &String::from_utf8_lossy(chunk.data());
             }
         }
     }
 
-    async fn copy_to(&mut self, mut writer: impl AsyncWrite + Unpin) -> anyhow::Result<()> {
+    async fn copy_to(&mut self, mut writer: impl AsyncWrite + Unpin) -> Result<(), TransferError> {
         loop {
             let record = self.next().await?;
             if record.is_empty() {

@@ -1,0 +1,306 @@
+//! The queue of a process for each actor that it calls.
+//!
+//! A queue holds messages while the actor's task is down, and keeps their order. After a *window* of messages, it waits until
+//! the actor has handled them. A slow actor thus slows down its callers, and no other actor on the same connection.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use libactor::sync::lock;
+use libactor::{AskError, Flush, Node, Pid, Time};
+use tokio::sync::Notify;
+
+use crate::error::PROGRAM_ENDED;
+use crate::limits::{QUEUE_IDLE, RETRY_INTERVAL, WINDOW_BYTES};
+use crate::messages::{ActorId, ActorPlace, PoolView, RunRoute};
+use crate::process::{ActorProcess, ViewReceiver, note, request};
+
+/// Minimum time between two lines about lost messages.
+const LOSS_NOTE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Follows the run in which an actor lives.
+#[derive(Clone)]
+pub(crate) struct ActorRoute {
+    pub(crate) view: ViewReceiver,
+    pub(crate) place: ActorPlace,
+}
+
+impl ActorPlace {
+    fn run_in(self, view: &PoolView) -> Option<RunRoute> {
+        view.runs.get(self.index as usize).copied().flatten().filter(|_| view.version >= self.since)
+    }
+
+    fn end_in(self, view: &PoolView) -> Option<&str> {
+        let is_removed = view.version >= self.since && self.index as usize >= view.runs.len();
+        view.end.as_deref().or(is_removed.then_some("its task has left the pool"))
+    }
+}
+
+impl ActorRoute {
+    /// Returns the reason why the actor's task does not start again.
+    pub(crate) fn end(&self) -> Option<String> {
+        let orphaned = self.view.has_changed().is_err().then_some(PROGRAM_ENDED);
+        self.place.end_in(&self.view.borrow()).or(orphaned).map(str::to_owned)
+    }
+
+    /// Returns the reason why messages wait.
+    pub(crate) fn delay(&self) -> String {
+        let view = self.view.borrow();
+        match self.place.run_in(&view) {
+            Some(run) if run.is_connected => "the actor is busy with earlier messages".to_owned(),
+            Some(_) => "its task does not respond".to_owned(),
+            None => view
+                .failed_start
+                .as_deref()
+                .or(view.waiting.as_deref())
+                .unwrap_or("its task is starting")
+                .to_owned(),
+        }
+    }
+
+    /// Waits for a run that can receive messages. Returns `None` if none will come.
+    async fn connected_run(&mut self) -> Option<RunRoute> {
+        let place = self.place;
+        let is_decided = |view: &Arc<PoolView>| {
+            place.end_in(view).is_some() || place.run_in(view).is_some_and(|run| run.is_connected)
+        };
+        let view = self.view.wait_for(is_decided).await.ok()?;
+        place.run_in(&view)
+    }
+
+    /// Awaits some work, unless the run with this number ends first.
+    pub(crate) async fn during_run<T>(&mut self, number: u64, work: impl Future<Output = T>) -> Option<T> {
+        let place = self.place;
+        tokio::select! {
+            biased;
+            result = work => Some(result),
+            _ = self.view.wait_for(|view| place.run_in(view).is_none_or(|run| run.number != number)) => None,
+        }
+    }
+}
+
+/// An actor in one run.
+#[derive(Clone)]
+pub(crate) struct CallTarget {
+    pub(crate) node: Node,
+    pub(crate) pid: Pid,
+    pub(crate) run: u64,
+}
+
+/// A message that has not been sent.
+pub(crate) struct QueuedCall {
+    pub(crate) bytes: usize,
+    /// Whether the sender would not notice the loss of the message.
+    pub(crate) is_one_way: bool,
+    pub(crate) transmit: Box<dyn FnOnce(CallTarget) -> BoxFuture<'static, ()> + Send>,
+}
+
+/// An amount of messages.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CallLoad {
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
+}
+
+impl CallLoad {
+    pub(crate) fn reaches(self, messages: usize, bytes: usize) -> bool {
+        self.messages >= messages || self.bytes >= bytes
+    }
+}
+
+#[derive(Default)]
+struct CallQueue {
+    /// By their serial numbers, so that a caller can withdraw its message. The box keeps an empty queue small.
+    calls: BTreeMap<u64, Box<QueuedCall>>,
+    bytes: usize,
+    filled: Arc<Notify>,
+}
+
+impl CallQueue {
+    fn remove(&mut self, serial: u64) -> Option<Box<QueuedCall>> {
+        self.calls.remove(&serial).inspect(|call| self.bytes -= call.bytes)
+    }
+}
+
+#[derive(Default)]
+struct QueueTable {
+    /// Each queue has a [`QueueSender`].
+    by_actor: BTreeMap<ActorId, CallQueue>,
+    last_serial: u64,
+    loss_noted_at: Option<Time>,
+    is_closed: bool,
+}
+
+/// The queues of one process.
+#[derive(Default)]
+pub(crate) struct CallQueues(Mutex<QueueTable>);
+
+impl CallQueues {
+    pub(crate) fn unsent(&self, id: ActorId) -> CallLoad {
+        let load = |queue: &CallQueue| CallLoad { messages: queue.calls.len(), bytes: queue.bytes };
+        lock(&self.0).by_actor.get(&id).map(load).unwrap_or_default()
+    }
+
+    /// Drops all present and future messages, because nothing sends them any more.
+    pub(crate) fn close(&self) {
+        let mut table = lock(&self.0);
+        table.is_closed = true;
+        let dropped = std::mem::take(&mut table.by_actor);
+        drop(table);
+        drop(dropped);
+    }
+
+    /// Removes the message with a serial number, or else the oldest one.
+    fn take(&self, id: ActorId, serial: Option<u64>) -> Option<Box<QueuedCall>> {
+        let mut table = lock(&self.0);
+        let queue = table.by_actor.get_mut(&id)?;
+        queue.remove(serial.or(queue.calls.keys().next().copied())?)
+    }
+
+    fn remove_if_empty(&self, id: ActorId) -> bool {
+        let mut table = lock(&self.0);
+        let is_empty = table.by_actor.get(&id).is_none_or(|queue| queue.calls.is_empty());
+        if is_empty {
+            table.by_actor.remove(&id);
+        }
+        is_empty
+    }
+}
+
+/// The place of a message in its queue. Dropping it withdraws the message, unless that has been sent.
+pub(crate) struct CallTicket {
+    process: Arc<ActorProcess>,
+    id: ActorId,
+    serial: Option<u64>,
+}
+
+impl CallTicket {
+    /// Adds a message to the queue of an actor whose window has this many messages.
+    pub(crate) fn enqueue(
+        process: &Arc<ActorProcess>,
+        route: &ActorRoute,
+        window: fn() -> usize,
+        call: QueuedCall,
+    ) -> Self {
+        let id = route.place.id;
+        let mut table = lock(&process.queues.0);
+        table.last_serial += 1;
+        let serial = table.last_serial;
+        if !table.is_closed {
+            let queue = table.by_actor.entry(id).or_insert_with(|| {
+                let queue = CallQueue::default();
+                let sender = QueueSender { process: process.clone(), route: route.clone(), window: None };
+                process.spawn(sender.run(window(), queue.filled.clone()));
+                queue
+            });
+            queue.bytes += call.bytes;
+            queue.calls.insert(serial, Box::new(call));
+            queue.filled.notify_one();
+        }
+        Self { process: process.clone(), id, serial: Some(serial) }
+    }
+
+    /// Withdraws the message, and reports whether it was still unsent.
+    pub(crate) fn withdraw(&mut self) -> bool {
+        self.serial.take().is_some_and(|serial| self.process.queues.take(self.id, Some(serial)).is_some())
+    }
+
+    /// Leaves the message in its queue.
+    pub(crate) fn keep(mut self) {
+        self.serial = None;
+    }
+}
+
+impl Drop for CallTicket {
+    fn drop(&mut self) {
+        self.withdraw();
+    }
+}
+
+/// The messages that an actor may not have handled yet.
+struct SentWindow {
+    target: CallTarget,
+    load: CallLoad,
+    has_one_way: bool,
+}
+
+/// Sends the messages of one queue, until that stays empty.
+struct QueueSender {
+    process: Arc<ActorProcess>,
+    route: ActorRoute,
+    window: Option<SentWindow>,
+}
+
+impl QueueSender {
+    async fn run(mut self, max_messages: usize, filled: Arc<Notify>) {
+        let id = self.route.place.id;
+        loop {
+            let run = self.route.connected_run().await;
+            let is_closed = |window: &SentWindow| {
+                window.load.reaches(max_messages, WINDOW_BYTES)
+                    || run.is_none_or(|run| run.number != window.target.run)
+            };
+            if self.window.as_ref().is_some_and(is_closed) {
+                Box::pin(self.confirm_window()).await;
+            } else if let Some(call) = self.process.queues.take(id, None) {
+                match run {
+                    Some(run) => self.transmit(run, call).await,
+                    None if call.is_one_way => self.note_loss(),
+                    None => {}
+                }
+            } else if tokio::time::timeout(QUEUE_IDLE, filled.notified()).await.is_err() {
+                Box::pin(self.confirm_window()).await;
+                if self.process.queues.remove_if_empty(id) {
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn transmit(&mut self, run: RunRoute, call: Box<QueuedCall>) {
+        let window = self.window.get_or_insert_with(|| {
+            let pid = Pid::new(self.route.place.id.name_in(run.number), run.address);
+            let target = CallTarget { node: self.process.node.clone(), pid, run: run.number };
+            SentWindow { target, load: CallLoad::default(), has_one_way: false }
+        });
+        window.load.messages += 1;
+        window.load.bytes += call.bytes;
+        // The actor handles a request behind these messages, and the caller notices its loss.
+        window.has_one_way = call.is_one_way;
+        self.route.during_run(run.number, (call.transmit)(window.target.clone())).await;
+    }
+
+    /// Waits until the sent messages have left the actor's mailbox, or their run has ended.
+    async fn confirm_window(&mut self) {
+        let Some(SentWindow { target, has_one_way, .. }) = self.window.take() else { return };
+        let flush = async {
+            let mut is_unbroken = true;
+            // Any other error shows that the actor has stopped.
+            while let Err(AskError::Lost(_)) = request(&target.node, &target.pid, Flush).await {
+                is_unbroken = false;
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            is_unbroken
+        };
+        let is_confirmed = self.route.during_run(target.run, flush).await == Some(true);
+        if has_one_way && !is_confirmed && self.route.end().is_none() {
+            self.note_loss();
+        }
+    }
+
+    fn note_loss(&self) {
+        let now = self.process.node.clock().now();
+        let mut table = lock(&self.process.queues.0);
+        if table.loss_noted_at.is_none_or(|last| now.since(last) >= LOSS_NOTE_INTERVAL) {
+            table.loss_noted_at = Some(now);
+            drop(table);
+            let job = self.route.view.borrow().job.clone();
+            note(format_args!(
+                "{job}: messages to task {} may be lost; only `ask` confirms them",
+                self.route.place.index
+            ));
+        }
+    }
+}

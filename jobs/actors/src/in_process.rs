@@ -1,0 +1,65 @@
+//! The interface between a program and a cluster inside the same process. Tests use it through `integration::Cluster::program`.
+//!
+//! The pools of such a program are real jobs, but their tasks only run a placeholder. The actors of each task run on a
+//! node in this process, which ends with that placeholder.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use libactor::Dialer;
+use protocol::TaskId;
+
+use crate::messages::Welcome;
+use crate::process::NodeThread;
+use crate::{ActorTypes, Error, Program, task};
+
+/// The hosts of a cluster inside this process.
+pub trait TestHosts: Send + Sync + 'static {
+    /// Returns the network of the owner.
+    fn owner_network(&self) -> Arc<dyn Dialer>;
+
+    /// Returns the network of a task's host, unless the task has ended.
+    fn task_network(&self, task: &TaskId) -> Option<Arc<dyn Dialer>>;
+
+    /// Retains the node of a task until that task ends.
+    fn adopt(&self, task: &TaskId, node: TaskNode);
+}
+
+/// The node of a task. Dropping it has the effect of `kill -9` on its peers.
+#[derive(Debug)]
+pub struct TaskNode {
+    /// The address at which the node listens.
+    pub address: SocketAddr,
+    pub(crate) _thread: NodeThread,
+}
+
+/// Starts an owner whose tasks run inside this process.
+///
+/// # Errors
+/// The system provides no socket or thread.
+pub async fn program(
+    masters: Vec<String>,
+    types: ActorTypes,
+    hosts: Arc<dyn TestHosts>,
+) -> Result<Program, Error> {
+    Program::own(client::Cluster { masters, token: None }, types, Some(hosts)).await
+}
+
+/// Returns the command of a task. It also ends if the test is killed.
+pub(crate) fn placeholder() -> String {
+    format!("while kill -0 {}; do sleep 10; done", std::process::id())
+}
+
+pub(crate) async fn greet(
+    hosts: &dyn TestHosts,
+    task: &TaskId,
+    welcome: Welcome,
+    types: ActorTypes,
+) -> Result<SocketAddr, Error> {
+    let network = hosts.task_network(task).ok_or_else(|| Error::Ended("its process has ended".to_owned()))?;
+    // The clusters of other tests allocate the same ports.
+    let node = task::start(Welcome { port: 0, ..welcome }, types, network, || ()).await?;
+    let address = node.address;
+    hosts.adopt(task, node);
+    Ok(address)
+}

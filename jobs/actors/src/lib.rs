@@ -1,0 +1,74 @@
+//! Spawns, calls and supervises actors on a Meseta cluster.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use libactor::{actor, message};
+//! use meseta_actors::{ActorTypes, Error, Program};
+//!
+//! #[message(reply = u64)]
+//! #[derive(Clone)]
+//! struct Record(u64);
+//!
+//! #[message] // The initial state is sent to the task.
+//! struct Highest(u64);
+//!
+//! #[actor]
+//! impl Highest {
+//!     fn record(&mut self, Record(score): Record) -> u64 {
+//!         self.0 = self.0.max(score);
+//!         self.0
+//!     }
+//! }
+//!
+//! #[libactor::main]
+//! async fn main() -> Result<(), Error> {
+//!     // Inside a task, `start` serves actors and never returns.
+//!     let program = Program::start(ActorTypes::of::<Highest>()).await?;
+//!     let pool = program.pool("scores", 8, "cpus:1;mem:256").await?;
+//!     let actors = pool.supervise_each(|_| Highest(0)).await?;
+//!     println!("{:?}", actors.ask_all(Record(5), Duration::from_secs(60)).await?);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The *owner* is the program that the user starts. A *pool* is a job whose tasks run the owner's executable, and a *run*
+//! is one start of such a task. `SEMANTICS.md` lists the guarantees, and `docs/internals/actors.md` explains the design.
+//!
+//! | module | content |
+//! |---|---|
+//! | `program`, `request`, `pool`, `remote` | the API: [`Program`], [`PoolRequest`], [`Pool`], [`Remote`] and [`RemoteGroup`] |
+//! | `types` | [`ActorTypes`], which turns initial states into actors |
+//! | `calls` | the queue of a process for each actor that it calls |
+//! | `process`, `messages` | the node of the owner or of a task, and the messages between these |
+//! | `core` | the machine that supervises one pool |
+//! | `owner` | its shell, the pool's job, the output of the tasks, and the connections to them |
+//! | `task` | the process of a task |
+//! | `backchannel` | connections from a task to an owner that has no open port |
+//! | [`in_process`] | the interface for clusters inside a test |
+
+#![warn(missing_docs)]
+
+mod backchannel;
+mod calls;
+mod core;
+mod error;
+pub mod in_process;
+mod limits;
+mod messages;
+mod owner;
+mod pool;
+mod process;
+mod program;
+mod remote;
+mod request;
+mod task;
+mod types;
+
+pub use error::{CallError, Error};
+pub use futures_util::future::{join_all, try_join_all};
+pub use pool::{CurrentTask, Pool};
+pub use program::Program;
+pub use remote::{Remote, RemoteGroup};
+pub use request::PoolRequest;
+pub use types::ActorTypes;

@@ -1,0 +1,59 @@
+//! Limits and intervals.
+
+use std::time::Duration;
+
+/// Maximum number of tasks in a pool. The owner has a few connections to each.
+pub(crate) const MAX_POOL_TASKS: u32 = 1000;
+/// Maximum size of a message, in bytes.
+pub(crate) const MAX_MESSAGE_BYTES: usize = libactor::limits::MAX_BODY_BYTES;
+/// Maximum size of an initial state, in bytes. It shares a message with other changes.
+pub(crate) const MAX_STATE_BYTES: usize = 15 << 20;
+/// Size after which a batch takes no further change, in bytes.
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
+/// Maximum size of the first message to a task, and of its response, in bytes.
+pub(crate) const MAX_GREETING_BYTES: usize = 256 << 10;
+/// Number of messages after which a process waits until their actor has handled them.
+pub(crate) const WINDOW_MESSAGES: usize = 1024;
+/// Size of the messages after which a process waits until their actor has handled them, in bytes.
+pub(crate) const WINDOW_BYTES: usize = 4 << 20;
+/// Number of unsent messages to one actor at which `tell` fails.
+pub(crate) const MAX_UNSENT_MESSAGES: usize = libactor::limits::MAILBOX_CAPACITY;
+/// Size of the unsent messages to one actor at which `tell` fails, in bytes.
+pub(crate) const MAX_UNSENT_BYTES: usize = 64 << 20;
+/// Capacity of a mailbox, in messages. The windows of the senders keep it from filling up.
+pub(crate) const MAILBOX_MESSAGES: usize = 1 << 22;
+/// Maximum number of actors that one process is starting or stopping at a time.
+pub(crate) const MAX_OPEN_CHANGES: usize = 1024;
+/// Maximum number of requests that wait for one actor's start or end. The sender of an older one repeats it.
+pub(crate) const MAX_WAITERS: usize = 4096;
+/// Number of replaced runs whose certificates are rejected. Older ones have exited, because they have lost their owner.
+pub(crate) const MAX_REVOKED_RUNS: usize = 4096;
+/// Maximum number of sessions that the owner opens at a time, and of its requests for output.
+pub(crate) const MAX_AGENT_REQUESTS: usize = 16;
+/// Number of failed starts of one task after which those who wait for the pool get an error.
+pub(crate) const MAX_FAILED_STARTS: u32 = 3;
+
+/// Default time after which the pools of a vanished owner end.
+pub(crate) const LEASE: Duration = Duration::from_secs(60);
+/// Shortest lease. It must cover several heartbeats.
+pub(crate) const MIN_LEASE: Duration = Duration::from_secs(5);
+/// Time after which a silent connection ends, and the default time after which an unreachable run is given up.
+pub(crate) const SILENCE: Duration = Duration::from_secs(15);
+/// Time for which a run that refuses connections is not given up, so that its agent can report why it has ended.
+pub(crate) const REFUSAL_GRACE: Duration = Duration::from_millis(500);
+/// Interval at which the owner shows each run that it is alive.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time for which the masters delay the response to a watch.
+pub(crate) const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without a response from the masters after which the owner suspects its own network.
+pub(crate) const CONTACT_GAP: Duration = Duration::from_secs(4);
+/// Interval of the supervisor's ticks, and the pause before a lost request is repeated.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for a running task to call `Program::start`, and for a tunnel to open.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for a direct connection to a task, after which the owner uses a tunnel.
+pub(crate) const DIRECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a process retains the empty queue for an actor.
+pub(crate) const QUEUE_IDLE: Duration = Duration::from_secs(1);
+/// Maximum time for which an ending owner stops its pools, and prints their last output.
+pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,302 @@
+//! Follows the job of a pool for its supervisor, and renews its lease.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use api::jobs::{
+    JobAction, JobId, JobState, JobSummary, JobUpdate, MAX_PAGE, TaskReport, WaitReason, WatchQuery,
+};
+use client::ClientError;
+use libactor::Time;
+use libactor::sync::lock;
+use protocol::{TaskId, TaskState};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::output::TaskOutput;
+use super::shell::{self, PoolFacts, SupervisorHandle, feed};
+use super::submission::BUILD_ADVICE;
+use super::{PoolOwner, blocking};
+use crate::Error;
+use crate::core::{Input, TaskStage};
+use crate::error::PROGRAM_ENDED;
+use crate::limits::{MAX_POOL_TASKS, RETRY_INTERVAL, WATCH_INTERVAL};
+use crate::messages::PoolId;
+use crate::process::note;
+use crate::request::PoolSettings;
+
+const RENEWALS_PER_LEASE: u32 = 6;
+/// Number of ended tasks that are remembered, because a new leader reports them again.
+const REMEMBERED_ENDS: usize = 4 * MAX_POOL_TASKS as usize;
+/// Exit statuses of a shell that cannot run a program, and of the loader if a library is missing.
+const CANNOT_EXECUTE: [i32; 2] = [126, 127];
+
+pub(super) struct PoolJob {
+    owner: Arc<PoolOwner>,
+    facts: Arc<PoolFacts>,
+    pub(super) supervisor: SupervisorHandle,
+    lost_tasks: watch::Receiver<Vec<TaskId>>,
+}
+
+/// The reason why tasks wait.
+struct PoolWait {
+    reason: WaitReason,
+    text: String,
+    /// The time at which it is printed. Most waits are over before.
+    note_at: Option<Time>,
+}
+
+/// The state between two updates of the job.
+#[derive(Default)]
+struct WatchMemory {
+    outputs: BTreeMap<TaskId, TaskOutput>,
+    ended: VecDeque<TaskId>,
+    wait: Option<PoolWait>,
+}
+
+impl PoolJob {
+    /// Submits the job of a pool, and starts its supervisor.
+    pub(super) async fn submit(
+        owner: Arc<PoolOwner>,
+        id: PoolId,
+        settings: PoolSettings,
+    ) -> Result<Arc<Self>, Error> {
+        let file = settings.job_file(owner.process.new_actor_id().0 as u32)?;
+        let workers = (file.resources.cpus.as_f64().ceil() as usize).clamp(1, libactor::limits::MAX_WORKERS);
+        let submitter = owner.clone();
+        let submitted = settings.clone();
+        let receipt = blocking(move || submitter.submit(file, &submitted)).await?;
+        let facts =
+            Arc::new(PoolFacts { id, job: receipt.name, settings, workers, reports: Default::default() });
+        let (lost, lost_tasks) = watch::channel(Vec::new());
+        let supervisor = shell::spawn(&owner, facts.clone(), lost).map_err(|_| Error::program_ended())?;
+        let job = Arc::new(Self { owner, facts, supervisor, lost_tasks });
+        lock(&job.owner.pools).insert(id, job.clone());
+        if job.owner.hosts.is_none() {
+            note(format_args!("starting the job {}", job.name()));
+        }
+        Ok(job)
+    }
+
+    fn name(&self) -> &JobId {
+        &self.facts.job
+    }
+
+    pub(super) fn is_gang(&self) -> bool {
+        self.facts.settings.is_gang
+    }
+
+    /// Changes the job, and returns its version.
+    pub(super) async fn change(&self, action: JobAction) -> Result<u64, ClientError> {
+        let client = self.owner.client.clone();
+        let name = self.name().exact();
+        Ok(blocking(move || client.change_job(&name, action)).await?.version)
+    }
+
+    /// Serves the pool until its job has ended. The token stops that job.
+    pub(super) async fn follow(&self, stop: CancellationToken) {
+        let stopping = async {
+            stop.cancelled().await;
+            let stopped = self.change(JobAction::Stop).await;
+            stopped.inspect_err(|error| {
+                note(format_args!("{}: cannot stop the job, so it ends with its lease: {error}", self.name()))
+            })
+        };
+        let reason = tokio::select! {
+            reason = self.watch(&stop) => reason,
+            never = self.renew() => match never {},
+            Err(_) = stopping => PROGRAM_ENDED.to_owned(),
+        };
+        feed(&self.supervisor, Input::JobEnded(reason)).await;
+        // An error means that the supervisor has stopped already.
+        drop(self.owner.process.view(self.facts.id).wait_for(|view| view.end.is_some()).await);
+        lock(&self.owner.pools).remove(&self.facts.id);
+        self.supervisor.me().stop();
+    }
+
+    async fn renew(&self) -> Infallible {
+        let mut lost_tasks = self.lost_tasks.clone();
+        loop {
+            let lost: Vec<TaskId> = lost_tasks.borrow_and_update().iter().take(MAX_PAGE).cloned().collect();
+            let mut is_settled = lost.is_empty();
+            let client = self.owner.client.without_retries();
+            let name = self.name().exact();
+            if let Err(error) = blocking(move || client.renew_job(&name, lost)).await {
+                // The watch meets the same error, and prints it.
+                tracing::debug!(%error, "cannot renew the lease of a pool");
+                is_settled = false;
+            }
+            let interval =
+                if is_settled { self.facts.settings.lease / RENEWALS_PER_LEASE } else { WATCH_INTERVAL / 2 };
+            tokio::select! {
+                () = sleep(interval) => {}
+                Ok(()) = lost_tasks.changed() => {}
+            }
+        }
+    }
+
+    /// Passes the changes of the job to the supervisor. Returns the reason for its end.
+    async fn watch(&self, stop: &CancellationToken) -> String {
+        let timeout_ms = WATCH_INTERVAL.as_millis() as u64;
+        let mut query = WatchQuery { name: self.name().exact(), after: None, timeout_ms, tasks: true };
+        let mut memory = WatchMemory::default();
+        loop {
+            let JobUpdate { revision, summary, tasks } = match self.next_update(&query).await {
+                Ok(update) => update,
+                Err(error) => return format!("the pool {} has lost its job: {error}", self.name()),
+            };
+            query.after = Some(revision);
+            let is_active = summary.state != JobState::Stopping && !summary.state.has_ended();
+            let size = if is_active { summary.desired.min(MAX_POOL_TASKS.into()) as u32 } else { 0 };
+            let input = if is_active {
+                Input::Job {
+                    version: summary.version,
+                    size,
+                    waiting: self.follow_wait(&summary, &mut memory.wait),
+                }
+            } else {
+                Input::JobEnded(self.describe_end(&summary))
+            };
+            feed(&self.supervisor, input).await;
+            for task in tasks {
+                if self.is_gang()
+                    && task.state == TaskState::Finished
+                    && task.ended_at.is_some()
+                    && !task.superseded
+                {
+                    // The scheduler takes that for a result, and does not start the task again.
+                    let reason =
+                        format!("task {} of the pool {} has exited with status 0", task.index, self.name());
+                    feed(&self.supervisor, Input::JobEnded(reason)).await;
+                    stop.cancel();
+                }
+                self.follow_task(task, size, &mut memory).await;
+            }
+            if summary.state.has_ended() {
+                return self.describe_end(&summary);
+            }
+        }
+    }
+
+    /// Repeats a watch until a master responds. The actors do not need the masters meanwhile.
+    async fn next_update(&self, query: &WatchQuery) -> Result<JobUpdate, ClientError> {
+        let mut pause = RETRY_INTERVAL;
+        let mut is_noted = false;
+        loop {
+            let client = self.owner.client.without_retries();
+            let query = query.clone();
+            match blocking(move || client.watch_job(&query)).await {
+                Err(error) if !error.is_not_found() && !error.is_denied() => {
+                    if pause == WATCH_INTERVAL && !std::mem::replace(&mut is_noted, true) {
+                        note(format_args!(
+                            "{}: no task can start until the masters respond: {error}",
+                            self.name()
+                        ));
+                    }
+                    sleep(pause).await;
+                    pause = (2 * pause).min(WATCH_INTERVAL);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn describe_end(&self, summary: &JobSummary) -> String {
+        if self.owner.stop.is_cancelled() {
+            PROGRAM_ENDED.to_owned()
+        } else if summary.message.is_empty() {
+            format!("the pool {} was stopped", self.name())
+        } else {
+            format!("the pool {} has ended: {}", self.name(), summary.message)
+        }
+    }
+
+    /// Returns the reason why tasks wait, and prints it once.
+    fn follow_wait(&self, summary: &JobSummary, known: &mut Option<PoolWait>) -> Option<String> {
+        let now = self.owner.client.clock().now();
+        let reason =
+            summary.waiting.filter(|reason| !matches!(reason, WaitReason::Starting | WaitReason::Backoff));
+        known.take_if(|wait| Some(wait.reason) != reason);
+        let text = format!("the job {} {}", self.name(), summary.message);
+        let wait =
+            known.get_or_insert(PoolWait { reason: reason?, text, note_at: Some(now + WATCH_INTERVAL) });
+        if wait.note_at.take_if(|due| *due <= now).is_some() {
+            note(format_args!("{}; see 'meseta why {}'", wait.text, self.name()));
+        }
+        Some(wait.text.clone())
+    }
+
+    async fn follow_task(&self, task: TaskReport, size: u32, memory: &mut WatchMemory) {
+        let id = task.id.clone();
+        let index = task.index;
+        if memory.ended.contains(&id) {
+            return;
+        }
+        let has_output = task.started_at.is_some() || task.exit_status.is_some();
+        if has_output && self.owner.hosts.is_none() {
+            memory
+                .outputs
+                .entry(id.clone())
+                .or_insert_with(|| TaskOutput::follow(&self.owner, &self.facts.settings.name, &task));
+        }
+        if task.ended_at.is_some() {
+            memory.ended.push_front(id.clone());
+            memory.ended.truncate(REMEMBERED_ENDS);
+            lock(&self.facts.reports).remove(&id);
+            if index < size {
+                note(format_args!(
+                    "{}: task {index} on {} has ended: {}",
+                    self.name(),
+                    task.host,
+                    describe_task_end(&task)
+                ));
+            }
+            self.owner.process.spawn(report_end(self.supervisor.clone(), task, memory.outputs.remove(&id)));
+            return;
+        }
+        let stage = match task.state {
+            TaskState::Running => TaskStage::Running,
+            TaskState::Unreachable => TaskStage::Unreachable,
+            _ => return,
+        };
+        lock(&self.facts.reports).insert(id.clone(), task);
+        feed(&self.supervisor, Input::Task { id, index, stage }).await;
+    }
+}
+
+fn describe_task_end(task: &TaskReport) -> &str {
+    match task.state {
+        TaskState::Unreachable => "its host does not respond",
+        _ if task.message.is_empty() => task.cause.as_deref().unwrap_or("no reason was reported"),
+        _ => &task.message,
+    }
+}
+
+/// Reports the end of a task together with its last errors, which explain a failed start.
+async fn report_end(supervisor: SupervisorHandle, task: TaskReport, output: Option<TaskOutput>) {
+    let mut reason = format!("{} (on {})", describe_task_end(&task), task.host);
+    let has_failed = task.failed || (task.state == TaskState::Failed && task.started_at.is_none());
+    if let Some(output) = output {
+        let errors = output.finish(task.state != TaskState::Unreachable);
+        if has_failed && let Ok(Ok(errors)) = timeout(2 * WATCH_INTERVAL, errors).await {
+            reason += &errors;
+        }
+    }
+    // The loader has no status of its own for a library that is too old.
+    if task.exit_status.is_some_and(|status| CANNOT_EXECUTE.contains(&status))
+        || reason.contains("not found (required by")
+    {
+        reason += &format!(
+            "\nThat host has another processor, or lacks a library in the needed version: {BUILD_ADVICE}"
+        );
+    } else if task.exit_status.is_some() {
+        reason += "\nThe tasks run `main` without your arguments and files, so call `Program::start` first";
+    }
+    feed(
+        &supervisor,
+        Input::Task { id: task.id, index: task.index, stage: TaskStage::Ended { has_failed, reason } },
+    )
+    .await;
+}

@@ -1,0 +1,308 @@
+//! The certificates of the runs, and the owner's connections to them: direct ones if possible, and otherwise tunnels.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, Cursor};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use api::jobs::TaskReport;
+use api::tasks::{FoundTask, TaskQuery};
+use api::{ApiError, ErrorCode};
+use client::session::{OpenConsole, TransferError, Tunnel};
+use client::{Client, ClientError, ContainerEndpoint};
+use futures_util::future::BoxFuture;
+use libactor::security::{Authority, NodeCertificate};
+use libactor::sync::lock;
+use libactor::{Dialer, codec};
+use protocol::interactive::SessionTool;
+use protocol::wire::v1;
+use protocol::{FrameworkId, TaskId};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::blocking;
+use crate::Error;
+use crate::backchannel::socket_pair;
+use crate::limits::{
+    DIRECT_TIMEOUT, MAX_AGENT_REQUESTS, MAX_GREETING_BYTES, MAX_REVOKED_RUNS, START_TIMEOUT, WATCH_INTERVAL,
+};
+use crate::messages::{SOCKET_DIRECTORY, SOCKET_NAME, Welcome};
+
+/// Lifetime of certificates. The authority exists only in the owner's memory, so they are worthless after its end.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
+/// First pause between two attempts to greet a run, whose process may not listen yet.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+
+/// The owner's experience with direct connections to a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DirectPath {
+    Untried,
+    /// A connection has opened, but the run has not responded. The address may lead to another host or to a proxy.
+    Doubtful,
+    Working,
+    /// The path has worked, and now no process listens.
+    Refused,
+}
+
+/// The way to one run.
+#[derive(Debug)]
+pub(super) struct RunPath {
+    pub(super) task: TaskReport,
+    pub(super) discarded: CancellationToken,
+    direct: Mutex<DirectPath>,
+}
+
+impl RunPath {
+    pub(super) fn new(task: TaskReport) -> Self {
+        Self { task, discarded: CancellationToken::new(), direct: Mutex::new(DirectPath::Untried) }
+    }
+
+    /// Records a response on the present connection.
+    pub(super) fn confirm(&self) {
+        self.change(DirectPath::Doubtful, DirectPath::Working);
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        *lock(&self.direct) == DirectPath::Refused
+    }
+
+    fn change(&self, from: DirectPath, to: DirectPath) -> bool {
+        let mut direct = lock(&self.direct);
+        let applies = *direct == from;
+        if applies {
+            *direct = to;
+        }
+        applies
+    }
+}
+
+/// The names in the certificates of the runs that were discarded last.
+#[derive(Debug, Default)]
+pub(super) struct RevokedRuns {
+    /// Number of all revocations so far.
+    pub(super) count: u64,
+    names: VecDeque<String>,
+}
+
+impl RevokedRuns {
+    pub(super) fn add(&mut self, name: String) {
+        self.count += 1;
+        self.names.push_front(name);
+        self.names.truncate(MAX_REVOKED_RUNS);
+    }
+
+    pub(super) fn names(&self) -> BTreeSet<String> {
+        self.names.iter().cloned().collect()
+    }
+}
+
+/// Opens sessions in the containers of tasks. Its methods block.
+#[derive(Debug)]
+pub(super) struct AgentAccess {
+    client: Client,
+    has_reached_agent: AtomicBool,
+    has_missed_agent: AtomicBool,
+}
+
+impl AgentAccess {
+    pub(super) fn reaches_agents(&self) -> bool {
+        self.has_reached_agent.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn find_task(&self, framework: &FrameworkId, id: &TaskId) -> Result<FoundTask, ClientError> {
+        let query = TaskQuery {
+            name: Some(id.to_string()),
+            framework: Some(framework.to_string()),
+            ..TaskQuery::default()
+        };
+        let found = self.client.find_tasks(&query)?.tasks;
+        found
+            .into_iter()
+            .find(|task| task.id == *id && task.framework_id == *framework)
+            .ok_or_else(not_running)
+    }
+
+    fn launch(&self, task: &TaskReport, tool: &SessionTool) -> Result<OpenConsole, ClientError> {
+        let found = self.find_task(&task.framework_id, &task.id)?;
+        let container: v1::ContainerId = found.container_id.as_ref().ok_or_else(not_running)?.into();
+        // A firewall that hides one agent mostly hides all of them.
+        if self.reaches_agents() || !self.has_missed_agent.load(Ordering::Relaxed) {
+            match ContainerEndpoint::direct(
+                &self.client,
+                &task.agent_address,
+                &task.agent_id,
+                &container.clone().into(),
+            ) {
+                Ok(agent) => {
+                    let open = agent.launch(container.clone(), &tool.to_command(), None);
+                    // Behind NAT, the address may belong to another agent.
+                    if open.is_ok() {
+                        self.has_reached_agent.store(true, Ordering::Relaxed);
+                        return open;
+                    }
+                }
+                Err(_) => self.has_missed_agent.store(true, Ordering::Relaxed),
+            }
+        }
+        ContainerEndpoint::through_master(&self.client, &task.agent_id)?.launch(
+            container,
+            &tool.to_command(),
+            None,
+        )
+    }
+}
+
+fn not_running() -> ClientError {
+    ApiError::new(ErrorCode::NotFound, "the master knows no container of the task").into()
+}
+
+#[derive(Debug)]
+pub(super) struct OwnerNetwork {
+    pub(super) agents: Arc<AgentAccess>,
+    pub(super) revoked: Mutex<RevokedRuns>,
+    authority: Authority,
+    direct: Arc<dyn Dialer>,
+    has_tunnels: bool,
+    paths: Mutex<BTreeMap<SocketAddr, Arc<RunPath>>>,
+    launches: Semaphore,
+}
+
+impl OwnerNetwork {
+    pub(super) fn new(client: Client, direct: Arc<dyn Dialer>, has_tunnels: bool) -> io::Result<Self> {
+        Ok(Self {
+            authority: Authority::create(client.clock().now()).map_err(io::Error::other)?,
+            agents: Arc::new(AgentAccess {
+                client,
+                has_reached_agent: false.into(),
+                has_missed_agent: false.into(),
+            }),
+            revoked: Mutex::default(),
+            direct,
+            has_tunnels,
+            paths: Mutex::default(),
+            launches: Semaphore::new(MAX_AGENT_REQUESTS),
+        })
+    }
+
+    pub(super) fn issue(&self, ip: IpAddr) -> io::Result<NodeCertificate> {
+        let now = self.agents.client.clock().now();
+        self.authority
+            .issue_own("node", &[ip.to_string()], now, CERTIFICATE_LIFETIME)
+            .map_err(io::Error::other)
+    }
+
+    /// Lets the node connect to a run until that is discarded. An earlier run at the same address has ended.
+    pub(super) fn add_path(&self, address: SocketAddr, path: Arc<RunPath>) {
+        let mut paths = lock(&self.paths);
+        paths.retain(|_, path| !path.discarded.is_cancelled());
+        if let Some(earlier) = paths.insert(address, path) {
+            *lock(&earlier.direct) = DirectPath::Refused;
+        }
+    }
+
+    fn path(&self, address: SocketAddr) -> Option<Arc<RunPath>> {
+        lock(&self.paths).get(&address).cloned()
+    }
+
+    /// Delivers the welcome through a session, and returns the address of the run's node.
+    pub(super) async fn greet(&self, task: &TaskReport, welcome: &Welcome) -> Result<SocketAddr, Error> {
+        let framed = codec::with_encoded(welcome, MAX_GREETING_BYTES, |bytes| {
+            [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
+        });
+        let framed =
+            framed.map_err(|_| Error::Invalid("the program has too many types of actors".to_owned()))?;
+        let _turn = self.launches.acquire().await;
+        let mut problem = "no response".to_owned();
+        let attempts = async {
+            let mut pause = FIRST_PAUSE;
+            loop {
+                match self.exchange(task, &framed).await {
+                    Ok(address) => return Ok(address),
+                    Err(TransferError::Remote(error)) if error.is_denied() => return Err(error.into()),
+                    Err(error) => problem = error.to_string(),
+                }
+                sleep(pause).await;
+                pause = (2 * pause).min(WATCH_INTERVAL);
+            }
+        };
+        let greeted = timeout(START_TIMEOUT, attempts).await;
+        greeted.map_err(|_| {
+            Error::FailedStart(format!(
+                "it is unreachable, or has not called `Program::start` within {START_TIMEOUT:?}: {problem}"
+            ))
+        })?
+    }
+
+    async fn exchange(&self, task: &TaskReport, welcome: &[u8]) -> Result<SocketAddr, TransferError> {
+        let tunnel = self
+            .open_tunnel(task, SessionTool::ConnectSocket(format!("{SOCKET_DIRECTORY}/{SOCKET_NAME}")))
+            .await?;
+        let mut buffer = [0; 128];
+        let mut response = Cursor::new(&mut buffer[..]);
+        tunnel.relay(tokio::io::join(welcome, &mut response)).await?;
+        let length = response.position() as usize;
+        Ok(String::from_utf8_lossy(&buffer[..length]).parse().map_err(io::Error::other)?)
+    }
+
+    async fn open_tunnel(&self, task: &TaskReport, tool: SessionTool) -> Result<Tunnel, TransferError> {
+        let agents = self.agents.clone();
+        let task = task.clone();
+        let open = blocking(move || agents.launch(&task, &tool)).await?;
+        Ok(Tunnel::open(open.into_streams()?).await?)
+    }
+
+    async fn connect_to_run(&self, address: SocketAddr, path: &RunPath) -> io::Result<TcpStream> {
+        if !path.change(DirectPath::Doubtful, DirectPath::Untried) {
+            match timeout(DIRECT_TIMEOUT, self.direct.connect(address))
+                .await
+                .map_err(io::Error::from)
+                .flatten()
+            {
+                Ok(stream) => {
+                    path.change(DirectPath::Untried, DirectPath::Doubtful);
+                    path.change(DirectPath::Refused, DirectPath::Working);
+                    return Ok(stream);
+                }
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                    path.change(DirectPath::Working, DirectPath::Refused);
+                }
+                Err(error) => tracing::debug!(%address, %error, "no direct connection to a task"),
+            }
+        }
+        if path.is_refused() || !self.has_tunnels {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        let tool = SessionTool::Connect { host: address.ip().to_string(), port: address.port() };
+        let tunnel = self.open_tunnel(&path.task, tool).await.map_err(io::Error::other)?;
+        let [near, far] = socket_pair().await?;
+        let discarded = path.discarded.clone();
+        libactor::task::spawn(async move {
+            if let Some(Err(error)) = discarded.run_until_cancelled(tunnel.relay(far)).await {
+                tracing::debug!(%address, %error, "tunnel to a task failed");
+            }
+        });
+        Ok(near)
+    }
+}
+
+impl Dialer for OwnerNetwork {
+    fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<TcpStream>> {
+        Box::pin(async move {
+            let path = self.path(address).ok_or(io::ErrorKind::NotConnected)?;
+            let connected = path.discarded.run_until_cancelled(self.connect_to_run(address, &path)).await;
+            connected.ok_or(io::ErrorKind::NotConnected)?
+        })
+    }
+
+    fn severed(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(path) = self.path(address) {
+                path.discarded.run_until_cancelled(self.direct.severed(address)).await;
+            }
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! The handle of a pool.
+
+use std::fmt;
+use std::sync::Arc;
+
+use libactor::{Behavior, MAX_NAME_BYTES, Message};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::messages::{ActorRequest, ActorSpec, ChangePool, OwnerRequest, PoolId, PoolView};
+use crate::process::ActorProcess;
+use crate::request::check_size;
+use crate::types::encode_state;
+use crate::{Error, Remote, RemoteGroup};
+
+/// The handle of a job whose tasks run actors. It can be cloned, and sent to actors like a [`Remote`].
+///
+/// The pool runs until [`Pool::stop`], or until its [`Program`](crate::Program) ends.
+#[derive(Clone)]
+pub struct Pool {
+    pub(crate) process: Arc<ActorProcess>,
+    pub(crate) id: PoolId,
+}
+
+/// The task in which an actor runs.
+#[derive(Clone, Debug)]
+pub struct CurrentTask {
+    /// The pool to which the task belongs.
+    pub pool: Pool,
+    /// The index of the task in that pool, from 0.
+    pub index: u32,
+    /// A number that is higher after each restart of the task. With it, a database can reject the writes of an older run.
+    pub run: u64,
+    /// The host name of the task's agent.
+    pub host: String,
+}
+
+impl CurrentTask {
+    /// Returns the task of the calling actor. Returns `None` in the owner, and on threads that an actor has started itself.
+    pub fn get() -> Option<Self> {
+        let process = ActorProcess::current()?;
+        Some(Self {
+            index: process.run.index,
+            run: process.run.number,
+            host: process.host.clone()?,
+            pool: Pool { id: process.pool, process },
+        })
+    }
+}
+
+impl Pool {
+    /// Starts an actor in the task with the fewest actors. After a panic or the loss of its task, the actor starts again
+    /// with the same initial state. If the task is not running, this method waits for it.
+    ///
+    /// # Errors
+    /// The type is not among the program's [`ActorTypes`](crate::ActorTypes), the state cannot be serialized or exceeds
+    /// 15 MiB, or the pool has ended.
+    pub fn supervise<A: Behavior + Message>(
+        &self,
+        state: A,
+    ) -> impl Future<Output = Result<Remote<A>, Error>> + Send + use<A> {
+        self.clone().start(None, None, state)
+    }
+
+    /// Starts an actor as [`Self::supervise`] does, in the task with this index.
+    ///
+    /// # Errors
+    /// As [`Self::supervise`], or there is no such task.
+    pub fn supervise_on<A: Behavior + Message>(
+        &self,
+        index: u32,
+        state: A,
+    ) -> impl Future<Output = Result<Remote<A>, Error>> + Send + use<A> {
+        self.clone().start(Some(index), None, state)
+    }
+
+    /// Starts an actor as [`Self::supervise`] does, with a name for [`Self::find`].
+    ///
+    /// # Errors
+    /// As [`Self::supervise`], or the name is taken, or longer than 255 bytes.
+    pub fn supervise_named<A: Behavior + Message>(
+        &self,
+        name: &str,
+        state: A,
+    ) -> impl Future<Output = Result<Remote<A>, Error>> + Send + use<A> {
+        self.clone().start(None, Some(name.to_owned()), state)
+    }
+
+    /// Starts one actor in each task. `state` gets the index of the task.
+    ///
+    /// # Errors
+    /// As [`Self::supervise`].
+    pub async fn supervise_each<A: Behavior + Message>(
+        &self,
+        state: impl FnMut(u32) -> A,
+    ) -> Result<RemoteGroup<A>, Error> {
+        let mut group = RemoteGroup::default();
+        group.fill(self, self.size().await?, state).await?;
+        Ok(group)
+    }
+
+    /// Returns the actor with a name, if the pool has one.
+    ///
+    /// # Errors
+    /// That actor has another type.
+    pub fn find<A: Behavior>(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Option<Remote<A>>, Error>> + Send + use<A> {
+        let pool = self.clone();
+        let name = name.to_owned();
+        async move {
+            let kind = pool.process.types.kind_of::<A>()?;
+            pool.locate(ActorRequest::Find { name: checked_name(name)?, kind }).await
+        }
+    }
+
+    /// Returns the name of the pool's job, as commands such as `meseta logs` accept it.
+    ///
+    /// # Errors
+    /// The pool has ended.
+    pub async fn job(&self) -> Result<String, Error> {
+        Ok(self.latest_view().await?.job.clone())
+    }
+
+    /// Returns the number of tasks, including those that are not running at the moment.
+    ///
+    /// # Errors
+    /// The pool has ended.
+    pub async fn size(&self) -> Result<u32, Error> {
+        Ok(self.latest_view().await?.runs.len() as u32)
+    }
+
+    /// Changes the number of tasks, and waits until all of them run. A shrinking pool loses the tasks with the highest
+    /// indices, and their actors end.
+    ///
+    /// # Errors
+    /// The tasks could never fit or cannot start, they must start [together](crate::PoolRequest::together), or the pool
+    /// has ended.
+    pub async fn resize(&self, size: u32) -> Result<(), Error> {
+        check_size(size)?;
+        let job_version = self.process.ask_owner(ChangePool { pool: self.id, size: Some(size) }).await??;
+        self.wait_until_ready(job_version).await
+    }
+
+    /// Stops the pool's job, which ends its actors and all their child processes.
+    ///
+    /// # Errors
+    /// The masters cannot be reached.
+    pub async fn stop(&self) -> Result<(), Error> {
+        self.process.ask_owner(ChangePool { pool: self.id, size: None }).await??;
+        // An error means that the whole program has ended.
+        drop(self.process.view(self.id).wait_for(|view| view.end.is_some()).await);
+        Ok(())
+    }
+
+    pub(crate) async fn wait_until_ready(&self, job_version: u64) -> Result<(), Error> {
+        let is_decided = |view: &Arc<PoolView>| {
+            let is_settled = view.failed_start.is_some() || view.runs.iter().all(Option::is_some);
+            view.end.is_some() || (view.job_version >= job_version && is_settled)
+        };
+        let view = self
+            .process
+            .view(self.id)
+            .wait_for(is_decided)
+            .await
+            .map_err(|_| Error::program_ended())?
+            .clone();
+        unless_ended(view)?.failed_start.clone().map_or(Ok(()), |reason| Err(Error::FailedStart(reason)))
+    }
+
+    /// Returns the owner's view, because the copy in a task may lag behind.
+    async fn latest_view(&self) -> Result<Arc<PoolView>, Error> {
+        unless_ended(self.process.ask_owner(crate::messages::WatchPool { pool: self.id, after: 0 }).await?)
+    }
+
+    async fn start<A: Behavior + Message>(
+        self,
+        index: Option<u32>,
+        name: Option<String>,
+        state: A,
+    ) -> Result<Remote<A>, Error> {
+        let spec = ActorSpec {
+            id: self.process.new_actor_id(),
+            kind: self.process.types.kind_of::<A>()?,
+            name: name.map(checked_name).transpose()?,
+            state: encode_state(&self.process, &state)?,
+        };
+        drop(state);
+        let started = self.locate(ActorRequest::Start { spec, index }).await?;
+        Ok(started.expect("the supervisor must answer a start with a place or a denial"))
+    }
+
+    async fn locate<A>(self, request: ActorRequest) -> Result<Option<Remote<A>>, Error> {
+        let place = self.process.change_at_owner(OwnerRequest { pool: self.id, request }).await??;
+        Ok(place.map(|place| Remote::new(self.process, self.id, place)))
+    }
+}
+
+fn unless_ended(view: Arc<PoolView>) -> Result<Arc<PoolView>, Error> {
+    match &view.end {
+        Some(reason) => Err(Error::Ended(reason.clone())),
+        None => Ok(view),
+    }
+}
+
+fn checked_name(name: String) -> Result<String, Error> {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(Error::Invalid(format!("the name of an actor can have at most {MAX_NAME_BYTES} bytes")));
+    }
+    Ok(name)
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Pool({})", self.id.0)
+    }
+}
+
+impl Serialize for Pool {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.id.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Pool {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self { id: PoolId::deserialize(deserializer)?, process: ActorProcess::for_handle()? })
+    }
+}

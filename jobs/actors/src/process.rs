@@ -1,0 +1,248 @@
+//! The node of an owner or of a task, and its thread.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex};
+
+use libactor::http::StatusCode;
+use libactor::security::{HttpHead, NodeCertificate, Policy, RemoteClient, Security};
+use libactor::sync::lock;
+use libactor::{AskError, Dialer, HttpResponse, Identity, Node, NodeConfig, Pid, Request};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::task::LocalSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::calls::CallQueues;
+use crate::limits::{HEARTBEAT_INTERVAL, MAX_OPEN_CHANGES, RETRY_INTERVAL, SILENCE, START_TIMEOUT};
+use crate::messages::{ActorId, PoolId, PoolView, RECEPTION, RunKey, WatchPool, Welcome};
+use crate::{ActorTypes, Error};
+
+pub(crate) type ViewReceiver = watch::Receiver<Arc<PoolView>>;
+
+thread_local! {
+    /// The process to which the handles belong that this thread decodes. A test has several in one real process.
+    static CURRENT: RefCell<Option<Arc<ActorProcess>>> = const { RefCell::new(None) };
+}
+
+/// Prints a line for the user.
+pub(crate) fn note(text: impl std::fmt::Display) {
+    // Without a standard error, there is no place to report its failure either.
+    drop(io::stderr().write_all(format!("meseta: {text}\n").as_bytes()));
+}
+
+/// Accepts everything from the nodes of the program, and nothing from others.
+struct OwnNodesOnly;
+
+impl Policy for OwnNodesOnly {
+    fn accepts(&self, _: &str, _: &str) -> bool {
+        true
+    }
+
+    fn accepts_libprocess(&self, _: &RemoteClient) -> bool {
+        false
+    }
+
+    fn authenticate(&self, _: &HttpHead<'_>, _: &RemoteClient) -> Result<Identity, HttpResponse> {
+        Err(HttpResponse::text(StatusCode::FORBIDDEN, "This port serves only the actors of one program"))
+    }
+}
+
+pub(crate) fn node_config(
+    certificate: NodeCertificate,
+    dialer: Arc<dyn Dialer>,
+    workers: usize,
+) -> io::Result<NodeConfig> {
+    let security = Security::closed(Arc::new(OwnNodesOnly), None, None);
+    security.set_certificate(certificate).map_err(io::Error::other)?;
+    Ok(NodeConfig {
+        security,
+        workers,
+        dialer: Some(dialer),
+        heartbeat: HEARTBEAT_INTERVAL,
+        silence: SILENCE,
+        connect_timeout: START_TIMEOUT,
+        // Each response belongs to a request for which a caller of the same program waits.
+        max_queued_responses: Semaphore::MAX_PERMITS,
+        ..NodeConfig::default()
+    })
+}
+
+/// Sends a request that ends only with its response or its connection.
+pub(crate) async fn request<M: Request>(node: &Node, to: &Pid, message: M) -> Result<M::Reply, AskError> {
+    node.send_request(to, message).await?.await
+}
+
+/// The state that all handles in an owner or in a task share.
+pub(crate) struct ActorProcess {
+    pub(crate) node: Node,
+    pub(crate) types: ActorTypes,
+    pub(crate) pool: PoolId,
+    pub(crate) run: RunKey,
+    /// The name of a task's agent.
+    pub(crate) host: Option<String>,
+    pub(crate) queues: CallQueues,
+    runtime: Handle,
+    owner: SocketAddr,
+    views: Mutex<BTreeMap<PoolId, ViewReceiver>>,
+    next_id: AtomicU64,
+    open_changes: Semaphore,
+}
+
+impl ActorProcess {
+    /// Creates the state of a task, or without a welcome that of the owner. Call it on the node's thread.
+    pub(crate) fn new(node: Node, types: ActorTypes, welcome: Option<&Welcome>) -> io::Result<Arc<Self>> {
+        let random =
+            libactor::entropy().ok_or_else(|| io::Error::other("the system provides no random numbers"))?;
+        let process = Arc::new(Self {
+            pool: welcome.map_or(PoolId::OWNER, |welcome| welcome.pool),
+            run: welcome.map_or(RunKey { index: 0, number: 0 }, |welcome| welcome.run),
+            host: welcome.map(|welcome| welcome.host.clone()),
+            owner: welcome.map_or(node.address(), |welcome| welcome.owner),
+            queues: CallQueues::default(),
+            runtime: Handle::current(),
+            views: Mutex::default(),
+            next_id: AtomicU64::new(random as u64),
+            open_changes: Semaphore::new(MAX_OPEN_CHANGES),
+            node,
+            types,
+        });
+        process.adopt_thread();
+        Ok(process)
+    }
+
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Returns the process for a handle that is being deserialized.
+    pub(crate) fn for_handle<E: serde::de::Error>() -> Result<Arc<Self>, E> {
+        Self::current()
+            .ok_or_else(|| E::custom("a handle can travel only in the messages of its own program"))
+    }
+
+    /// Makes this process the current one of a thread that serves no other.
+    pub(crate) fn adopt_thread(self: &Arc<Self>) {
+        CURRENT.set(Some(self.clone()));
+    }
+
+    /// Makes this process the current one during some work.
+    pub(crate) fn within<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        let outer = CURRENT.replace(Some(self.clone()));
+        let result = work();
+        CURRENT.set(outer);
+        result
+    }
+
+    /// Runs a future on the node's thread, which no code of the user blocks.
+    pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(futures_util::FutureExt::boxed(future));
+    }
+
+    pub(crate) fn new_actor_id(&self) -> ActorId {
+        ActorId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns the sender through which the owner publishes the view of a new pool.
+    pub(crate) fn add_view(&self, pool: PoolId) -> watch::Sender<Arc<PoolView>> {
+        let sender = watch::Sender::default();
+        lock(&self.views).insert(pool, sender.subscribe());
+        sender
+    }
+
+    /// Returns the view of a pool. A task starts to follow the owner's view at the first use.
+    pub(crate) fn view(self: &Arc<Self>, pool: PoolId) -> ViewReceiver {
+        let follow = || {
+            let (sender, receiver) = watch::channel(Arc::default());
+            self.spawn(self.clone().copy_view(pool, sender));
+            receiver
+        };
+        lock(&self.views).entry(pool).or_insert_with(follow).clone()
+    }
+
+    async fn copy_view(self: Arc<Self>, pool: PoolId, copy: watch::Sender<Arc<PoolView>>) {
+        while copy.borrow().end.is_none() {
+            let after = copy.borrow().version;
+            let Ok(view) = self.ask_owner(WatchPool { pool, after }).await else { return };
+            copy.send_replace(view);
+        }
+    }
+
+    /// Repeats a request until the owner responds. A task that has lost its owner exits after the lease.
+    pub(crate) async fn ask_owner<M: Request + Clone + Sync>(&self, message: M) -> Result<M::Reply, Error> {
+        let reception = Pid::new(RECEPTION, self.owner);
+        while !self.node.is_shut_down() {
+            match request(&self.node, &reception, message.clone()).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => tracing::debug!(%error, "repeating a request to the owner"),
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        Err(Error::program_ended())
+    }
+
+    /// Does the same as [`Self::ask_owner`] for requests of which a program may make very many at once.
+    pub(crate) async fn change_at_owner<M: Request + Clone + Sync>(
+        &self,
+        message: M,
+    ) -> Result<M::Reply, Error> {
+        let _turn = self.open_changes.acquire().await;
+        Box::pin(self.ask_owner(message)).await
+    }
+}
+
+/// The thread of a node. Dropping it asks its future to end, and waits until the node's sockets are closed.
+#[derive(Debug)]
+pub(crate) struct NodeThread {
+    stop: CancellationToken,
+    closed: Mutex<Receiver<()>>,
+}
+
+impl NodeThread {
+    /// Calls `start` on a new thread, which then runs `serve` with the result.
+    pub(crate) async fn start<T: Clone + Send + 'static>(
+        start: impl AsyncFnOnce(CancellationToken) -> io::Result<T> + Send + 'static,
+        serve: impl AsyncFnOnce(T, CancellationToken) + Send + 'static,
+    ) -> io::Result<(Self, T)> {
+        let stop = CancellationToken::new();
+        let (report, started) = oneshot::channel();
+        let (is_open, closed) = sync_channel(0);
+        let token = stop.clone();
+        // A report fails only if the caller has given up, which also cancels the token.
+        std::thread::Builder::new().name("meseta-node".into()).spawn(move || {
+            let runtime = match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(report.send(Err(error))),
+            };
+            LocalSet::new().block_on(&runtime, async {
+                let result = start(token.clone()).await;
+                let served = result.as_ref().ok().cloned();
+                drop(report.send(result));
+                if let Some(served) = served {
+                    serve(served, token).await;
+                }
+            });
+            // The sockets close first, as at the end of a process, so that peers get no last words of the actors.
+            runtime.shutdown_background();
+            drop(is_open);
+            if let Some(process) = CURRENT.take() {
+                process.queues.close();
+                libactor::run(process.node.shutdown());
+            }
+        })?;
+        let thread = Self { stop, closed: Mutex::new(closed) };
+        Ok((thread, started.await.map_err(io::Error::other)??))
+    }
+}
+
+impl Drop for NodeThread {
+    fn drop(&mut self) {
+        self.stop.cancel();
+        // The thread sends nothing, but drops its end of the channel.
+        lock(&self.closed).iter().for_each(drop);
+    }
+}

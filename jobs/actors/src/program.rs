@@ -1,0 +1,85 @@
+//! The start and the end of a program.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use client::{Client, Cluster, Selection};
+use libactor::Behavior;
+
+use crate::in_process::TestHosts;
+use crate::limits::START_TIMEOUT;
+use crate::messages::{ActorPlace, PoolId, TASK_ARGUMENT};
+use crate::owner::{LOCAL_WORKER, PoolOwner};
+use crate::process::{NodeThread, note};
+use crate::types::start_here;
+use crate::{ActorTypes, Error, PoolRequest, Remote, task};
+
+/// The owner of pools. Dropping it stops them, and blocks for up to five seconds to print their last output.
+///
+/// Its futures and those of its handles need a tokio runtime, as `#[libactor::main]` or `#[tokio::main]` provide it.
+pub struct Program {
+    owner: Arc<PoolOwner>,
+    _thread: NodeThread,
+}
+
+impl Program {
+    /// Starts the owner, for the cluster and the login that the command `meseta` would use.
+    ///
+    /// Call this first in `main`. The tasks of a pool run the same executable without your arguments. There, this function
+    /// serves actors and never returns.
+    ///
+    /// # Errors
+    /// The current context is invalid, or the system provides no socket or thread.
+    pub async fn start(types: ActorTypes) -> Result<Self, Error> {
+        if std::env::args_os().nth(1).is_some_and(|argument| argument == TASK_ARGUMENT) {
+            let Err(error) = task::serve(types).await;
+            note(format_args!("the task ends: {error}"));
+            std::process::exit(1);
+        }
+        Self::own(Cluster::select(Selection::default())?, types, None).await
+    }
+
+    pub(crate) async fn own(
+        cluster: Cluster,
+        types: ActorTypes,
+        hosts: Option<Arc<dyn TestHosts>>,
+    ) -> Result<Self, Error> {
+        let client =
+            Client::new(cluster).with_leader_timeout(START_TIMEOUT).failing_fast(|delay| note(delay));
+        let start = async move |stop| PoolOwner::start(client, types, hosts, stop).await;
+        let (thread, owner) =
+            NodeThread::start(start, async |owner: Arc<PoolOwner>, _| owner.serve().await).await?;
+        Ok(Self { owner, _thread: thread })
+    }
+
+    /// Requests a pool of `size` tasks, each with resources such as `"cpus:1;mem:256"` or `"cpus:8;mem:32GB;gpus:1"`.
+    /// Await the result to get the [`Pool`](crate::Pool).
+    pub fn pool(&self, name: &str, size: u32, resources: &str) -> PoolRequest {
+        PoolRequest::new(self.owner.clone(), name, size, resources)
+    }
+
+    /// Starts an actor in this process, for example to collect the results of others. After a panic, it continues with
+    /// another clone of `state`. Its type needs neither `#[message]` nor a place in the [`ActorTypes`].
+    ///
+    /// # Errors
+    /// The program is ending.
+    pub fn supervise<A: Behavior + Clone + Send>(&self, state: A) -> Result<Remote<A>, Error> {
+        let process = &self.owner.process;
+        let id = process.new_actor_id();
+        start_here(process, id, None, LOCAL_WORKER, move || Some(state.clone()))
+            .map_err(|_| Error::program_ended())?;
+        Ok(Remote::new(process.clone(), PoolId::OWNER, ActorPlace { id, index: 0, since: 1 }))
+    }
+
+    /// Leaves Ctrl-C and SIGTERM to your own handlers. By default, these signals stop the pools and exit the process.
+    pub fn ignore_signals(&self) {
+        self.owner.ignores_signals.store(true, Ordering::Relaxed);
+    }
+}
+
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Program({})", self.owner.process.node.address())
+    }
+}

@@ -1,0 +1,167 @@
+//! The process of a task: it receives its certificate, and then starts and stops actors for its owner.
+
+use std::convert::Infallible;
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use libactor::security::{NodeCertificate, Revocations};
+use libactor::{BindError, Dialer, Node, NodeConfig, actor, codec};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::ActorTypes;
+use crate::backchannel::{self, DirectDialer, TaskDialer};
+use crate::in_process::TaskNode;
+use crate::limits::{LEASE, MAX_GREETING_BYTES, SILENCE};
+use crate::messages::{ActorChange, SOCKET_DIRECTORY, SOCKET_NAME, UpdateRun, Welcome};
+use crate::process::{ActorProcess, NodeThread, node_config, note};
+
+/// The first part of the name of each run's [`ActorHost`].
+pub(crate) const ROLE: &str = "host";
+const OTHER_BUILD: &str = "the executable has other actors than its owner; build both from the same source";
+
+/// Serves as the task of a pool, until the process is killed or loses its owner.
+pub(crate) async fn serve(types: ActorTypes) -> io::Result<Infallible> {
+    let listener = listen()?;
+    let greeted = timeout(LEASE, receive_welcome(&listener)).await;
+    let (mut stream, bytes) = greeted.map_err(|_| io::Error::other("its owner has not contacted it"))??;
+    let welcome = codec::decode::<Welcome>(&bytes).ok().filter(|welcome| welcome.types == types.names());
+    let welcome = welcome.ok_or_else(|| io::Error::other(OTHER_BUILD))?;
+    let exit = || {
+        note("the task ends: it has lost its owner");
+        std::process::exit(1)
+    };
+    let node = start(welcome, types, Arc::new(DirectDialer), exit).await?;
+    loop {
+        // The owner repeats its welcome if the response is lost.
+        if let Err(error) = stream.write_all(node.address.to_string().as_bytes()).await {
+            tracing::debug!(%error, "cannot respond to a welcome");
+        }
+        drop(stream);
+        (stream, _) = receive_welcome(&listener).await?;
+    }
+}
+
+/// Creates a socket that only the task's user can reach.
+fn listen() -> io::Result<UnixListener> {
+    let sandbox =
+        std::env::var_os("MESOS_SANDBOX").ok_or_else(|| io::Error::other("it does not run on an agent"))?;
+    let path = PathBuf::from(sandbox).join(SOCKET_DIRECTORY);
+    DirBuilder::new().mode(0o700).create(&path)?;
+    // The whole path may be too long for the address of a socket.
+    let directory = File::open(&path)?;
+    UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd()))
+}
+
+/// Waits for a connection that delivers a whole message, after its length.
+async fn receive_welcome(listener: &UnixListener) -> io::Result<(UnixStream, Vec<u8>)> {
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        let read = async {
+            let length = stream.read_u32().await? as usize;
+            let mut bytes = vec![0; length.min(MAX_GREETING_BYTES)];
+            stream.read_exact(&mut bytes).await.map(|_| bytes)
+        };
+        match timeout(SILENCE, read).await.map_err(io::Error::from).flatten() {
+            Ok(bytes) => return Ok((stream, bytes)),
+            Err(error) => tracing::debug!(%error, "incomplete welcome"),
+        }
+    }
+}
+
+/// Starts the node of a run. It calls `on_orphaned` and ends if the owner is silent for a whole lease.
+pub(crate) async fn start(
+    welcome: Welcome,
+    types: ActorTypes,
+    network: Arc<dyn Dialer>,
+    on_orphaned: fn(),
+) -> io::Result<TaskNode> {
+    let lease = welcome.lease;
+    let heartbeat = Arc::new(Notify::new());
+    let heartbeats = heartbeat.clone();
+    let start = async move |_| {
+        let dialer = Arc::new(TaskDialer::new(welcome.owner, network));
+        let node = bind(&welcome, dialer.clone()).await?;
+        let process = ActorProcess::new(node.clone(), types, Some(&welcome))?;
+        let pid = |role| welcome.run.pid(role, welcome.pool, node.address());
+        dialer.spawn_backchannel(&node, pid(backchannel::ROLE).name()).map_err(io::Error::other)?;
+        let host = ActorHost { process, heartbeat, applied_serial: 0, started: 0 };
+        node.spawn_local(pid(ROLE).name(), host).map_err(io::Error::other)?;
+        Ok(node.address())
+    };
+    let serve = async move |_, stop: CancellationToken| {
+        let orphaned = async {
+            while timeout(lease, heartbeats.notified()).await.is_ok() {}
+            on_orphaned();
+        };
+        stop.run_until_cancelled(orphaned).await;
+    };
+    let (thread, address) = NodeThread::start(start, serve).await?;
+    Ok(TaskNode { address, _thread: thread })
+}
+
+async fn bind(welcome: &Welcome, dialer: Arc<TaskDialer>) -> io::Result<Node> {
+    let [certificate, authority, key] = welcome.certificate.clone();
+    let certificate = NodeCertificate::new(certificate, authority, key).map_err(io::Error::other)?;
+    let config = node_config(certificate, dialer, welcome.workers)?;
+    let advertise = Some(SocketAddr::new(welcome.ip, 0));
+    let mut listen = SocketAddr::new(welcome.ip, welcome.port);
+    loop {
+        let error = match Node::bind(NodeConfig { listen, advertise, ..config.clone() }).await {
+            Err(BindError::Listen { source, .. }) => source,
+            result => return result.map_err(io::Error::other),
+        };
+        match error.kind() {
+            // The agent advertises the address of a router.
+            io::ErrorKind::AddrNotAvailable if !listen.ip().is_unspecified() => {
+                listen.set_ip(Ipv4Addr::UNSPECIFIED.into())
+            }
+            // Several agents share the host, or a process uses a port that it was not given.
+            io::ErrorKind::AddrInUse if listen.port() != 0 => listen.set_port(0),
+            _ => return Err(io::Error::other(format!("cannot listen on {listen}: {error}"))),
+        }
+    }
+}
+
+/// Applies the owner's changes. It runs on the node's thread, so it also responds while all actors are busy.
+struct ActorHost {
+    process: Arc<ActorProcess>,
+    heartbeat: Arc<Notify>,
+    applied_serial: u64,
+    /// Number of actors so far. They take the worker threads in turn.
+    started: usize,
+}
+
+#[actor]
+impl ActorHost {
+    fn update(&mut self, UpdateRun { batch, revoked }: UpdateRun) {
+        let process = &self.process;
+        self.heartbeat.notify_one();
+        if let Some(nodes) = revoked {
+            process.node.security().set_revoked(Revocations { nodes, ..Revocations::default() });
+        }
+        if batch.serial <= self.applied_serial {
+            return;
+        }
+        self.applied_serial = batch.serial;
+        for change in batch.changes {
+            match change {
+                ActorChange::Start(spec) => {
+                    self.started += 1;
+                    if let Err(error) = process.types.start(process, spec, self.started) {
+                        note(format_args!("cannot start an actor: {error}"));
+                    }
+                }
+                ActorChange::Stop(id) => drop(process.node.stop(&id.name_in(process.run.number))),
+            }
+        }
+    }
+}
