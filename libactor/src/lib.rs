@@ -44,6 +44,7 @@
 //! | messages | [`message`](macro@message), [`Message`], [`Request`], [`message_name`] |
 //! | actors | [`actor`](macro@actor), [`Behavior`], [`Context`], [`Reply`] |
 //! | actors without macros | [`Receive`], [`Answer`], [`OnExited`], [`Install`], [`Me`] |
+//! | messages from another transport | [`ActorFeed`] |
 //! | state machines | [`machine`], [`shell`] |
 //! | access to a machine from other tasks | [`Feeder`], [`View`], [`PendingRequests`] |
 //! | leader detection | [`detect`] |
@@ -138,8 +139,8 @@ pub mod __private {
 
 pub use {actix, serde};
 
+pub use actor::{ActorFeed, LocalAddress, LocalSendError, NotHandled, Stateless};
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
-pub use actor::{LocalAddress, LocalSendError, Stateless};
 pub use advice::Advice;
 pub use attributes::{actor, main, message, test};
 pub use clock::{Clock, Sleep};

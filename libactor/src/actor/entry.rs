@@ -20,6 +20,12 @@ pub(crate) const FINISH: usize = 1;
 /// Stops the actor behind the messages that are already in its mailbox.
 pub(crate) struct Finish;
 
+/// Index of the handler for [`Receipt`]. Every actor has it.
+pub(crate) const RECEIPT: usize = 2;
+
+/// Requests a confirmation that the actor has handled all earlier messages.
+pub(crate) struct Receipt(pub(crate) tokio::sync::oneshot::Sender<()>);
+
 /// The end of a link to an actor.
 pub(crate) struct LinkEnded(pub(crate) Pid, pub(crate) LinkEnd);
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use actix::Actor;
 
-use super::entry::{Deliver, Delivery, EXITED, Finish, LinkEnded, Undelivered};
+use super::entry::{Deliver, Delivery, EXITED, Finish, LinkEnded, Receipt, Undelivered};
 use super::mailbox::{Mailbox, Messages, Permit, Queue, Rejected};
 use super::{
     Accepted, Answer, Behavior, Context, Incoming, IncomingRequest, InstalledMessage, LinkEnd, OnExited,
@@ -38,7 +38,7 @@ pub(crate) struct Installed<A: Actor<Context = Context<A>>> {
 impl<A: Actor<Context = Context<A>>> Installed<A> {
     /// Returns what a function installs.
     pub(crate) fn by(install: impl FnOnce(&mut Install<A>)) -> Self {
-        let by_index: Vec<Handle<A>> = vec![Box::new(ignore_exited), Box::new(finish)];
+        let by_index: Vec<Handle<A>> = vec![Box::new(ignore_exited), Box::new(finish), Box::new(confirm)];
         let mut installed = Install {
             handlers: Handlers { by_index, after_turn: None },
             accepted: Accepted::default(),
@@ -268,6 +268,13 @@ fn ignore_exited<A: Actor<Context = Context<A>>>(
 fn finish<A: Actor<Context = Context<A>>>(_: &mut A, messages: &mut dyn Messages, ctx: &mut Context<A>) {
     if let Some(Finish) = next(messages) {
         ctx.me().stop();
+    }
+}
+
+fn confirm<A: Actor<Context = Context<A>>>(_: &mut A, messages: &mut dyn Messages, _: &mut Context<A>) {
+    if let Some(Receipt(sender)) = next(messages) {
+        // An error means that the sender no longer waits.
+        let _ = sender.send(());
     }
 }
 

@@ -7,6 +7,7 @@
 mod actions;
 mod context;
 mod entry;
+mod feed;
 mod incoming;
 mod install;
 pub(crate) mod kind;
@@ -27,6 +28,7 @@ pub(crate) use entry::{
 };
 pub(crate) use incoming::{Incoming, IncomingRequest, Origin};
 
+pub use feed::{ActorFeed, NotHandled};
 pub use install::Install;
 pub(crate) use install::{Handlers, Installed, installed};
 pub use local::{LocalAddress, LocalSendError};

@@ -11,6 +11,7 @@ use std::task::{Context as Task, Poll};
 use actix::{Actor, ActorContext, ActorState, AsyncContext, Running};
 use tokio::sync::oneshot;
 
+use super::entry::RECEIPT;
 use super::{ActorEntry, Batch, Context, EXITED, Ending, FINISH, Handlers, Me};
 use crate::incident::Incident;
 use crate::limits::MAX_DELIVERIES_PER_TURN;
@@ -169,7 +170,7 @@ impl<A: Actor<Context = Context<A>>> Drop for RunningActor<A> {
         }
         let rest = entry.mailbox.close();
         node.actor_ended(&entry);
-        let messages = rest.iter().filter(|batch| ![EXITED, FINISH].contains(&batch.handler));
+        let messages = rest.iter().filter(|batch| ![EXITED, FINISH, RECEIPT].contains(&batch.handler));
         let abandoned: usize = messages.map(|batch| batch.messages.len()).sum();
         drop(rest);
         node.report_incidents(
