@@ -1,168 +1,89 @@
-//! A framework with a custom executor. The two exchange messages.
+//! A framework with a custom executor. Both are actors, and they exchange typed messages.
 //!
 //! ```text
 //! cargo run -p meseta-examples --bin custom_executor -- --master=127.0.0.1:5050
 //! ```
 //!
 //! The executor is this program with the argument `executor`, so agents must find it at the same path.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "example programs print their results")]
+#![allow(clippy::print_stdout, reason = "example programs print their results")]
 
-use std::process::ExitCode;
+use std::error::Error;
 
-use bytes::Bytes;
-use executor::{Executor, ExecutorDriver};
+use executor::ExecutorDriver;
+use executor::events::KillTask;
+use libactor::{actor, message};
 use scheduler_driver::protocol::{
-    AgentId, CommandInfo, ExecutorId, ExecutorInfo, FrameworkInfo, KillPolicy, Offer, Source, TaskId,
-    TaskInfo, TaskState, TaskStatus,
+    ExecutorInfo, FrameworkInfo, Offer, Resources, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver, Status};
+use scheduler_driver::{ExecutorAddress, SchedulerDriver};
 
-/// Number of messages that the framework sends.
-const ROUNDS: u32 = 3;
+#[message]
+struct Square(u64);
 
-/// The executor, which runs on the agent. Its only task ends when the framework sends `bye`.
-#[derive(Default)]
-struct Echo {
-    task: Option<TaskId>,
-}
+#[message]
+struct Squared(u64);
 
-impl Echo {
-    fn end(&mut self, driver: &ExecutorDriver, state: TaskState) {
-        if let Some(task) = self.task.take() {
-            driver.send_status_update(TaskStatus::new(task, state, Source::Executor));
-        }
+/// The executor, which runs on the agent.
+struct Calculator(ExecutorDriver);
+
+#[actor]
+impl Calculator {
+    fn launch(&mut self, task: TaskInfo) {
+        self.0.report(&task.task_id, TaskState::Running);
+    }
+
+    fn square(&mut self, Square(number): Square) {
+        self.0.tell(Squared(number * number)).expect("a number must fit into a message");
+    }
+
+    fn kill(&mut self, kill: KillTask) {
+        self.0.report(&kill.task_id, TaskState::Killed);
     }
 }
 
-impl Executor for Echo {
-    fn launch_task(&mut self, driver: &ExecutorDriver, task: TaskInfo) {
-        driver.send_status_update(TaskStatus::new(
-            task.task_id.clone(),
-            TaskState::Running,
-            Source::Executor,
-        ));
-        self.task = Some(task.task_id);
-    }
-
-    fn kill_task(&mut self, driver: &ExecutorDriver, _: &TaskId, _: Option<KillPolicy>) {
-        self.end(driver, TaskState::Killed);
-    }
-
-    fn framework_message(&mut self, driver: &ExecutorDriver, data: Bytes) {
-        // Written to `stdout` in the sandbox.
-        println!("received {data:?}");
-        if &data[..] == b"bye" {
-            self.end(driver, TaskState::Finished);
-        } else {
-            driver.send_framework_message([b"echo of ", &data[..]].concat());
-        }
-    }
-
-    fn shutdown(&mut self, driver: &ExecutorDriver) {
-        self.end(driver, TaskState::Killed);
-    }
-}
-
-/// The framework's scheduler.
+/// The framework's scheduler, which has a number squared until it exceeds 100.
 struct Talker {
-    executor: ExecutorInfo,
-    launched: bool,
-    rounds: u32,
+    driver: SchedulerDriver,
+    /// Absent after the launch.
+    executor: Option<ExecutorInfo>,
 }
 
+#[actor]
 impl Talker {
-    fn say(&mut self, driver: &SchedulerDriver, executor_id: &ExecutorId, agent_id: &AgentId) {
-        let message = match self.rounds {
-            ROUNDS => "bye".to_owned(),
-            round => format!("hello {round}"),
-        };
-        println!("to executor: {message}");
-        driver.send_framework_message(executor_id, agent_id, message);
-    }
-}
-
-impl Scheduler for Talker {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
-        let task_resources: scheduler_driver::protocol::Resources =
-            "cpus:0.1;mem:32".parse().expect("resources");
-        for offer in offers {
-            let mut tasks = Vec::new();
-            if !self.launched
-                && offer.resources.contains(&(task_resources.clone() + self.executor.resources.clone()))
-            {
-                self.launched = true;
-                let agent_id = offer.agent_id.clone();
-                tasks.push(TaskInfo::with_executor(
-                    "talk",
-                    agent_id,
-                    task_resources.clone(),
-                    self.executor.clone(),
-                ));
-            }
-            driver.launch_tasks([offer.id], tasks);
-        }
+    fn offer(&mut self, offer: Offer) {
+        let size: Resources = "cpus:0.1;mem:32".parse().expect("the size must be valid");
+        let executor =
+            self.executor.take_if(|info| offer.resources.contains(&(size.clone() + info.resources.clone())));
+        let task = executor.map(|executor| TaskInfo::with_executor("talk", offer.agent_id, size, executor));
+        self.driver.launch_tasks([offer.id], Vec::from_iter(task));
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         println!("{} {} {}", status.task_id, status.state, status.message.as_deref().unwrap_or(""));
-        if let (TaskState::Running, Some(agent_id)) = (status.state, &status.agent_id) {
-            self.say(driver, &self.executor.executor_id.clone(), agent_id);
-        } else if status.state == TaskState::Finished {
-            driver.stop(false);
+        if let (TaskState::Running, Some(executor)) = (status.state, ExecutorAddress::of(&status)) {
+            self.driver.tell(&executor, Square(2)).expect("a number must fit into a message");
         } else if status.state.is_terminal() {
-            driver.abort();
+            self.driver.abort();
         }
     }
 
-    fn framework_message(
-        &mut self,
-        driver: &SchedulerDriver,
-        executor_id: &ExecutorId,
-        agent_id: &AgentId,
-        data: Bytes,
-    ) {
-        println!("from executor: {}", String::from_utf8_lossy(&data));
-        self.rounds += 1;
-        self.say(driver, executor_id, agent_id);
-    }
-
-    fn error(&mut self, _: &SchedulerDriver, message: &str) {
-        eprintln!("error: {message}");
+    fn squared(&mut self, Squared(number): Squared) {
+        println!("received {number}");
+        if number > 100 {
+            self.driver.stop(false);
+        } else if let Some(executor) = self.driver.sender() {
+            self.driver.tell(&executor, Square(number)).expect("a number must fit into a message");
+        }
     }
 }
 
-fn main() -> ExitCode {
+fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let result = match (&arguments[..], examples::master(&arguments)) {
-        ([word], _) if word == "executor" => run_executor(),
-        (_, Some(master)) => run_framework(master),
-        _ => Err("usage: custom_executor [--master=host:port]".into()),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            eprintln!("{message}");
-            ExitCode::FAILURE
-        }
+    if arguments == ["executor"] {
+        return examples::run_executor(&ExecutorDriver::with_actor(Calculator)?);
     }
-}
-
-fn run_executor() -> Result<(), Box<dyn std::error::Error>> {
-    let driver = ExecutorDriver::new(Echo::default())?;
-    driver.run();
-    // Executors normally end by a shutdown, so only errors are reported.
-    driver.error().map_or(Ok(()), |error| Err(error.into()))
-}
-
-fn run_framework(master: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let program = std::env::current_exe()?.display().to_string();
-    let command = CommandInfo::argv(program.clone(), [program, "executor".into()]);
-    let mut executor = ExecutorInfo::new("echo", command);
-    executor.resources = "cpus:0.1;mem:32".parse()?;
-    let talker = Talker { executor, launched: false, rounds: 0 };
-    let driver = SchedulerDriver::new(talker, FrameworkInfo::new("talker"), master)?;
-    match driver.run() {
-        Status::Stopped => Ok(()),
-        status => Err(format!("{status}: {}", driver.error().unwrap_or_default()).into()),
-    }
+    let master = examples::master(&arguments).ok_or("usage: custom_executor [--master=host:port]")?;
+    let executor = examples::this_program_as_executor("calculator")?;
+    let talker = |driver| Talker { driver, executor: Some(executor) };
+    examples::run(&SchedulerDriver::with_actor(talker, FrameworkInfo::new("talker"), master)?)
 }

@@ -12,14 +12,16 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::num::NonZeroU8;
 
-use scheduler_driver::protocol::messages::{MasterInfo, Request};
+use libactor::actor;
+use scheduler_driver::events::{OfferBatch, Registered, Reregistered};
+use scheduler_driver::protocol::messages::Request;
 use scheduler_driver::protocol::{
-    Capability, CommandInfo, FrameworkId, FrameworkInfo, Label, Offer, Resources, Role, TaskId, TaskInfo,
-    TaskState, TaskStatus,
+    Capability, CommandInfo, FrameworkInfo, Label, Resources, Role, TaskId, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver};
+use scheduler_driver::{SchedulerDriver, Subscriber};
 
 struct Training {
+    driver: SchedulerDriver,
     command: String,
     workers: usize,
     /// The resources of one worker.
@@ -29,26 +31,27 @@ struct Training {
 }
 
 impl Training {
-    fn request_gang(&self, driver: &SchedulerDriver) {
+    fn request_gang(&self) {
         let member = Request { agent_id: None, resources: self.size.clone(), role: None };
-        driver.request_resources(vec![member; self.workers]);
+        self.driver.request_resources(vec![member; self.workers]);
     }
 }
 
-impl Scheduler for Training {
-    fn registered(&mut self, driver: &SchedulerDriver, _: &FrameworkId, _: &MasterInfo) {
-        self.request_gang(driver);
+#[actor]
+impl Training {
+    fn registered(&mut self, _: Registered) {
+        self.request_gang();
     }
 
-    fn reregistered(&mut self, driver: &SchedulerDriver, _: &MasterInfo) {
+    fn reregistered(&mut self, _: Reregistered) {
         // A request does not survive its subscription.
         if self.active.is_empty() {
-            self.request_gang(driver);
+            self.request_gang();
         }
     }
 
     /// Receives one offer for each agent of the gang. Up to 500 offers arrive together.
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
+    fn offers(&mut self, OfferBatch(offers): OfferBatch) {
         let mut tasks = Vec::new();
         for offer in &offers {
             let mut free = offer.resources.clone();
@@ -69,19 +72,19 @@ impl Scheduler for Training {
         }
         self.active.extend(tasks.iter().map(|task| task.task_id.clone()));
         // One call with the offers of all agents makes the launch atomic.
-        driver.launch_tasks(offers.into_iter().map(|offer| offer.id), tasks);
+        self.driver.launch_tasks(offers.into_iter().map(|offer| offer.id), tasks);
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         if !status.state.is_terminal() || !self.active.remove(&status.task_id) {
             return;
         }
         println!("{} {} {}", status.task_id, status.state, status.message.as_deref().unwrap_or(""));
         if status.state != TaskState::Finished {
             // The others would wait for this worker forever. The master kills them when the framework disconnects.
-            driver.abort();
+            self.driver.abort();
         } else if self.active.is_empty() {
-            driver.stop(false);
+            self.driver.stop(false);
         }
     }
 }
@@ -93,7 +96,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let workers = workers.parse::<NonZeroU8>()?.get().into();
     let size = "cpus:1;mem:1024;gpus:1".parse()?;
-    let training = Training { command: command.clone(), workers, size, active: BTreeSet::new() };
+    let command = command.clone();
+    let training =
+        Subscriber::actor(move |driver| Training { driver, command, workers, size, active: BTreeSet::new() });
     let mut framework = FrameworkInfo::new("gpu-gang");
     framework.capabilities.insert(Capability::GpuResources);
     framework.labels.push(Label { key: "meseta.gangs".into(), value: Some("true".into()) });

@@ -11,19 +11,21 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
+use libactor::actor;
+use scheduler_driver::SchedulerDriver;
+use scheduler_driver::events::InverseOfferRescinded;
 use scheduler_driver::protocol::{
     AgentId, CommandInfo, Filters, FrameworkInfo, InverseOffer, Offer, OfferId, Resources, TaskId, TaskInfo,
     TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver};
 
 struct ServiceCopy {
     agent_id: AgentId,
     is_running: bool,
 }
 
-#[derive(Default)]
 struct MovingService {
+    driver: SchedulerDriver,
     command: String,
     copies: BTreeMap<TaskId, ServiceCopy>,
     /// The inverse offers that have no answer yet.
@@ -41,68 +43,62 @@ impl MovingService {
     }
 
     /// Takes the next step toward one running copy on an agent without maintenance.
-    fn advance(&mut self, driver: &SchedulerDriver) {
+    fn advance(&mut self) {
         if self.needs_copy() {
-            driver.revive_offers([]);
+            self.driver.revive_offers([]);
         }
         let survivor = self.copies.iter().find(|(_, copy)| copy.is_running && self.can_stay(copy));
         let Some(survivor) = survivor.map(|(id, _)| id.clone()) else { return };
         for (agent_id, offer_id) in std::mem::take(&mut self.requests) {
             println!("leaving {agent_id}");
             // The answer only informs the operator. `decline_inverse_offers` would report that the service cannot move.
-            driver.accept_inverse_offers([offer_id], Filters::default());
+            self.driver.accept_inverse_offers([offer_id], Filters::default());
         }
         for id in self.copies.keys().filter(|id| **id != survivor) {
-            driver.kill_task(id);
+            self.driver.kill_task(id);
         }
         self.copies.retain(|id, _| *id == survivor);
     }
 }
 
-impl Scheduler for MovingService {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
+#[actor]
+impl MovingService {
+    fn offer(&mut self, offer: Offer) {
         let size: Resources = "cpus:0.1;mem:32".parse().expect("the size must be valid");
-        for offer in offers {
-            // An ordinary offer announces the maintenance of its agent too.
-            if !self.needs_copy() || offer.unavailability.is_some() || !offer.resources.contains(&size) {
-                driver.decline_offer(offer.id);
-                continue;
-            }
-            self.launches += 1;
-            let id = format!("copy-{}", self.launches);
-            println!("{id} starts on {}", offer.hostname);
-            let task = TaskInfo::command(
-                id,
-                offer.agent_id.clone(),
-                size.clone(),
-                CommandInfo::shell(&self.command),
-            );
-            self.copies
-                .insert(task.task_id.clone(), ServiceCopy { agent_id: offer.agent_id, is_running: false });
-            driver.launch_tasks([offer.id], vec![task]);
+        // An ordinary offer announces the maintenance of its agent too.
+        if !self.needs_copy() || offer.unavailability.is_some() || !offer.resources.contains(&size) {
+            self.driver.decline_offer(offer.id);
+            return;
         }
+        self.launches += 1;
+        let id = format!("copy-{}", self.launches);
+        println!("{id} starts on {}", offer.hostname);
+        let task =
+            TaskInfo::command(id, offer.agent_id.clone(), size.clone(), CommandInfo::shell(&self.command));
+        self.copies.insert(task.task_id.clone(), ServiceCopy { agent_id: offer.agent_id, is_running: false });
+        self.driver.launch_tasks([offer.id], vec![task]);
     }
 
-    fn inverse_offers(&mut self, driver: &SchedulerDriver, offers: Vec<InverseOffer>) {
-        self.requests.extend(offers.into_iter().map(|offer| (offer.agent_id, offer.id)));
-        self.advance(driver);
+    fn inverse_offer(&mut self, offer: InverseOffer) {
+        self.requests.insert(offer.agent_id, offer.id);
+        self.advance();
     }
 
-    fn inverse_offer_rescinded(&mut self, driver: &SchedulerDriver, offer_id: &OfferId) {
-        self.requests.retain(|_, id| id != offer_id);
-        self.advance(driver);
+    fn rescinded(&mut self, InverseOfferRescinded(offer_id): InverseOfferRescinded) {
+        self.requests.retain(|_, id| *id != offer_id);
+        self.advance();
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         println!("{} {} {}", status.task_id, status.state, status.message.as_deref().unwrap_or(""));
         if status.state == TaskState::Error {
-            driver.abort();
+            self.driver.abort();
         } else if status.state.is_terminal() {
             self.copies.remove(&status.task_id);
         } else if let Some(copy) = self.copies.get_mut(&status.task_id) {
             copy.is_running = status.state == TaskState::Running;
         }
-        self.advance(driver);
+        self.advance();
     }
 }
 
@@ -111,6 +107,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [masters, command] = &arguments[..] else {
         return Err("usage: inverse_offers HOST:PORT COMMAND".into());
     };
-    let service = MovingService { command: command.clone(), ..MovingService::default() };
-    examples::run(&SchedulerDriver::new(service, FrameworkInfo::new("moving-service"), masters)?)
+    let command = command.clone();
+    let service = |driver| MovingService {
+        driver,
+        command,
+        copies: BTreeMap::new(),
+        requests: BTreeMap::new(),
+        launches: 0,
+    };
+    examples::run(&SchedulerDriver::with_actor(service, FrameworkInfo::new("moving-service"), masters)?)
 }

@@ -5,6 +5,8 @@ pub mod work_queue;
 
 use std::error::Error;
 
+use executor::ExecutorDriver;
+use scheduler_driver::protocol::{CommandInfo, ExecutorInfo};
 use scheduler_driver::{SchedulerDriver, Status};
 
 /// Runs a driver until its scheduler stops it.
@@ -18,6 +20,28 @@ pub fn run(driver: &SchedulerDriver) -> Result<(), Box<dyn Error>> {
         Status::Stopped => Ok(()),
         status => Err(driver.error().unwrap_or_else(|| status.to_string()).into()),
     }
+}
+
+/// Runs the driver of an executor until its agent shuts it down.
+///
+/// # Errors
+/// An error has aborted the driver.
+pub fn run_executor(driver: &ExecutorDriver) -> Result<(), Box<dyn Error>> {
+    libactor::log_to_stderr();
+    driver.run();
+    driver.error().map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Describes an executor that is this program with the argument `executor`.
+///
+/// # Errors
+/// The path of this program is unknown.
+pub fn this_program_as_executor(id: &str) -> Result<ExecutorInfo, Box<dyn Error>> {
+    let program = std::env::current_exe()?.display().to_string();
+    let mut executor =
+        ExecutorInfo::new(id, CommandInfo::argv(program.clone(), [program, "executor".into()]));
+    executor.resources = "cpus:0.1;mem:64".parse()?;
+    Ok(executor)
 }
 
 /// Returns the master from the command line: `--master host:port` or `--master=host:port`. The default is the

@@ -12,12 +12,12 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use executor::{Executor, ExecutorDriver};
+use executor::ExecutorDriver;
+use libactor::actor;
+use scheduler_driver::SchedulerDriver;
 use scheduler_driver::protocol::{
-    CommandInfo, ExecutorInfo, FrameworkInfo, KillPolicy, Offer, Resources, Source, TaskId, TaskInfo,
-    TaskState, TaskStatus,
+    ExecutorInfo, FrameworkInfo, Offer, Resources, Source, TaskId, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver};
 
 /// Number of reduce tasks.
 const REDUCERS: usize = 2;
@@ -53,26 +53,23 @@ fn shuffle(words: Vec<String>) -> Vec<String> {
     parts.iter().map(|part| part.join("\n")).collect()
 }
 
-struct WordExecutor;
+struct WordExecutor(ExecutorDriver);
 
-impl Executor for WordExecutor {
-    /// Runs the whole task. A long one would need a thread, because callbacks run one at a time.
-    fn launch_task(&mut self, driver: &ExecutorDriver, task: TaskInfo) {
+#[actor]
+impl WordExecutor {
+    /// Runs the whole task. A long one would need a thread, because handlers run one at a time.
+    fn launch(&mut self, task: TaskInfo) {
         let input = String::from_utf8_lossy(&task.data);
         let lines = if task.name == MAP { map(&input) } else { reduce(&input) };
         // Unlike a framework message, a status update is repeated until the scheduler has it.
         let mut status = TaskStatus::new(task.task_id, TaskState::Finished, Source::Executor);
         status.data = lines.join("\n").into();
-        driver.send_status_update(status);
+        self.0.send_status_update(status);
     }
-
-    /// Has nothing to do, because each task has finished before the next callback.
-    fn kill_task(&mut self, _: &ExecutorDriver, _: &TaskId, _: Option<KillPolicy>) {}
-
-    fn shutdown(&mut self, _: &ExecutorDriver) {}
 }
 
 struct WordCount {
+    driver: SchedulerDriver,
     executor: ExecutorInfo,
     /// [`MAP`] or [`REDUCE`].
     stage: &'static str,
@@ -86,45 +83,44 @@ struct WordCount {
 }
 
 impl WordCount {
-    fn finish_stage(&mut self, driver: &SchedulerDriver) {
+    fn finish_stage(&mut self) {
         if self.stage == MAP {
             self.stage = REDUCE;
             self.waiting = shuffle(std::mem::take(&mut self.results));
         } else {
             self.results.sort();
             println!("{}", self.results.join("\n"));
-            driver.stop(false);
+            self.driver.stop(false);
         }
     }
 }
 
-impl Scheduler for WordCount {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
+#[actor]
+impl WordCount {
+    fn offer(&mut self, offer: Offer) {
         let size: Resources = "cpus:0.5;mem:32".parse().expect("the size must be valid");
-        for offer in offers {
-            let mut free = offer.resources;
-            // The executor needs its resources once on each agent.
-            if !offer.executor_ids.contains(&self.executor.executor_id) {
-                free -= &self.executor.resources;
-            }
-            let mut tasks = Vec::new();
-            while free.contains(&size) {
-                let Some(input) = self.waiting.pop() else { break };
-                free -= &size;
-                self.launches += 1;
-                let id = format!("{}-{}", self.stage, self.launches);
-                let mut task =
-                    TaskInfo::with_executor(id, offer.agent_id.clone(), size.clone(), self.executor.clone());
-                task.name = self.stage.into();
-                task.data = input.clone().into();
-                self.running.insert(task.task_id.clone(), input);
-                tasks.push(task);
-            }
-            driver.launch_tasks([offer.id], tasks);
+        let mut free = offer.resources;
+        // The executor needs its resources once on each agent.
+        if !offer.executor_ids.contains(&self.executor.executor_id) {
+            free -= &self.executor.resources;
         }
+        let mut tasks = Vec::new();
+        while free.contains(&size) {
+            let Some(input) = self.waiting.pop() else { break };
+            free -= &size;
+            self.launches += 1;
+            let id = format!("{}-{}", self.stage, self.launches);
+            let mut task =
+                TaskInfo::with_executor(id, offer.agent_id.clone(), size.clone(), self.executor.clone());
+            task.name = self.stage.into();
+            task.data = input.clone().into();
+            self.running.insert(task.task_id.clone(), input);
+            tasks.push(task);
+        }
+        self.driver.launch_tasks([offer.id], tasks);
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         if !status.state.is_terminal() {
             return;
         }
@@ -138,41 +134,36 @@ impl Scheduler for WordCount {
             self.failures += 1;
         }
         if self.failures == MAX_FAILURES {
-            driver.abort();
+            self.driver.abort();
         } else if self.waiting.is_empty() && self.running.is_empty() {
-            self.finish_stage(driver);
+            self.finish_stage();
         }
         if !self.waiting.is_empty() {
-            driver.revive_offers([]);
+            self.driver.revive_offers([]);
         }
     }
 }
 
 fn run_framework(masters: &str, files: &[String]) -> Result<(), Box<dyn Error>> {
-    let program = std::env::current_exe()?.display().to_string();
-    let mut executor =
-        ExecutorInfo::new("words", CommandInfo::argv(program.clone(), [program, "executor".into()]));
-    executor.resources = "cpus:0.1;mem:64".parse()?;
-    let scheduler = WordCount {
+    let executor = examples::this_program_as_executor("words")?;
+    let waiting = files.iter().map(std::fs::read_to_string).collect::<Result<_, _>>()?;
+    let scheduler = |driver| WordCount {
+        driver,
         executor,
         stage: MAP,
-        waiting: files.iter().map(std::fs::read_to_string).collect::<Result<_, _>>()?,
+        waiting,
         running: BTreeMap::new(),
         results: Vec::new(),
         launches: 0,
         failures: 0,
     };
-    examples::run(&SchedulerDriver::new(scheduler, FrameworkInfo::new("word-count"), masters)?)
+    examples::run(&SchedulerDriver::with_actor(scheduler, FrameworkInfo::new("word-count"), masters)?)
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match &arguments[..] {
-        [word] if word == "executor" => {
-            let driver = ExecutorDriver::new(WordExecutor)?;
-            driver.run();
-            driver.error().map_or(Ok(()), |error| Err(error.into()))
-        }
+        [word] if word == "executor" => examples::run_executor(&ExecutorDriver::with_actor(WordExecutor)?),
         [masters, files @ ..] if !files.is_empty() => run_framework(masters, files),
         _ => Err("usage: map_reduce HOST:PORT FILE...".into()),
     }

@@ -9,16 +9,15 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "example programs print their results")]
 
 use std::collections::{BTreeSet, VecDeque};
-use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::error::Error;
 
 use bytes::Bytes;
-use executor::{Executor, ExecutorDriver};
+use executor::ExecutorDriver;
+use libactor::actor;
+use scheduler_driver::SchedulerDriver;
 use scheduler_driver::protocol::{
-    CommandInfo, ExecutorId, ExecutorInfo, FrameworkInfo, Offer, Resources, Source, TaskInfo, TaskState,
-    TaskStatus,
+    ExecutorInfo, FrameworkInfo, Offer, Resources, Source, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver};
 
 /// Number of tasks.
 const TASKS: u64 = 64;
@@ -26,12 +25,13 @@ const TASKS: u64 = 64;
 const TERMS: u64 = 500_000;
 
 /// The executor. One process runs all tasks of an agent.
-struct Summer;
+struct Summer(ExecutorDriver);
 
-impl Executor for Summer {
-    fn launch_task(&mut self, driver: &ExecutorDriver, task: TaskInfo) {
-        let driver = driver.clone();
-        // A callback must not block until its task is complete.
+#[actor]
+impl Summer {
+    fn launch(&mut self, task: TaskInfo) {
+        let driver = self.0.clone();
+        // A handler must not block until its task is complete.
         std::thread::spawn(move || {
             let update = |state| TaskStatus::new(task.task_id.clone(), state, Source::Executor);
             driver.send_status_update(update(TaskState::Running));
@@ -58,11 +58,12 @@ fn part(number: u64) -> f64 {
 
 /// The framework's scheduler.
 struct Pi {
+    driver: SchedulerDriver,
     executor: ExecutorInfo,
     task_resources: Resources,
     waiting: VecDeque<u64>,
     running: BTreeSet<String>,
-    sum: Arc<Mutex<f64>>,
+    sum: f64,
 }
 
 impl Pi {
@@ -91,95 +92,48 @@ impl Pi {
     }
 }
 
-impl Scheduler for Pi {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
-        for offer in offers {
-            let tasks = self.tasks(&offer);
-            driver.launch_tasks([offer.id], tasks);
-        }
+#[actor]
+impl Pi {
+    fn offer(&mut self, offer: Offer) {
+        let tasks = self.tasks(&offer);
+        self.driver.launch_tasks([offer.id], tasks);
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         // An update may arrive more than once, but counts only once.
         if !status.state.is_terminal() || !self.running.remove(status.task_id.as_str()) {
             return;
         }
         match <[u8; 8]>::try_from(&status.data[..]) {
             Ok(bytes) if status.state == TaskState::Finished => {
-                *self.sum.lock().expect("no thread panics") += f64::from_le_bytes(bytes);
+                self.sum += f64::from_le_bytes(bytes);
             }
             _ => {
                 eprintln!("{} {}: {:?}", status.task_id, status.state, status.message);
-                driver.abort();
+                self.driver.abort();
+                return;
             }
         }
         if self.waiting.is_empty() && self.running.is_empty() {
-            driver.stop(false);
+            println!("pi is about {:.9}", self.sum);
+            self.driver.stop(false);
         } else {
             // Resources are free again: request offers at once, without waiting for the filters of earlier
             // offers.
-            driver.revive_offers([]);
+            self.driver.revive_offers([]);
         }
-    }
-
-    fn executor_lost(
-        &mut self,
-        _: &SchedulerDriver,
-        executor_id: &ExecutorId,
-        agent_id: &executor::protocol::AgentId,
-        status: i32,
-    ) {
-        eprintln!("executor {executor_id} on {agent_id} exited with status {status}");
-    }
-
-    fn error(&mut self, _: &SchedulerDriver, message: &str) {
-        eprintln!("error: {message}");
     }
 }
 
-fn main() -> ExitCode {
-    // Shows why the driver cannot subscribe, for example without a token.
-    libactor::log_to_stderr();
+fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let result = match (&arguments[..], examples::master(&arguments)) {
-        ([word], _) if word == "executor" => run_executor(),
-        (_, Some(master)) => run_framework(master),
-        _ => Err("usage: pi_framework [--master=host:port]".into()),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            eprintln!("{message}");
-            ExitCode::FAILURE
-        }
+    if arguments == ["executor"] {
+        return examples::run_executor(&ExecutorDriver::with_actor(Summer)?);
     }
-}
-
-fn run_executor() -> Result<(), Box<dyn std::error::Error>> {
-    let driver = ExecutorDriver::new(Summer)?;
-    driver.run();
-    // Executors normally end by a shutdown, so only errors are reported.
-    driver.error().map_or(Ok(()), |error| Err(error.into()))
-}
-
-fn run_framework(master: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let program = std::env::current_exe()?.display().to_string();
-    let mut executor =
-        ExecutorInfo::new("pi", CommandInfo::argv(program.clone(), [program, "executor".into()]));
-    executor.resources = "cpus:0.1;mem:32".parse()?;
-    let sum = Arc::new(Mutex::new(0.0));
-    let pi = Pi {
-        executor,
-        task_resources: "cpus:0.1;mem:16".parse()?,
-        waiting: (0..TASKS).collect(),
-        running: BTreeSet::new(),
-        sum: sum.clone(),
-    };
-    let driver = SchedulerDriver::new(pi, FrameworkInfo::new("pi"), master)?;
-    let status = driver.run();
-    if status != scheduler_driver::Status::Stopped {
-        return Err(format!("{status}: {}", driver.error().unwrap_or_default()).into());
-    }
-    println!("pi is about {:.9}", *sum.lock().expect("no thread panics"));
-    Ok(())
+    let master = examples::master(&arguments).ok_or("usage: pi_framework [--master=host:port]")?;
+    let executor = examples::this_program_as_executor("pi")?;
+    let task_resources = "cpus:0.1;mem:16".parse()?;
+    let waiting = (0..TASKS).collect();
+    let pi = |driver| Pi { driver, executor, task_resources, waiting, running: BTreeSet::new(), sum: 0.0 };
+    examples::run(&SchedulerDriver::with_actor(pi, FrameworkInfo::new("pi"), master)?)
 }

@@ -13,12 +13,14 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libactor::actor;
+use scheduler_driver::SchedulerDriver;
+use scheduler_driver::events::OfferBatch;
 use scheduler_driver::protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use scheduler_driver::protocol::{
     CommandInfo, Filters, FrameworkInfo, Offer, Operation, OperationState, OperationStatus, Resource,
     ResourceChange, Resources, Role, TaskId, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{Scheduler, SchedulerDriver};
 
 /// The next step of the framework.
 enum ServicePhase {
@@ -30,6 +32,7 @@ enum ServicePhase {
 }
 
 struct StatefulService {
+    driver: SchedulerDriver,
     command: String,
     /// The resources of the task before the reservation.
     unreserved: Resources,
@@ -42,7 +45,7 @@ struct StatefulService {
 }
 
 impl StatefulService {
-    fn new(command: String, role: Role, principal: Option<String>) -> Self {
+    fn new(driver: SchedulerDriver, command: String, role: Role, principal: Option<String>) -> Self {
         let unreserved: Resources = "cpus:0.1;mem:32;disk:16".parse().expect("the size must be valid");
         let reservation = Reservation {
             kind: ReservationKind::Dynamic,
@@ -65,7 +68,7 @@ impl StatefulService {
         let convert =
             |one: &Resource| Resource { disk: (&*one.name == "disk").then(|| disk.clone()), ..one.clone() };
         let with_volume = reserved.iter().map(convert).collect();
-        Self { command, unreserved, reserved, with_volume, phase: ServicePhase::Reserve, launches: 0 }
+        Self { driver, command, unreserved, reserved, with_volume, phase: ServicePhase::Reserve, launches: 0 }
     }
 
     /// Returns the operations for an offer. The master applies each one to the result of the previous one.
@@ -108,17 +111,18 @@ impl StatefulService {
     }
 }
 
-impl Scheduler for StatefulService {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, mut offers: Vec<Offer>) {
+#[actor]
+impl StatefulService {
+    fn offers(&mut self, OfferBatch(mut offers): OfferBatch) {
         // Prefers the volume of an interrupted run to a new one.
         offers.sort_by_key(|offer| !offer.resources.contains(&self.with_volume));
         for offer in offers {
             let operations = self.operations(&offer);
-            driver.accept_offers([offer.id], operations, Filters { refuse: Duration::from_secs(1) });
+            self.driver.accept_offers([offer.id], operations, Filters { refuse: Duration::from_secs(1) });
         }
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         let is_current = matches!(&self.phase, ServicePhase::AwaitTask(id) if *id == status.task_id);
         if !is_current || !status.state.is_terminal() {
             return;
@@ -128,18 +132,18 @@ impl Scheduler for StatefulService {
             TaskState::Finished => self.phase = ServicePhase::Release,
             // The task is invalid or not permitted, so another attempt would fail too.
             TaskState::Error => {
-                driver.abort();
+                self.driver.abort();
             }
             _ => self.phase = ServicePhase::Launch,
         }
     }
 
-    fn operation_update(&mut self, driver: &SchedulerDriver, status: &OperationStatus) {
+    fn operation_update(&mut self, status: OperationStatus) {
         println!("{} {:?} {}", status.operation_id, status.state, status.message);
         if status.state != OperationState::Finished {
-            driver.abort();
+            self.driver.abort();
         } else if status.operation_id.as_str() == "unreserve" {
-            driver.stop(false);
+            self.driver.stop(false);
         }
     }
 }
@@ -151,8 +155,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let role = Role::from(role.as_str());
     let principal = arguments.get(3).cloned();
-    let service = StatefulService::new(command.clone(), role.clone(), principal.clone());
-    let framework =
-        FrameworkInfo { roles: [role].into(), principal, ..FrameworkInfo::new("stateful-service") };
-    examples::run(&SchedulerDriver::new(service, framework, masters)?)
+    let mut framework = FrameworkInfo::new("stateful-service");
+    framework.roles = [role.clone()].into();
+    framework.principal = principal.clone();
+    let command = command.clone();
+    let service = |driver| StatefulService::new(driver, command, role, principal);
+    examples::run(&SchedulerDriver::with_actor(service, framework, masters)?)
 }

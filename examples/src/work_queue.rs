@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use libactor::actor;
 use scheduler_driver::protocol::{
     CommandInfo, FrameworkInfo, Offer, Resources, TaskId, TaskInfo, TaskState, TaskStatus,
 };
-use scheduler_driver::{MasterAddressError, Scheduler, SchedulerDriver, Status};
+use scheduler_driver::{MasterAddressError, SchedulerDriver, Status};
 
 /// Number of times that a command may run.
 const MAX_ATTEMPTS: u32 = 3;
@@ -16,38 +17,37 @@ struct WorkItem {
     attempts: u32,
 }
 
-#[derive(Default)]
 struct WorkQueue {
+    driver: SchedulerDriver,
     waiting: VecDeque<WorkItem>,
     running: BTreeMap<TaskId, WorkItem>,
     launched: u64,
 }
 
-impl Scheduler for WorkQueue {
-    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
+#[actor]
+impl WorkQueue {
+    fn offer(&mut self, offer: Offer) {
         let size: Resources = "cpus:0.5;mem:64".parse().expect("the size must be valid");
-        for offer in offers {
-            let mut free = offer.resources;
-            let mut tasks = Vec::new();
-            while free.contains(&size) {
-                let Some(mut item) = self.waiting.pop_front() else { break };
-                free = free - size.clone();
-                item.attempts += 1;
-                self.launched += 1;
-                let id = format!("work-{}", self.launched);
-                let command = CommandInfo::shell(&item.command);
-                let task = TaskInfo::command(id, offer.agent_id.clone(), size.clone(), command);
-                self.running.insert(task.task_id.clone(), item);
-                tasks.push(task);
-            }
-            driver.launch_tasks([offer.id], tasks);
+        let mut free = offer.resources;
+        let mut tasks = Vec::new();
+        while free.contains(&size) {
+            let Some(mut item) = self.waiting.pop_front() else { break };
+            free = free - size.clone();
+            item.attempts += 1;
+            self.launched += 1;
+            let id = format!("work-{}", self.launched);
+            let command = CommandInfo::shell(&item.command);
+            let task = TaskInfo::command(id, offer.agent_id.clone(), size.clone(), command);
+            self.running.insert(task.task_id.clone(), item);
+            tasks.push(task);
         }
+        self.driver.launch_tasks([offer.id], tasks);
         if self.waiting.is_empty() {
-            driver.suppress_offers([]);
+            self.driver.suppress_offers([]);
         }
     }
 
-    fn status_update(&mut self, driver: &SchedulerDriver, status: &TaskStatus) {
+    fn update(&mut self, status: TaskStatus) {
         if !status.state.is_terminal() {
             return;
         }
@@ -56,13 +56,13 @@ impl Scheduler for WorkQueue {
         println!("{} {}: {}", status.task_id, status.state, item.command);
         if status.state == TaskState::Finished {
             if self.waiting.is_empty() && self.running.is_empty() {
-                driver.stop(false);
+                self.driver.stop(false);
             }
         } else if item.attempts < MAX_ATTEMPTS {
             self.waiting.push_back(item);
-            driver.revive_offers([]);
+            self.driver.revive_offers([]);
         } else {
-            driver.abort();
+            self.driver.abort();
         }
     }
 }
@@ -75,10 +75,8 @@ pub fn run_all(masters: &str, commands: &[&str]) -> Result<bool, MasterAddressEr
     if commands.is_empty() {
         return Ok(true);
     }
-    let mut queue = WorkQueue::default();
-    for command in commands {
-        queue.waiting.push_back(WorkItem { command: command.to_string(), attempts: 0 });
-    }
-    let driver = SchedulerDriver::new(queue, FrameworkInfo::new("run-all"), masters)?;
+    let waiting = commands.iter().map(|text| WorkItem { command: text.to_string(), attempts: 0 }).collect();
+    let queue = |driver| WorkQueue { driver, waiting, running: BTreeMap::new(), launched: 0 };
+    let driver = SchedulerDriver::with_actor(queue, FrameworkInfo::new("run-all"), masters)?;
     Ok(driver.run() == Status::Stopped)
 }

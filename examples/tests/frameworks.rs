@@ -1,6 +1,8 @@
 //! Runs the example frameworks as programs.
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod executors;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -211,4 +213,35 @@ fn cloud_scaler_adds_agents_for_a_gang_and_removes_only_its_own() {
         assert_eq!(scaler.wait_for("removed "), host);
     }
     assert_eq!(scaler.output.matches("create ").count(), 2);
+}
+
+#[test]
+fn typed_messages_cross_a_cluster_with_logins_and_certificates() {
+    let cluster = RealCluster::start();
+    let master = format!("--master={}", cluster.address);
+    // The role `framework` could not launch the executor when the test runs as root.
+    let create = ["token", "create", &master, "--principal=ada", "--role=admin"];
+    let token = String::from_utf8(Command::new(meseta()).args(create).output().unwrap().stdout).unwrap();
+    let login = format!("MESETA_TOKEN={}", token.trim());
+    let output =
+        RunningProgram::start("env", &[&login, env!("CARGO_BIN_EXE_custom_executor"), &master]).exits_with(0);
+    assert!(output.contains("received 256\n"), "{output}");
+    let audit = std::fs::read_to_string(cluster.directory.path().join("0/audit.log")).unwrap();
+    assert!(audit.lines().any(|line| line.contains(r#""JOIN""#) && line.contains(r#""ada""#)), "{audit}");
+}
+
+#[test]
+fn pi_framework_adds_all_parts() {
+    let cluster = RealCluster::start();
+    let output = RunningProgram::start(env!("CARGO_BIN_EXE_pi_framework"), &["--master", &cluster.address])
+        .exits_with(0);
+    assert!(output.contains("pi is about 3.1415926"), "{output}");
+}
+
+#[test]
+fn hello_framework_runs_a_task() {
+    let cluster = Cluster::start(ClusterConfig::default()).unwrap();
+    let output =
+        RunningProgram::start(env!("CARGO_BIN_EXE_hello_framework"), &[&cluster.masters()]).exits_with(0);
+    assert!(output.contains("TASK_FINISHED"), "{output}");
 }

@@ -3,16 +3,17 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use driver::{Calls, DriverEvent, DriverHandle, seed, spawn_thread};
+use driver::{Calls, DriverEvent, DriverHandle, TellError, TypedMessage, seed, spawn_thread};
 use libactor::sync::lock;
-use protocol::TaskStatus;
+use libactor::{Behavior, Message};
 use protocol::messages::ExecutorCallKind;
+use protocol::{Source, TaskId, TaskState, TaskStatus};
 
 use crate::core::{Input, SessionConfig};
 use crate::edge::{self, Watchdog};
 use crate::environment::EnvironmentError;
 use crate::limits::MAX_CALLS;
-use crate::{Executor, Status};
+use crate::{ExecutorSubscriber, Status};
 
 /// The handle through which an executor calls its agent. Clones refer to the same driver.
 ///
@@ -28,7 +29,7 @@ pub struct ExecutorDriver {
 
 /// Everything that a driver needs when it is started.
 struct Startup {
-    executor: Box<dyn Executor>,
+    executor: ExecutorSubscriber,
     config: SessionConfig,
     calls: Calls<Input>,
     watchdog: Watchdog,
@@ -40,19 +41,29 @@ impl ExecutorDriver {
     ///
     /// # Errors
     /// If a variable is missing or invalid.
-    pub fn new(executor: impl Executor) -> Result<Self, EnvironmentError> {
+    pub fn new(executor: impl Into<ExecutorSubscriber>) -> Result<Self, EnvironmentError> {
         let config = SessionConfig::from_environment(seed())?;
-        Ok(Self::with_startup(Box::new(executor), config, Watchdog::Enabled))
+        Ok(Self::with_startup(executor.into(), config, Watchdog::Enabled))
+    }
+
+    /// Creates a driver as [`new`](Self::new) does, for the actor that `make` returns. See [`ExecutorSubscriber::actor`].
+    ///
+    /// # Errors
+    /// If a variable is missing or invalid.
+    pub fn with_actor<A: Behavior>(
+        make: impl FnOnce(Self) -> A + Send + 'static,
+    ) -> Result<Self, EnvironmentError> {
+        Self::new(ExecutorSubscriber::actor(make))
     }
 
     /// Creates a driver with this configuration, for a process that has other work too.
     ///
     /// A driver made by [`new`](Self::new) kills its process if a shutdown takes too long; this one does not.
-    pub fn with_config(executor: Box<dyn Executor>, config: SessionConfig) -> Self {
-        Self::with_startup(executor, config, Watchdog::Disabled)
+    pub fn with_config(executor: impl Into<ExecutorSubscriber>, config: SessionConfig) -> Self {
+        Self::with_startup(executor.into(), config, Watchdog::Disabled)
     }
 
-    fn with_startup(executor: Box<dyn Executor>, config: SessionConfig, watchdog: Watchdog) -> Self {
+    fn with_startup(executor: ExecutorSubscriber, config: SessionConfig, watchdog: Watchdog) -> Self {
         let (driver, calls) = Self::without_thread();
         *lock(&driver.startup) = Some(Startup { executor, config, calls, watchdog });
         driver
@@ -139,7 +150,20 @@ impl ExecutorDriver {
         self.handle.call(Input::Call(ExecutorCallKind::Update(status)))
     }
 
-    /// Sends a message to the scheduler. It is delivered at most once.
+    /// Sends a [status update](Self::send_status_update) that contains only the state of a task.
+    pub fn report(&self, task_id: &TaskId, state: TaskState) -> Status {
+        self.send_status_update(TaskStatus::new(task_id.clone(), state, Source::Executor))
+    }
+
+    /// Sends a message to the handler for its type in the scheduler's actor. It is delivered at most once.
+    ///
+    /// # Errors
+    /// The type has no usable name, or the value is too large or cannot be encoded.
+    pub fn tell<M: Message>(&self, message: M) -> Result<Status, TellError> {
+        Ok(self.send_framework_message(TypedMessage::encode(&message)?))
+    }
+
+    /// Sends bytes to the scheduler. They are delivered at most once.
     pub fn send_framework_message(&self, data: impl Into<Bytes>) -> Status {
         self.handle.call(Input::Call(ExecutorCallKind::Message(data.into())))
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use driver::{Calls, Outcome, SessionEdge, spawn_callback_thread, spawn_session, with_node};
+use driver::{Calls, Outcome, SessionEdge, spawn_session, with_node};
 use libactor::security::Security;
 use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{Me, Node, NodeConfig, Pid};
@@ -12,7 +12,7 @@ use protocol::messages::ExecutorEvent;
 
 use crate::core::{Callback, Input, Output, Session, SessionConfig};
 use crate::process;
-use crate::{Executor, ExecutorDriver};
+use crate::{ExecutorDriver, ExecutorSubscriber, subscriber};
 
 pub(crate) type Callbacks = driver::Callbacks<Input, Callback>;
 
@@ -107,17 +107,14 @@ pub(crate) async fn run_session(
 /// Runs a driver on a node of its own, with a callback thread.
 pub(crate) async fn run_driver(
     driver: ExecutorDriver,
-    executor: Box<dyn Executor>,
+    ExecutorSubscriber(target): ExecutorSubscriber,
     config: SessionConfig,
     mut calls: Calls<Input>,
     watchdog: Watchdog,
 ) -> Outcome {
     with_node(node_config(&config), async move |node| {
         let handle = driver.handle().clone();
-        let dispatch = move |executor: &mut Box<dyn Executor>, callback| {
-            run_callback(&driver, &mut **executor, callback);
-        };
-        match spawn_callback_thread("executor-callbacks", handle, executor, dispatch) {
+        match target.start("executor-callbacks", handle, driver, subscriber::deliver) {
             Ok(callbacks) => {
                 let session = Session::new(config);
                 run_session(node, session, Input::Start, callbacks, watchdog, &mut calls).await
@@ -136,25 +133,5 @@ pub(crate) fn node_config(config: &SessionConfig) -> NodeConfig {
         security: config.token.clone().map_or_else(Security::open, Security::with_login),
         protocols: protocol::version::PROTOCOLS,
         ..NodeConfig::default()
-    }
-}
-
-fn run_callback(driver: &ExecutorDriver, executor: &mut dyn Executor, callback: Callback) {
-    match callback {
-        Callback::Registered { executor: info, framework, agent_id, agent } => {
-            executor.registered(driver, &info, &framework, &agent_id, &agent);
-        }
-        Callback::Reregistered { agent_id, agent } => executor.reregistered(driver, &agent_id, &agent),
-        Callback::Disconnected => executor.disconnected(driver),
-        Callback::Launch(task) => executor.launch_task(driver, task),
-        Callback::LaunchGroup(tasks) => {
-            for task in tasks {
-                executor.launch_task(driver, task);
-            }
-        }
-        Callback::Kill { task_id, kill_policy } => executor.kill_task(driver, &task_id, kill_policy),
-        Callback::Message(data) => executor.framework_message(driver, data),
-        Callback::Shutdown => executor.shutdown(driver),
-        Callback::Error(message) => executor.error(driver, &message),
     }
 }

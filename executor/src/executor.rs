@@ -4,8 +4,9 @@ use bytes::Bytes;
 use protocol::{AgentId, AgentInfo, ExecutorInfo, FrameworkInfo, KillPolicy, TaskId, TaskInfo};
 
 use crate::ExecutorDriver;
+use crate::core::Callback;
 
-/// Runs the tasks of one framework on one agent.
+/// Runs the tasks of one framework on one agent. This is the [`ExecutorSubscriber`](crate::ExecutorSubscriber) for programs without actors.
 ///
 /// The driver runs callbacks one at a time, on a thread of their own. A slow callback delays only the callbacks after
 /// it. A panic in a callback ends the driver, if the program is built to unwind panics.
@@ -58,5 +59,25 @@ pub trait Executor: Send + 'static {
     /// An error has aborted the driver. No other callback follows.
     fn error(&mut self, driver: &ExecutorDriver, message: &str) {
         let _ = (driver, message);
+    }
+}
+
+pub(crate) fn run_callback(driver: &ExecutorDriver, executor: &mut dyn Executor, callback: Callback) {
+    match callback {
+        Callback::Registered { executor: info, framework, agent_id, agent } => {
+            executor.registered(driver, &info, &framework, &agent_id, &agent);
+        }
+        Callback::Reregistered { agent_id, agent } => executor.reregistered(driver, &agent_id, &agent),
+        Callback::Disconnected => executor.disconnected(driver),
+        Callback::Launch(task) => executor.launch_task(driver, task),
+        Callback::LaunchGroup(tasks) => {
+            for task in tasks {
+                executor.launch_task(driver, task);
+            }
+        }
+        Callback::Kill { task_id, kill_policy } => executor.kill_task(driver, &task_id, kill_policy),
+        Callback::Message(data) => executor.framework_message(driver, data),
+        Callback::Shutdown => executor.shutdown(driver),
+        Callback::Error(message) => executor.error(driver, &message),
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! | item | purpose |
 //! |---|---|
-//! | [`Executor`] | the callbacks of a custom executor |
+//! | [`events`], [`ExecutorSubscriber`] | the messages for the actor of a custom executor, and where that actor runs |
+//! | [`Executor`] | the same events as callbacks |
 //! | [`ExecutorDriver`] | the executor's calls to its agent |
 //! | [`task`] | the built-in executor, which starts and stops the containers of a task, and reports their states |
 //! | [`container`] | prepares, starts and supervises the command of one container |
@@ -12,19 +13,19 @@
 //! The agent starts an executor as a process and passes the configuration in environment variables:
 //!
 //! ```no_run
-//! use executor::{Executor, ExecutorDriver};
-//! use executor::protocol::{Source, TaskInfo, TaskState, TaskStatus};
+//! use executor::ExecutorDriver;
+//! use executor::protocol::{TaskInfo, TaskState};
 //!
-//! struct Quick;
+//! struct Quick(ExecutorDriver);
 //!
-//! impl Executor for Quick {
-//!     fn launch_task(&mut self, driver: &ExecutorDriver, task: TaskInfo) {
-//!         driver.send_status_update(TaskStatus::new(task.task_id.clone(), TaskState::Running, Source::Executor));
-//!         driver.send_status_update(TaskStatus::new(task.task_id, TaskState::Finished, Source::Executor));
+//! #[libactor::actor]
+//! impl Quick {
+//!     fn launch(&mut self, task: TaskInfo) {
+//!         self.0.report(&task.task_id, TaskState::Finished);
 //!     }
 //! }
 //!
-//! ExecutorDriver::new(Quick)?.run();
+//! ExecutorDriver::with_actor(Quick)?.run();
 //! # Ok::<(), executor::EnvironmentError>(())
 //! ```
 
@@ -37,6 +38,7 @@ mod driver;
 mod edge;
 mod environment;
 mod error;
+pub mod events;
 mod executor;
 mod formats;
 #[cfg(test)]
@@ -46,13 +48,15 @@ pub mod limits;
 mod own_process;
 mod piped;
 mod process;
+mod subscriber;
 pub mod task;
 
 pub use protocol;
 
-pub use ::driver::Status;
+pub use ::driver::{Status, TellError};
 pub use core::SessionConfig;
 pub use driver::ExecutorDriver;
 pub use environment::EnvironmentError;
 pub use executor::Executor;
 pub use formats::formats;
+pub use subscriber::ExecutorSubscriber;

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use driver::{DriverHandle, seed};
-use libactor::Node;
+use driver::{DriverHandle, TellError, TypedMessage, seed};
 use libactor::detect::AddressError;
 use libactor::login::Token;
 use libactor::security::NodeCertificate;
+use libactor::sync::lock;
+use libactor::{Behavior, Message, Node};
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request};
 use protocol::{
     AgentId, ExecutorId, Filters, FrameworkInfo, KillPolicy, OfferConstraints, OfferId, Operation,
@@ -19,11 +20,11 @@ use protocol::{
 use crate::core::{Input, SessionConfig};
 use crate::edge::{self, Startup};
 use crate::limits::MAX_CALLS;
-use crate::{CallbackHandler, Status};
+use crate::{ExecutorAddress, Status, Subscriber};
 
 /// The handle through which a framework calls the master. Clones refer to the same driver.
 ///
-/// All methods return the driver's [`Status`], and may be called from any thread, also from callbacks. Only
+/// Calls return the driver's [`Status`], and may be called from any thread, also from handlers. Only
 /// [`join`](Self::join) and [`run`](Self::run) block.
 ///
 /// A driver that is not running ignores calls. Calls made while no master leads are dropped, with the exceptions that
@@ -34,11 +35,13 @@ pub struct SchedulerDriver {
     handle: DriverHandle<Input>,
     /// Taken by the first call of [`SchedulerDriver::start`].
     startup: Arc<Mutex<Option<Startup>>>,
+    /// The executor whose typed message is being delivered.
+    sender: Arc<Mutex<Option<ExecutorAddress>>>,
 }
 
 /// Configures a [`SchedulerDriver`]. Made by [`SchedulerDriver::builder`].
 pub struct Builder {
-    scheduler: Box<dyn CallbackHandler>,
+    scheduler: Subscriber,
     framework: FrameworkInfo,
     masters: String,
     implicit_acknowledgements: bool,
@@ -51,7 +54,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Whether the driver acknowledges an update when `status_update` has returned. Enabled by default; otherwise the
+    /// Whether the driver acknowledges an update when its handler has returned. Enabled by default; otherwise the
     /// framework must call [`SchedulerDriver::acknowledge_status_update`].
     #[must_use]
     pub fn implicit_acknowledgements(mut self, implicit: bool) -> Self {
@@ -124,7 +127,7 @@ impl Builder {
         let (handle, calls) = DriverHandle::new(MAX_CALLS);
         let Self { scheduler, listen, node, token, certificate, .. } = self;
         let startup = Startup { scheduler, config, masters, calls, listen, token, certificate, node };
-        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))) })
+        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))), sender: Arc::default() })
     }
 }
 
@@ -135,17 +138,29 @@ impl SchedulerDriver {
     /// # Errors
     /// If the addresses of the masters are invalid.
     pub fn new(
-        scheduler: impl CallbackHandler,
+        scheduler: impl Into<Subscriber>,
         framework: FrameworkInfo,
         masters: &str,
     ) -> Result<Self, AddressError> {
         Self::builder(scheduler, framework, masters).build()
     }
 
+    /// Creates a driver as [`new`](Self::new) does, for the actor that `make` returns. See [`Subscriber::actor`].
+    ///
+    /// # Errors
+    /// If the addresses of the masters are invalid.
+    pub fn with_actor<A: Behavior>(
+        make: impl FnOnce(Self) -> A + Send + 'static,
+        framework: FrameworkInfo,
+        masters: &str,
+    ) -> Result<Self, AddressError> {
+        Self::new(Subscriber::actor(make), framework, masters)
+    }
+
     /// Returns a builder, for drivers that need more configuration than [`new`](Self::new) takes.
-    pub fn builder(scheduler: impl CallbackHandler, framework: FrameworkInfo, masters: &str) -> Builder {
+    pub fn builder(scheduler: impl Into<Subscriber>, framework: FrameworkInfo, masters: &str) -> Builder {
         Builder {
-            scheduler: Box::new(scheduler),
+            scheduler: scheduler.into(),
             framework,
             masters: masters.to_owned(),
             implicit_acknowledgements: true,
@@ -164,7 +179,7 @@ impl SchedulerDriver {
 
     /// Starts the driver: it finds the leading master and subscribes.
     pub fn start(&self) -> Status {
-        let startup = libactor::sync::lock(&self.startup).take();
+        let startup = lock(&self.startup).take();
         if let Some(startup) = startup
             && self.handle.start()
         {
@@ -186,7 +201,8 @@ impl SchedulerDriver {
 
     /// Blocks until the driver has ended and its last messages have been sent. Returns at once if a callback calls it.
     ///
-    /// Do not call it on the thread of a node that was set with [`Builder::node`]: use [`ended`](Self::ended).
+    /// Do not call it on the thread of a node that was set with [`Builder::node`] or [`Subscriber::named`]: use
+    /// [`ended`](Self::ended).
     pub fn join(&self) -> Status {
         self.handle.join()
     }
@@ -322,7 +338,27 @@ impl SchedulerDriver {
         self.call(Call::ReconcileOperations { operations })
     }
 
-    /// Sends a message to an executor. It is delivered at most once.
+    /// Sends a message to the handler for its type in an executor's actor. It is delivered at most once.
+    ///
+    /// # Errors
+    /// The type has no usable name, or the value is too large or cannot be encoded.
+    pub fn tell<M: Message>(&self, to: &ExecutorAddress, message: M) -> Result<Status, TellError> {
+        Ok(self.send_framework_message(&to.executor_id, &to.agent_id, TypedMessage::encode(&message)?))
+    }
+
+    /// Returns the executor whose typed message the driver is delivering. Call it in the handler of that message.
+    pub fn sender(&self) -> Option<ExecutorAddress> {
+        lock(&self.sender).clone()
+    }
+
+    pub(crate) async fn with_sender<F: Future>(&self, sender: ExecutorAddress, delivery: F) -> F::Output {
+        *lock(&self.sender) = Some(sender);
+        let result = delivery.await;
+        *lock(&self.sender) = None;
+        result
+    }
+
+    /// Sends bytes to an executor. They are delivered at most once.
     pub fn send_framework_message(
         &self,
         executor_id: &ExecutorId,

@@ -2,9 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use driver::{
-    Calls, DriverHandle, Outcome, SessionEdge, spawn_callback_thread, spawn_session, spawn_thread, with_node,
-};
+use driver::{Calls, DriverHandle, Outcome, SessionEdge, spawn_session, spawn_thread, with_node};
 use libactor::detect::{self, Leader};
 use libactor::login::Token;
 use libactor::security::NodeCertificate;
@@ -18,11 +16,11 @@ use zookeeper::MasterSource;
 
 use crate::core::{Callback, Input, Output, Session, SessionConfig};
 use crate::leader::detect_leader;
-use crate::{CallbackHandler, SchedulerDriver, security};
+use crate::{SchedulerDriver, Subscriber, security, subscriber};
 
 /// Everything that a driver needs when it is started.
 pub(crate) struct Startup {
-    pub(crate) scheduler: Box<dyn CallbackHandler>,
+    pub(crate) scheduler: Subscriber,
     pub(crate) config: SessionConfig,
     pub(crate) masters: MasterSource,
     pub(crate) calls: Calls<Input>,
@@ -136,12 +134,9 @@ async fn run_session(
     startup: Startup,
     queued_callbacks: Option<Gauge>,
 ) -> Outcome {
-    let Startup { scheduler, config, masters, mut calls, .. } = startup;
+    let Startup { scheduler: Subscriber(target), config, masters, mut calls, .. } = startup;
     let handle = driver.handle().clone();
-    let dispatch = move |scheduler: &mut Box<dyn CallbackHandler>, callback| {
-        scheduler.handle_callback(&driver, callback);
-    };
-    let callbacks = match spawn_callback_thread("scheduler-callbacks", handle, scheduler, dispatch) {
+    let callbacks = match target.start("scheduler-callbacks", handle, driver, subscriber::deliver) {
         Ok(callbacks) => callbacks,
         Err(error) => return Outcome::aborted(format!("cannot start the callback thread: {error}")),
     };

@@ -7,7 +7,7 @@ use protocol::{AgentId, ExecutorId, FrameworkId, InverseOffer, Offer, OfferId, O
 use crate::SchedulerDriver;
 use crate::core::Callback;
 
-/// The scheduler of a framework.
+/// The scheduler of a framework, as callbacks. This is the [`Subscriber`](crate::Subscriber) for programs without actors.
 ///
 /// The driver runs callbacks one at a time, on a thread of their own. A slow callback delays only the callbacks after
 /// it; [`crate::core`] describes which of them are shed when too many wait. A panic in a callback aborts the driver, if

@@ -82,7 +82,7 @@ pub enum Output {
     Terminate(Outcome),
 }
 
-/// A call of a method of [`Executor`](crate::Executor).
+/// An event for the [`ExecutorSubscriber`](crate::ExecutorSubscriber).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Callback {
     /// The executor has subscribed for the first time.

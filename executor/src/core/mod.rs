@@ -298,6 +298,16 @@ impl Session {
                 out.push(Output::Watchdog { after: self.config.shutdown_grace });
                 self.terminate(Status::Aborted, out);
             }
+            DriverEvent::SubscriberEnded { reason } => match self.phase {
+                Phase::Running => {
+                    self.error = Some(reason);
+                    out.push(Output::Watchdog { after: self.config.shutdown_grace });
+                    self.drain(now, Status::Aborted, out);
+                }
+                Phase::ShuttingDown => self.drain(now, Status::Aborted, out),
+                Phase::Failing => self.terminate(Status::Aborted, out),
+                Phase::Draining { .. } | Phase::Terminated { .. } => {}
+            },
             DriverEvent::CallsOverflowed => {
                 self.fail("too many calls are queued: some were lost".to_owned(), out);
             }

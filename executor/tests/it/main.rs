@@ -163,7 +163,7 @@ fn a_custom_executor_runs_from_subscription_to_shutdown() {
         let mut agent = Agent::start().await;
         // The watchdog must not fire: it would kill the process of the tests.
         let config = SessionConfig { shutdown_grace: Duration::from_secs(3600), ..agent.session() };
-        let driver = ExecutorDriver::with_config(Box::new(Echo), config);
+        let driver = ExecutorDriver::with_config(Echo, config);
         assert_eq!(driver.start(), Status::Running);
         let pid = agent.launch("").await;
         let status = agent.update().await;
@@ -185,7 +185,7 @@ fn a_panic_aborts_the_driver() {
     run(async {
         let mut agent = Agent::start().await;
         let config = SessionConfig { shutdown_grace: Duration::from_secs(3600), ..agent.session() };
-        let driver = ExecutorDriver::with_config(Box::new(Echo), config);
+        let driver = ExecutorDriver::with_config(Echo, config);
         driver.start();
         let pid = agent.launch("").await;
         agent.update().await;

@@ -51,7 +51,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use executor::Executor;
+use executor::ExecutorSubscriber;
 use libactor::{Clock, Time};
 use protocol::{ExecutorInfo, Resources};
 use tempfile::TempDir;
@@ -61,7 +61,7 @@ pub use messages::{MessageFilter, MessageWatch, ObservedMessage};
 use thread::{ClusterThread, ThreadRequest};
 
 /// Creates the executor that a framework has requested. `None` fails the launch.
-pub type ExecutorFactory = Arc<dyn Fn(&ExecutorInfo) -> Option<Box<dyn Executor>> + Send + Sync>;
+pub type ExecutorFactory = Arc<dyn Fn(&ExecutorInfo) -> Option<ExecutorSubscriber> + Send + Sync>;
 
 /// Maximum number of requests that wait for the cluster's thread.
 const MAX_REQUESTS: usize = 64;

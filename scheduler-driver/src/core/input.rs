@@ -81,7 +81,7 @@ pub enum Output {
     Terminate(Outcome),
 }
 
-/// A call of a method of [`Scheduler`](crate::Scheduler).
+/// An event for the [`Subscriber`](crate::Subscriber).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Callback {
     /// The framework has subscribed for the first time since the driver was started.

@@ -227,6 +227,10 @@ impl Session {
                 self.error = Some(format!("a callback of the scheduler panicked: {message}"));
                 self.terminate(Status::Aborted, out);
             }
+            DriverEvent::SubscriberEnded { reason } => {
+                self.error.get_or_insert(reason);
+                self.terminate(Status::Aborted, out);
+            }
             DriverEvent::CallsOverflowed => {
                 self.fail("too many calls are queued: some were lost".to_owned());
             }

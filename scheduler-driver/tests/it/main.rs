@@ -1,6 +1,8 @@
 //! Tests of drivers against masters that the test plays.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod actors;
+
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::Duration;

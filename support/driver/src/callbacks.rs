@@ -49,31 +49,29 @@ impl<I, C> fmt::Debug for Callbacks<I, C> {
     }
 }
 
-/// Starts a thread that runs callbacks on `user`, a scheduler or an executor, by `dispatch`.
+/// Starts a thread that runs callbacks with `run`, which owns a scheduler or an executor.
 ///
-/// A panic of a callback is reported to the session and ends the thread. `user` is leaked then: its state may be
+/// A panic of a callback is reported to the session and ends the thread. `run` is leaked then: its state may be
 /// inconsistent, and its destructor could panic again.
 ///
 /// # Errors
 /// If the operating system cannot start a thread.
-pub fn spawn_callback_thread<I, C, U>(
+pub(crate) fn spawn_callback_thread<I, C>(
     name: &str,
     handle: DriverHandle<I>,
-    mut user: U,
-    mut dispatch: impl FnMut(&mut U, C) + Send + 'static,
+    mut run: impl FnMut(C) + Send + 'static,
 ) -> io::Result<Callbacks<I, C>>
 where
     I: From<DriverEvent> + Send + 'static,
     C: Callback,
-    U: Send + 'static,
 {
     let (callbacks, mut receiver) = Callbacks::channel(handle.clone());
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         handle.set_callback_thread(thread::current().id());
         while let Some(callback) = receiver.blocking_recv() {
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| dispatch(&mut user, callback))) {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(callback))) {
                 handle.report(DriverEvent::CallbackPanicked { message: libactor::panics::message(&*panic) });
-                std::mem::forget(user);
+                std::mem::forget(run);
                 return;
             }
             handle.report(DriverEvent::CallbackReturned);

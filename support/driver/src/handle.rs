@@ -177,6 +177,12 @@ impl<I: From<DriverEvent>> DriverHandle<I> {
         let _ = self.0.calls.blocking_send(event.into());
     }
 
+    /// Reports an event to the session, and waits while the queue is full.
+    pub(crate) async fn report_async(&self, event: DriverEvent) {
+        // An error means that the session is over.
+        let _ = self.0.calls.send(event.into()).await;
+    }
+
     /// Reports an event to the session. For callbacks that run on the session's own thread, where blocking would be a
     /// deadlock.
     pub fn try_report(&self, event: DriverEvent) {

@@ -6,25 +6,30 @@
 //! ```text
 //!  user code ── call ──► DriverHandle ── queue ──► Calls ──► SessionActor ──► master or agent
 //!      ▲                                                          │
-//!      └──────────── callback thread ◄──── Callbacks ◄────────────┘
+//!      └──────────────── EventTarget ◄──── Callbacks ◄────────────┘
 //! ```
 //!
 //! | to | use |
 //! |---|---|
 //! | accept calls from any thread, know the status, wait for the end | [`DriverHandle`], [`Calls`] |
-//! | run callbacks, one at a time | [`spawn_callback_thread`], [`Callbacks`], [`Callback`] |
+//! | deliver events to an actor or to callbacks, one at a time | [`EventTarget`], [`Callbacks`], [`Callback`] |
+//! | exchange values between a scheduler and an executor | [`TypedMessage`] |
 //! | run the session | [`spawn_session`], [`SessionActor`], [`SessionEdge`] |
 //! | give a driver its own thread and node | [`spawn_thread`], [`with_node`] |
 
 mod callbacks;
 mod handle;
 mod session;
+mod target;
+mod typed;
 
 use std::fmt;
 
-pub use callbacks::{Callback, Callbacks, spawn_callback_thread};
+pub use callbacks::{Callback, Callbacks};
 pub use handle::{Calls, DriverHandle};
 pub use session::{SessionActor, SessionEdge, spawn_session, spawn_thread, with_node};
+pub use target::{EventTarget, notify};
+pub use typed::{MAX_MESSAGE_BYTES, TellError, TypedMessage};
 
 /// The state of a driver. Source: Mesos `Status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,6 +96,11 @@ pub enum DriverEvent {
     CallbackPanicked {
         /// The message of the panic.
         message: String,
+    },
+    /// The actor that receives the events has ended, or could not start. No further event can be delivered.
+    SubscriberEnded {
+        /// The error that the driver reports.
+        reason: String,
     },
     /// The queue of calls was full: at least one call was lost.
     CallsOverflowed,

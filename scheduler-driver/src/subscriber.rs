@@ -1,0 +1,94 @@
+//! Converts the events of the session to messages for the user's actor.
+
+use driver::{EventTarget, TypedMessage, notify};
+use libactor::{ActorFeed, Behavior, Node, NotHandled};
+use protocol::{Filters, Offer};
+
+use crate::core::Callback;
+use crate::events::{
+    AgentLost, Disconnected, DriverFailed, ExecutorData, ExecutorLost, InverseOfferRescinded, OfferBatch,
+    OfferRescinded, Registered, Reregistered,
+};
+use crate::{CallbackHandler, ExecutorAddress, SchedulerDriver};
+
+/// The receiver of a driver's events: an actor, or a value that implements [`Scheduler`](crate::Scheduler).
+///
+/// An actor receives the [`events`](crate::events) for which it has handlers, one at a time. If the actor stops or fails, the
+/// driver aborts.
+pub struct Subscriber(pub(crate) EventTarget<SchedulerDriver, Callback>);
+
+impl Subscriber {
+    /// Lets the driver spawn an actor, on a thread and a private node that end with the driver.
+    pub fn actor<A: Behavior>(make: impl FnOnce(SchedulerDriver) -> A + Send + 'static) -> Self {
+        Self(EventTarget::hosted(make))
+    }
+
+    /// Subscribes an actor of your own node. Spawn the actor before you start the driver; the actor outlives the driver.
+    ///
+    /// Every peer that the node trusts can send events to the actor too.
+    pub fn named(node: &Node, name: &str) -> Self {
+        Self(EventTarget::named(node, name))
+    }
+}
+
+impl<H: CallbackHandler> From<H> for Subscriber {
+    fn from(mut handler: H) -> Self {
+        Self(EventTarget::function(move |driver, event| handler.handle_callback(driver, event)))
+    }
+}
+
+/// Returns when the actor has handled an event.
+pub(crate) async fn deliver(
+    actor: &ActorFeed,
+    driver: &SchedulerDriver,
+    event: Callback,
+) -> Result<(), NotHandled> {
+    match event {
+        Callback::Registered { framework_id, master } => {
+            notify(actor, Registered { framework_id, master }).await
+        }
+        Callback::Reregistered { master } => notify(actor, Reregistered { master }).await,
+        Callback::Disconnected => notify(actor, Disconnected).await,
+        Callback::Offers(offers) => deliver_offers(actor, driver, offers).await,
+        Callback::Rescinded(id) => notify(actor, OfferRescinded(id)).await,
+        Callback::InverseOffers(offers) => {
+            for offer in offers {
+                notify(actor, offer).await?;
+            }
+            Ok(())
+        }
+        Callback::InverseOfferRescinded(id) => notify(actor, InverseOfferRescinded(id)).await,
+        Callback::Update(status) => notify(actor, status).await,
+        Callback::OperationUpdate(status) => notify(actor, status).await,
+        Callback::Message { executor_id, agent_id, data } => {
+            let executor = ExecutorAddress { agent_id, executor_id };
+            let Some(message) = TypedMessage::parse(&data) else {
+                return actor.deliver(ExecutorData { executor, data }).await;
+            };
+            driver.with_sender(executor, message.deliver(actor)).await
+        }
+        Callback::AgentLost(id) => notify(actor, AgentLost(id)).await,
+        Callback::ExecutorLost { executor_id, agent_id, status } => {
+            notify(actor, ExecutorLost { executor: ExecutorAddress { agent_id, executor_id }, status }).await
+        }
+        Callback::Error(message) => notify(actor, DriverFailed(message)).await,
+    }
+}
+
+async fn deliver_offers(
+    actor: &ActorFeed,
+    driver: &SchedulerDriver,
+    offers: Vec<Offer>,
+) -> Result<(), NotHandled> {
+    if actor.accepts::<OfferBatch>() {
+        actor.deliver(OfferBatch(offers)).await?;
+    } else if actor.accepts::<Offer>() {
+        for offer in offers {
+            actor.deliver(offer).await?;
+        }
+    } else {
+        // Unanswered offers would withhold their resources from all other frameworks.
+        driver.decline_offers(offers.into_iter().map(|offer| offer.id), Filters::default());
+    }
+    Ok(())
+}
