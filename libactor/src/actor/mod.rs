@@ -7,6 +7,7 @@
 mod actions;
 mod context;
 mod entry;
+mod feed;
 mod incoming;
 mod install;
 pub(crate) mod kind;
@@ -23,10 +24,11 @@ use actix::Actor;
 use crate::{Message, Pid, Request};
 pub use context::Context;
 pub(crate) use entry::{
-    Accepted, ActorEntry, Delivery, EXITED, FINISH, Finish, InstalledMessage, LinkEnd, Undelivered,
+    Accepted, ActorEntry, Delivery, EXITED, FINISH, Finish, InstalledMessage, LinkEnd, RECEIPT, Undelivered,
 };
 pub(crate) use incoming::{Incoming, IncomingRequest, Origin};
 
+pub use feed::{ActorFeed, NotHandled};
 pub use install::Install;
 pub(crate) use install::{Handlers, Installed, installed};
 pub use local::{LocalAddress, LocalSendError};

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::Node;
 use crate::actor::{
     ActorEntry, Behavior, Context, EXITED, Ending, FINISH, Handlers, Install, Installed, LinkEnd, Me,
-    RunningActor, installed,
+    RECEIPT, RunningActor, installed,
 };
 use crate::incident::Incident;
 use crate::pid::stream_id;
@@ -254,7 +254,7 @@ impl Node {
     pub(crate) fn release_actor(&self, entry: &Arc<ActorEntry>) {
         let rest = entry.mailbox.close();
         self.actor_ended(entry);
-        let messages = rest.iter().filter(|batch| ![EXITED, FINISH].contains(&batch.handler));
+        let messages = rest.iter().filter(|batch| ![EXITED, FINISH, RECEIPT].contains(&batch.handler));
         let abandoned: usize = messages.map(|batch| batch.messages.len()).sum();
         drop(rest);
         self.report_incidents(
