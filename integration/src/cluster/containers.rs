@@ -18,6 +18,7 @@ use protocol::ContainerId;
 use tokio::sync::mpsc;
 
 use super::ExecutorFactory;
+use super::hosts::{ClusterHost, ClusterHosts};
 
 /// Maximum number of events that wait for the agent.
 const MAX_EVENTS: usize = 4096;
@@ -44,6 +45,8 @@ pub(super) struct InProcessContainerizer {
     executors: ExecutorFactory,
     events: mpsc::Sender<ContainerEvent>,
     containers: Arc<Mutex<Containers>>,
+    hosts: Arc<ClusterHosts>,
+    host: ClusterHost,
 }
 
 impl InProcessContainerizer {
@@ -52,15 +55,21 @@ impl InProcessContainerizer {
         clock: Clock,
         seed: u64,
         executors: ExecutorFactory,
+        hosts: Arc<ClusterHosts>,
+        host: ClusterHost,
     ) -> (Self, mpsc::Receiver<ContainerEvent>) {
         let (events, receiver) = mpsc::channel(MAX_EVENTS);
-        (Self { work_dir, clock, seed, executors, events, containers: Default::default() }, receiver)
+        (
+            Self { work_dir, clock, seed, executors, events, containers: Default::default(), hosts, host },
+            receiver,
+        )
     }
 }
 
 impl Drop for InProcessContainerizer {
     /// Terminates the executors, since they must not outlive the agent here.
     fn drop(&mut self) {
+        self.hosts.remove_executors_of(self.host);
         for running in lock(&self.containers).running.values() {
             terminate(running);
         }
@@ -97,6 +106,8 @@ impl Containerizer for InProcessContainerizer {
         };
         let events = self.events.clone();
         let containers = self.containers.clone();
+        let hosts = self.hosts.clone();
+        hosts.add_executor(self.host, launch.spec.executor.executor_id.clone());
         libactor::task::spawn_local(async move {
             let container_id = launch.spec.container_id.clone();
             let launched = |result| ContainerEvent::Launched { container_id: container_id.clone(), result };
@@ -116,6 +127,7 @@ impl Containerizer for InProcessContainerizer {
                 RunningExecutor::Command(executor) => executor.ended().await,
                 RunningExecutor::Custom(driver) => driver.ended().await,
             };
+            hosts.remove_executor(&launch.spec.executor.executor_id);
             lock(&containers).running.remove(&container_id);
             let end = ContainerEnd::with_status(i32::from(status != Status::Stopped));
             report(&events, ContainerEvent::Exited { container_id, end }).await;

@@ -1,4 +1,4 @@
-//! A whole cluster inside one process, for tests of frameworks.
+//! A whole cluster inside one process, for tests of actors, jobs and frameworks.
 //!
 //! The cluster runs the real masters and agents. They share a thread, and each has a node that listens on a
 //! free port of the loopback address. The masters replicate their registry, but keep it in memory. Tasks of
@@ -8,6 +8,8 @@
 //!
 //! A test can pause and advance time ([`Cluster::pause`], [`Cluster::advance`]), drop or observe selected
 //! messages ([`Cluster::drop_messages`], [`Cluster::watch`]), and stop and restart masters and agents.
+//! It can also end the leader ([`Cluster::stop_leader`]), and cut links ([`Cluster::cut_link`]). [`Cluster::client`] submits
+//! jobs, and [`Cluster::program`] starts pools of actors. Jobs have no images, uploads or accounting here.
 //!
 //! ```
 //! use integration::cluster::{Cluster, ClusterConfig};
@@ -39,7 +41,9 @@
 
 mod containers;
 mod disk;
+mod hosts;
 mod messages;
+mod scheduler;
 mod thread;
 
 use std::collections::BTreeMap;
@@ -53,10 +57,13 @@ use std::time::Duration;
 
 use executor::ExecutorSubscriber;
 use libactor::{Clock, Time};
+use meseta_actors::{ActorTypes, Program};
 use protocol::{ExecutorInfo, Resources};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
+pub use hosts::ClusterHost;
+use hosts::ClusterHosts;
 pub use messages::{MessageFilter, MessageWatch, ObservedMessage};
 use thread::{ClusterThread, ThreadRequest};
 
@@ -143,6 +150,8 @@ pub struct Cluster {
     clock: Clock,
     masters: Vec<SocketAddr>,
     messages: messages::MessageRules,
+    hosts: Arc<ClusterHosts>,
+    agents: usize,
     work_dir: TempDir,
 }
 
@@ -161,23 +170,88 @@ impl Cluster {
         let clock = Clock::manual(Clock::real().now());
         clock.resume();
         let messages = messages::MessageRules::default();
+        let hosts = Arc::<ClusterHosts>::default();
+        let agents = config.agents;
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
         let (ready, started) = sync_channel(1);
         // Seeds must differ between clusters, since containers are found by IDs that are derived from them.
         let seed = getrandom::u64().map_err(|error| failed(&error))?;
-        let thread =
-            ClusterThread::new(config, seed, clock.clone(), messages.clone(), work_dir.path().to_owned());
+        let thread = ClusterThread::new(
+            config,
+            seed,
+            clock.clone(),
+            messages.clone(),
+            hosts.clone(),
+            work_dir.path().to_owned(),
+        );
         let thread = std::thread::Builder::new()
             .name("meseta-cluster".into())
             .spawn(move || thread.run(receiver, ready))
             .map_err(|error| failed(&error))?;
         let masters = started.recv().map_err(|_| ClusterError::ThreadExited)??;
-        Ok(Self { requests, thread: Some(thread), clock, masters, messages, work_dir })
+        Ok(Self { requests, thread: Some(thread), clock, masters, messages, hosts, agents, work_dir })
     }
 
     /// Returns the masters' addresses in the form that drivers accept, `ip:port,ip:port`.
     pub fn masters(&self) -> String {
         self.masters.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns a client, with which a test submits and inspects jobs. Its methods block.
+    pub fn client(&self) -> client::Client {
+        let masters = self.masters.iter().map(ToString::to_string).collect();
+        client::Client::new(client::Cluster { masters, token: None })
+            .with_leader_timeout(thread::ELECTION_TIMEOUT)
+    }
+
+    /// Starts a program in place of [`Program::start`]. Its pools are jobs of this cluster, and their actors run on threads
+    /// of this process. Drop the program before the cluster.
+    ///
+    /// # Errors
+    /// The system provides no socket or thread.
+    pub async fn program(&self, types: ActorTypes) -> Result<Program, meseta_actors::Error> {
+        // The first pool would otherwise use only some of the agents.
+        self.request(|reply| ThreadRequest::AwaitAgents { reply }).map_err(std::io::Error::other)?;
+        meseta_actors::in_process::program(self.client().masters(), types, self.hosts.clone()).await
+    }
+
+    /// Resets the connections between two hosts, and lets new ones fail. Drivers and HTTP clients are not affected.
+    ///
+    /// # Panics
+    /// If there is no such host, or the link is one between an owner and a master.
+    pub fn cut_link(&self, one: ClusterHost, other: ClusterHost) {
+        assert!(
+            self.neighbors(one).contains(&other) && self.neighbors(other).contains(&one),
+            "there is no link between {one:?} and {other:?}"
+        );
+        self.hosts.cut(one, other);
+    }
+
+    /// Cuts all links of a host. Its processes continue.
+    ///
+    /// # Panics
+    /// If there is no such host.
+    pub fn isolate(&self, host: ClusterHost) {
+        for other in self.neighbors(host) {
+            self.cut_link(host, other);
+        }
+    }
+
+    /// Restores all links that were cut.
+    pub fn restore_links(&self) {
+        self.hosts.restore();
+    }
+
+    fn neighbors(&self, host: ClusterHost) -> Vec<ClusterHost> {
+        let mut all: Vec<_> = (0..self.agents).map(ClusterHost::Agent).collect();
+        if host != ClusterHost::Owner {
+            all.extend((0..self.masters.len()).map(ClusterHost::Master));
+        }
+        if let ClusterHost::Agent(_) = host {
+            all.push(ClusterHost::Owner);
+        }
+        all.retain(|other| *other != host);
+        all
     }
 
     /// Returns the address of a master.
@@ -248,6 +322,15 @@ impl Cluster {
     /// If there is no such master, or it is stopped.
     pub fn stop_master(&self, index: usize) -> Result<(), ClusterError> {
         self.request(|reply| ThreadRequest::StopMaster { index, reply })
+    }
+
+    /// Kills the leading master, and returns its index.
+    ///
+    /// # Errors
+    /// As [`Self::leader`].
+    pub fn stop_leader(&self) -> Result<usize, ClusterError> {
+        let index = self.leader()?;
+        self.stop_master(index).map(|()| index)
     }
 
     /// Restarts a stopped master with its disk, on the same port.

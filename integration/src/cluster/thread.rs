@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use tokio::task::{JoinSet, LocalSet};
 
 use super::containers::InProcessContainerizer;
 use super::disk::MemoryDisk;
+use super::hosts::{ClusterHost, ClusterHosts};
 use super::messages::MessageRules;
 use super::{ClusterConfig, ClusterError};
 
@@ -33,7 +35,7 @@ const HEARTBEAT_TICKS: usize = 1;
 const ELECTION_TICKS: usize = 5;
 
 /// Maximum duration of an election on a loaded machine.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Receives the result of a request.
 pub(super) type ThreadReply<T> = SyncSender<Result<T, ClusterError>>;
@@ -46,6 +48,7 @@ pub(super) enum ThreadRequest {
     StartAgent { index: usize, reply: ThreadReply<()> },
     MasterMetrics { index: usize, reply: ThreadReply<BTreeMap<String, f64>> },
     Leader { reply: ThreadReply<usize> },
+    AwaitAgents { reply: ThreadReply<()> },
     End,
 }
 
@@ -68,6 +71,7 @@ pub(super) struct ClusterThread {
     seed: u64,
     clock: Clock,
     rules: MessageRules,
+    hosts: Arc<ClusterHosts>,
     work_dir: PathBuf,
     masters: Vec<ClusterNode>,
     members: Vec<MasterState>,
@@ -103,12 +107,13 @@ impl ClusterThread {
         seed: u64,
         clock: Clock,
         rules: MessageRules,
+        hosts: Arc<ClusterHosts>,
         work_dir: PathBuf,
     ) -> Self {
         let masters = Vec::new();
         let members = Vec::new();
         let agents = Vec::new();
-        Self { config, seed, clock, rules, work_dir, masters, members, agents, starts: 0 }
+        Self { config, seed, clock, rules, hosts, work_dir, masters, members, agents, starts: 0 }
     }
 
     /// Starts the cluster, reports the masters' addresses, and serves requests until the end.
@@ -140,8 +145,8 @@ impl ClusterThread {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         // Each master must know the addresses of the others before it starts.
         let mut nodes = Vec::new();
-        for _ in 0..self.config.masters {
-            nodes.push(self.bind(any, master::NAME).await?);
+        for index in 0..self.config.masters {
+            nodes.push(self.bind(any, master::NAME, ClusterHost::Master(index)).await?);
         }
         let founders = nodes.iter().enumerate();
         let founders: BTreeMap<_, _> =
@@ -193,9 +198,29 @@ impl ClusterThread {
                         async move { drop(reply.send(wait_for_leader(running).await)) },
                     );
                 }
+                ThreadRequest::AwaitAgents { reply } => drop(reply.send(self.wait_for_agents().await)),
                 ThreadRequest::End => return,
             }
         }
+    }
+
+    /// Waits until the running agents have registered, apart from those with cut links.
+    async fn wait_for_agents(&self) -> Result<(), ClusterError> {
+        let registered = async {
+            for (index, agent) in self.agents.iter().enumerate() {
+                let Some(node) =
+                    agent.node.as_ref().filter(|_| !self.hosts.has_cut(ClusterHost::Agent(index)))
+                else {
+                    continue;
+                };
+                while node.metrics().snapshot().get("slave/registered") != Some(&1.0) {
+                    tokio::time::sleep(TICK).await;
+                }
+            }
+        };
+        tokio::time::timeout(ELECTION_TIMEOUT, registered)
+            .await
+            .map_err(|_| failed("an agent has not registered"))
     }
 
     async fn end(&mut self) {
@@ -206,7 +231,12 @@ impl ClusterThread {
         }
     }
 
-    async fn bind(&mut self, address: SocketAddr, delegate: &str) -> Result<Node, ClusterError> {
+    async fn bind(
+        &mut self,
+        address: SocketAddr,
+        delegate: &str,
+        host: ClusterHost,
+    ) -> Result<Node, ClusterError> {
         access::ADVICE.install();
         if address.port() != 0 {
             wait_until_closed(address).await?;
@@ -216,10 +246,12 @@ impl ClusterThread {
             clock: self.clock.clone(),
             delegate: Some(delegate.to_owned()),
             check_machines: true,
+            dialer: Some(self.hosts.dialer(host)),
             version: version_info(),
             ..NodeConfig::default()
         };
         let node = Node::bind(config).await.map_err(failed)?;
+        self.hosts.add_node(host, node.address());
         node.set_filter(Some(self.rules.node_filter()));
         // The log belongs to the test, which ignores changes of the level.
         node.set_log_level_hook(|_| Ok(()));
@@ -249,7 +281,7 @@ impl ClusterThread {
 
     async fn start_master(&mut self, index: usize) -> Result<(), ClusterError> {
         stopped(&self.masters, "master", index)?;
-        let node = self.bind(self.masters[index].address, master::NAME).await?;
+        let node = self.bind(self.masters[index].address, master::NAME, ClusterHost::Master(index)).await?;
         self.run_master(index, node)
     }
 
@@ -269,6 +301,7 @@ impl ClusterThread {
         // Use real time, so that masters do not suspect each other when the cluster's clock is paused or
         // advanced.
         let handle = group::start_with_clock(&node, start, Clock::real()).map_err(failed)?;
+        super::scheduler::start(&node, handle.clone()).map_err(failed)?;
         self.members[index].handle = Some(handle);
         self.masters[index].node = Some(node);
         Ok(())
@@ -276,7 +309,7 @@ impl ClusterThread {
 
     async fn start_agent(&mut self, index: usize) -> Result<(), ClusterError> {
         stopped(&self.agents, "agent", index)?;
-        let node = self.bind(self.agents[index].address, "slave(1)").await?;
+        let node = self.bind(self.agents[index].address, "slave(1)", ClusterHost::Agent(index)).await?;
         let work_dir = agent_dir(&self.work_dir, index);
         std::fs::create_dir_all(&work_dir).map_err(failed)?;
         let info = AgentInfo::new("localhost".into(), node.address().port(), self.config.resources.clone());
@@ -285,6 +318,8 @@ impl ClusterThread {
             self.clock.clone(),
             self.seed(),
             self.config.executors.clone(),
+            self.hosts.clone(),
+            ClusterHost::Agent(index),
         );
         let masters = self.masters.iter().map(|member| Address::from(member.address)).collect();
         let master = agent::shell::detect(&node, masters).map_err(failed)?;

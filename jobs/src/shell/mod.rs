@@ -66,6 +66,24 @@ pub struct JobsConfig {
     pub disk_profiles: BTreeMap<String, crate::core::DiskProfile>,
 }
 
+impl JobsConfig {
+    /// Uses these settings, and defaults for the rest.
+    pub fn new(masters: String, history: Duration, policy: SharedPolicy) -> Self {
+        Self {
+            masters,
+            history,
+            policy,
+            shares: Default::default(),
+            defaults: Default::default(),
+            default_partition: None,
+            cluster_range: Default::default(),
+            adapters: Vec::new(),
+            courier: Arc::default(),
+            disk_profiles: BTreeMap::new(),
+        }
+    }
+}
+
 /// The reason why a term has ended.
 #[derive(Debug, thiserror::Error)]
 enum TermError {

@@ -50,18 +50,7 @@ impl PendingWatch {
 impl Fixture {
     fn new() -> Self {
         let history = Duration::from_secs(3600);
-        let config = JobsConfig {
-            defaults: Default::default(),
-            courier: Default::default(),
-            cluster_range: Default::default(),
-            disk_profiles: Default::default(),
-            shares: crate::core::ShareSettings::default(),
-            default_partition: None,
-            masters: String::new(),
-            history,
-            policy: Default::default(),
-            adapters: Vec::new(),
-        };
+        let config = JobsConfig::new(String::new(), history, Default::default());
         let now = Time::from_nanos(1_000_000_000);
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
@@ -233,18 +222,7 @@ async fn panic_of_a_handler_is_contained() {
 
 async fn standby() -> (Node, Arc<JobsService>) {
     let node = Node::bind(NodeConfig::default()).await.unwrap();
-    let config = JobsConfig {
-        defaults: Default::default(),
-        courier: Default::default(),
-        cluster_range: Default::default(),
-        disk_profiles: Default::default(),
-        shares: crate::core::ShareSettings::default(),
-        default_partition: None,
-        masters: String::new(),
-        history: Duration::ZERO,
-        policy: Default::default(),
-        adapters: Vec::new(),
-    };
+    let config = JobsConfig::new(String::new(), Duration::ZERO, Default::default());
     let service = JobsService::install(&node, config, |_| {}).unwrap();
     (node, service)
 }

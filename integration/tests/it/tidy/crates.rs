@@ -32,10 +32,8 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, "meseta-accounting"] },
     Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
     Boundary { package: "meseta-cli", forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, "meseta-registry"] },
-    Boundary {
-        package: "meseta-integration",
-        forbidden: &[JOBS, "meseta-accounting", "meseta-backup", "reqwest"],
-    },
+    Boundary { package: "meseta-integration", forbidden: &["meseta-accounting", "meseta-backup"] },
+    Boundary { package: "meseta-actors", forbidden: &[MASTER, AGENT, JOBS, "meseta-cli", "meseta-linux"] },
 ];
 
 /// Returns the lines that `cargo tree` prints, each once.
