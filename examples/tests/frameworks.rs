@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
 mod executors;
+mod pools;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use jobs::shell::{JobsConfig, JobsService};
 use libactor::{Node, SpawnError};
-use master::group::{GroupHandle, Leadership};
+use master::group::GroupHandle;
+use registry::replication::Leadership;
 
 /// Time for which ended jobs are listed.
 const HISTORY: Duration = Duration::from_secs(7 * 86_400);

@@ -1,0 +1,218 @@
+//! Pools of actors whose tasks are real processes. `jobs/actors/SEMANTICS.md` names these tests.
+
+use std::net::{Shutdown, TcpListener};
+
+use libactor::security::Security;
+use libactor::{AskError, Flush, Node, NodeConfig, Pid};
+
+use super::*;
+
+const PROBE: &str = env!("CARGO_BIN_EXE_pool_probe");
+/// Starts a child in a session of its own, and prints the IDs of the task's process and of that child.
+const START_CHILD: &str = "shell=setsid sleep 600 >/dev/null 2>&1 & echo $PPID,$!";
+
+impl RealCluster {
+    /// Starts a program whose current context is this cluster.
+    fn own_as(&self, token: Option<&str>, program: &str, arguments: &[&str]) -> RunningProgram {
+        let home = tempfile::tempdir_in(&self.directory).unwrap().keep();
+        let login = token.map(|token| format!("token = '{token}'")).unwrap_or_default();
+        let contexts = format!("current = 'a'\n[contexts.a]\nmasters = ['{}']\n{login}", self.address);
+        std::fs::create_dir(home.join("meseta")).unwrap();
+        std::fs::write(home.join("meseta/contexts.toml"), contexts).unwrap();
+        RunningProgram::start(
+            "env",
+            &[&[&*format!("XDG_CONFIG_HOME={}", home.display()), program], arguments].concat(),
+        )
+    }
+
+    fn probe(&self, steps: &[&str]) -> RunningProgram {
+        self.own_as(None, PROBE, steps)
+    }
+
+    fn command(&self, arguments: &[&str]) -> String {
+        let output = Command::new(meseta())
+            .args(arguments)
+            .arg(format!("--master={}", self.address))
+            .output()
+            .unwrap();
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    }
+}
+
+#[track_caller]
+fn assert_contains(output: &str, texts: &[&str]) {
+    for text in texts {
+        assert!(output.contains(text), "no '{text}' in: {output}");
+    }
+}
+
+/// Waits until none of these processes runs. They are no children of the test.
+fn wait_until_ended(ids: &str) {
+    let script = "for id; do while grep -qs '^State:.[^Z]' /proc/$id/status; do sleep 0.1; done; done";
+    let arguments: Vec<&str> = ["-c", script, "sh"].into_iter().chain(ids.split(',')).collect();
+    RunningProgram::start("sh", &arguments).exits_with(0);
+}
+
+#[test]
+fn word_count_counts_a_real_text() {
+    let cluster = RealCluster::start();
+    let license = concat!(env!("CARGO_MANIFEST_DIR"), "/../LICENSE");
+    let output = cluster.own_as(None, env!("CARGO_BIN_EXE_word_count"), &[license, license]).exits_with(0);
+    assert_contains(&output, &["\n200 the\n138 or\n"]);
+}
+
+#[test]
+fn panic_appears_at_the_owner_and_a_killed_task_returns() {
+    let cluster = RealCluster::start();
+    let mut owner = cluster.probe(&["pool=2", "add=5", "panic", "add=1", "signal=KILL", "add=1", "panic"]);
+    let job = owner.wait_for("starting the job ");
+    let output = owner.exits_with(0);
+    assert_contains(&output, &["sums [1, 6]", "sums [1, 7]", "was lost with its task", "task 0 on "]);
+    let remote: Vec<&str> = output.lines().filter(|line| line.starts_with("[probe 0 ")).collect();
+    assert_contains(&remote.concat(), &["on request", "explode", "restarting the actor Probe"]);
+    assert_eq!(remote.concat().matches("listening at").count(), 2, "{output}");
+    assert_contains(&cluster.command(&["status", &job]), &["stopped"]);
+}
+
+#[test]
+fn waiting_pool_says_why_and_ctrl_c_ends_all_pools_with_their_children() {
+    let cluster = RealCluster::start();
+    let mut owner = cluster.probe(&["resources=cpus:1", "pool=2", START_CHILD, "pool=1"]);
+    let processes = owner.wait_for("shell ");
+    let job = owner.wait_for("see 'meseta why ").replace('\'', "");
+    assert_contains(&cluster.command(&["why", &job]), &["cpus"]);
+    RunningProgram::start("sh", &["-c", &format!("kill -INT {}", owner.child.id())]).exits_with(0);
+    owner.exits_with(130);
+    assert_contains(&cluster.command(&["status", &job]), &["stop"]);
+    wait_until_ended(&processes);
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
+fn nothing_of_a_killed_owner_is_left_after_its_lease() {
+    let cluster = RealCluster::start();
+    let mut owner = cluster.probe(&["lease=10", "pool=1", START_CHILD, "stay"]);
+    let job = owner.wait_for("starting the job ");
+    let processes = owner.wait_for("shell ");
+    drop(owner);
+    wait_until_ended(&processes);
+    let script = format!(
+        "until {} status {job} --master={} | grep 'lease has expired'; do sleep 0.2; done",
+        meseta().display(),
+        cluster.address
+    );
+    RunningProgram::start("sh", &["-c", &script]).exits_with(0);
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
+fn silent_task_is_replaced_but_a_busy_one_is_not() {
+    let cluster = RealCluster::start();
+    let output =
+        cluster.probe(&["pool=1", "add=5", "shell=sleep 20", "add=1", "signal=STOP", "add=1"]).exits_with(0);
+    assert_contains(&output, &["sums [6]", "replacing task 0: it does not respond", "sums [1]"]);
+}
+
+#[test]
+fn replacement_at_the_same_port_is_reachable() {
+    let mut cluster = RealCluster::start();
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let resources = format!("--resources=cpus:2;mem:512;disk:512;ports:[{port}-{port}]");
+    cluster.add(&["agent", &format!("--master={}", cluster.address), &resources], "registered agent_id=");
+    let output =
+        cluster.probe(&["resources=cpus:2", "pool=1", "relay", "signal=KILL", "relay"]).exits_with(0);
+    assert_contains(&output, &["relayed 1 and 1", "relayed 1 and 2"]);
+    assert!(!output.contains("does not respond"), "{output}");
+}
+
+#[test]
+fn executable_that_the_agents_cannot_run_is_explained() {
+    let cluster = RealCluster::start();
+    let try_executable = |content: &[u8]| {
+        let path = cluster.directory.path().join("program");
+        std::fs::write(&path, content).unwrap();
+        let output = cluster.probe(&[&format!("executable={}", path.display()), "pool=1"]).exits_with(1);
+        output.split_once("Error: ").unwrap().1.to_owned()
+    };
+    let native = std::fs::read("/bin/false").unwrap();
+    let patched = |old: &[u8], new: &[u8]| {
+        let at = native.windows(old.len()).position(|window| window == old).unwrap();
+        [&native[..at], new, &native[at + old.len()..]].concat()
+    };
+    // These two bytes name the processor, here a VAX.
+    let foreign = [&native[..18], &[75, 0], &native[20..]].concat();
+    assert_contains(&try_executable(b"\xcf\xfa\xed\xfe"), &["no executable for Linux", "--target"]);
+    assert_contains(&try_executable(&foreign), &["another processor", "--target"]);
+    assert_contains(&try_executable(&patched(b"GLIBC_2", b"GLIBC_9")), &["GLIBC_9", "--target"]);
+    assert_contains(&try_executable(&patched(b"libc.so", b"libQ.so")), &["libQ.so", "lacks a library"]);
+    assert_contains(&try_executable(&native), &["call `Program::start` first"]);
+}
+
+#[libactor::test]
+async fn other_programs_cannot_send_to_a_task() {
+    let cluster = RealCluster::start();
+    let mut owner = cluster.probe(&["lease=10", "pool=1", "panic", "stay"]);
+    let address: std::net::SocketAddr = owner.wait_for("listening at ").parse().unwrap();
+    let foreign = Security::of_cluster(&cluster.directory.path().join("authority"), address.ip()).unwrap();
+    for security in [Security::open(), foreign] {
+        let node = Node::bind(NodeConfig { security, ..NodeConfig::default() }).await.unwrap();
+        // A node that accepted the connection would reject the request for its unknown actor.
+        assert!(matches!(node.ask(&Pid::new("any", address), Flush, TIMEOUT).await, Err(AskError::Lost(_))));
+    }
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.write_all(b"GET /__processes__ HTTP/1.0\r\n\r\n").unwrap();
+    assert_contains(&std::io::read_to_string(socket).unwrap(), &[" 403 "]);
+    RunningProgram::start("sh", &["-c", &format!("kill {}", owner.child.id())]).exits_with(0);
+    owner.exits_with(143);
+}
+
+/// Passes connections on, as `ssh -L` does.
+fn forward(listener: TcpListener, target: String) {
+    std::thread::spawn(move || {
+        for near in listener.incoming().map(Result::unwrap) {
+            let Ok(far) = TcpStream::connect(&target) else { return };
+            for [mut from, mut to] in [[near.try_clone().unwrap(), far.try_clone().unwrap()], [far, near]] {
+                std::thread::spawn(move || (std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write)));
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn member_whose_laptop_reaches_only_the_master_owns_a_private_pool() {
+    let cluster = RealCluster::start();
+    RunningProgram::start("chmod", &["755", cluster.directory.path().to_str().unwrap()]).exits_with(0);
+    let alice = cluster.command(&["user", "add", "alice", "--account=nobody"]);
+    let bob = cluster.command(&["user", "add", "bob"]);
+    let done = cluster.directory.path().join("done");
+    let steps = [
+        "pool=2",
+        "relay",
+        "shell=id -un",
+        "signal=KILL",
+        "panic",
+        "add=1",
+        &format!("await={}", done.display()),
+    ];
+    let (cluster, listener, mut owner) = std::thread::scope(|scope| {
+        let laptop = scope.spawn(|| {
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+            RunningProgram::start("ip", &["link", "set", "lo", "up"]).exits_with(0);
+            let listener = TcpListener::bind(&cluster.address).unwrap();
+            let owner = cluster.own_as(Some(&alice), PROBE, &steps);
+            (cluster, listener, owner)
+        });
+        laptop.join().unwrap()
+    });
+    forward(listener, cluster.address.clone());
+    let job = owner.wait_for("starting the job ");
+    owner.wait_for("sums [1, 1]");
+    let enter = |token| {
+        cluster.own_as(Some(token), meseta().to_str().unwrap(), &["exec", "--rank=0", &job, "--", "true"])
+    };
+    enter(&alice).exits_with(0);
+    enter(&bob).exits_with(4);
+    std::fs::write(done, "").unwrap();
+    assert_contains(&owner.exits_with(0), &["relayed 2 and 2", "shell nobody", "] on request"]);
+}
