@@ -12,17 +12,11 @@ const PROBE: &str = env!("CARGO_BIN_EXE_pool_probe");
 const START_CHILD: &str = "shell=setsid sleep 600 >/dev/null 2>&1 & echo $PPID,$!";
 
 impl RealCluster {
-    /// Starts a program whose current context is this cluster.
+    /// Starts a program for this cluster.
     fn own_as(&self, token: Option<&str>, program: &str, arguments: &[&str]) -> RunningProgram {
-        let home = tempfile::tempdir_in(&self.directory).unwrap().keep();
-        let login = token.map(|token| format!("token = '{token}'")).unwrap_or_default();
-        let contexts = format!("current = 'a'\n[contexts.a]\nmasters = ['{}']\n{login}", self.address);
-        std::fs::create_dir(home.join("meseta")).unwrap();
-        std::fs::write(home.join("meseta/contexts.toml"), contexts).unwrap();
-        RunningProgram::start(
-            "env",
-            &[&[&*format!("XDG_CONFIG_HOME={}", home.display()), program], arguments].concat(),
-        )
+        let master = format!("MESOS_MASTER={}", self.address);
+        let login = format!("MESETA_TOKEN={}", token.unwrap_or_default());
+        RunningProgram::start("env", &[&[&*master, &login, program], arguments].concat())
     }
 
     fn probe(&self, steps: &[&str]) -> RunningProgram {
@@ -91,7 +85,7 @@ fn waiting_pool_says_why_and_ctrl_c_ends_all_pools_with_their_children() {
 #[ignore = "system test: takes too long for every run"]
 fn nothing_of_a_killed_owner_is_left_after_its_lease() {
     let cluster = RealCluster::start();
-    let mut owner = cluster.probe(&["lease=10", "pool=1", START_CHILD, "stay"]);
+    let mut owner = cluster.probe(&["lease=20", "pool=1", START_CHILD, "stay"]);
     let job = owner.wait_for("starting the job ");
     let processes = owner.wait_for("shell ");
     drop(owner);
@@ -151,7 +145,7 @@ fn executable_that_the_agents_cannot_run_is_explained() {
 #[libactor::test]
 async fn other_programs_cannot_send_to_a_task() {
     let cluster = RealCluster::start();
-    let mut owner = cluster.probe(&["lease=10", "pool=1", "panic", "stay"]);
+    let mut owner = cluster.probe(&["pool=1", "panic", "stay"]);
     let address: std::net::SocketAddr = owner.wait_for("listening at ").parse().unwrap();
     let foreign = Security::of_cluster(&cluster.directory.path().join("authority"), address.ip()).unwrap();
     for security in [Security::open(), foreign] {
@@ -212,7 +206,7 @@ fn member_whose_laptop_reaches_only_the_master_owns_a_private_pool() {
         cluster.own_as(Some(token), meseta().to_str().unwrap(), &["exec", "--rank=0", &job, "--", "true"])
     };
     enter(&alice).exits_with(0);
-    enter(&bob).exits_with(4);
+    enter(&bob).exits_with(66);
     std::fs::write(done, "").unwrap();
     assert_contains(&owner.exits_with(0), &["relayed 2 and 2", "shell nobody", "] on request"]);
 }

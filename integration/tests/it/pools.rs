@@ -114,7 +114,7 @@ impl Tally {
 
     fn block(&self, Block(name): Block) {
         let gate = GATES.lock().unwrap().remove(&name).unwrap();
-        gate.recv().unwrap_err();
+        while gate.recv().is_ok() {}
     }
 
     fn bulk(&self, Bulk(_, length): Bulk) -> bytes::Bytes {
@@ -436,6 +436,7 @@ async fn invalid_pools_and_actors_are_refused() {
     assert_fails(pool(1, "gpus:1").await, "can never fit");
     assert_fails(pool(5, SMALL).await, "room for only 4 of its 5 tasks");
     assert_fails(pool(2, SMALL).together().await, "can never fit");
+    assert_fails(pool(2, SMALL).with("constraints = ['hostname UNIQUE']").await, "room for only 1");
     assert_fails(pool(1001, SMALL).await, "at most 1000 tasks");
     assert_fails(pool(1, "cpus=1").await, "expected resources such as");
     assert_fails(pool(1, SMALL).with("command = 'x'").await, "cannot have the field 'command'");
@@ -481,4 +482,58 @@ async fn pool_that_is_no_longer_awaited_leaves_the_queue() {
     }
     drop(late);
     wait_for_state(&test.cluster, find().unwrap().name.as_str(), JobState::Stopped);
+}
+
+#[libactor::test]
+async fn request_fails_if_earlier_messages_may_be_lost() {
+    let test = PoolTest::start(1).await;
+    let pool = test.program.pool("test", 1, "cpus:2").await.unwrap();
+    let actor = pool.supervise(tally(0)).await.unwrap();
+    let other = pool.supervise(tally(0)).await.unwrap();
+    let gate = block(&actor);
+    // This returns when the actor has the first message, and cannot have confirmed it.
+    gate.send(()).unwrap();
+    let sent = other.ask(Hold, LONG);
+    other.ask(Add(0), LONG).await.unwrap();
+    test.cluster.cut_link(ClusterHost::Owner, ClusterHost::Agent(0));
+    sent.await.unwrap_err();
+    drop(gate);
+    test.cluster.restore_links();
+    assert!(matches!(actor.ask_retrying(Add(1), LONG).await, Err(CallError::Gap(_))));
+    assert_eq!(actor.ask(Add(1), LONG).await, Ok(1));
+}
+
+#[libactor::test]
+async fn stop_waits_for_the_actor_and_later_calls_report_it() {
+    let test = PoolTest::start(1).await;
+    let actors = test.pool(2).await.supervise_each(|_| tally(0)).await.unwrap();
+    let gate = block(&actors[0]);
+    gate.send(()).unwrap();
+    tokio::time::timeout(SHORT, actors[0].stop()).await.unwrap_err();
+    drop(gate);
+    actors[0].stop().await;
+    let error = actors.ask_all(Add(1), LONG).await.unwrap_err();
+    assert!(matches!(error, CallError::Partial(_)) && error.may_have_been_handled(), "{error}");
+    while actors[0].send(Add(1)).await.is_ok() {}
+}
+
+#[libactor::test]
+async fn slow_actors_of_a_task_share_a_budget_of_bytes() {
+    let test = PoolTest::start(1).await;
+    let pool = test.pool(1).await;
+    let actors = try_join_all((0..6).map(|_| pool.supervise(tally(0)))).await.unwrap();
+    let gate = block(&actors[0]);
+    gate.send(()).unwrap();
+    let copies: Vec<_> = actors.iter().map(|_| bytes::Bytes::from(vec![0; 15 << 20])).collect();
+    let replies =
+        try_join_all(actors.iter().zip(&copies).map(|(actor, copy)| actor.ask(Bulk(copy.clone(), 0), LONG)));
+    // A message that has left this process no longer shares its bytes. Starts take the same connection.
+    let sent = || copies.iter().filter(|copy| copy.is_unique()).count();
+    while sent() < 4 {
+        pool.supervise(tally(0)).await.unwrap();
+    }
+    pool.supervise(tally(0)).await.unwrap();
+    assert_eq!(sent(), 4);
+    drop(gate);
+    replies.await.unwrap();
 }

@@ -1,21 +1,25 @@
 //! The queue of a process for each actor that it calls.
 //!
 //! A queue holds messages while the actor's task is down, and keeps their order. After a *window* of messages, it waits until
-//! the actor has handled them. A slow actor thus slows down its callers, and no other actor on the same connection.
+//! the actor has handled them. A slow actor thus slows down its callers, but not its connection. The windows for one task share a
+//! budget of bytes, so that many slow actors cannot exhaust its memory.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use libactor::sync::lock;
 use libactor::{AskError, Flush, Node, Pid, Time};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::error::PROGRAM_ENDED;
-use crate::limits::{QUEUE_IDLE, RETRY_INTERVAL, WINDOW_BYTES};
+use crate::limits::{MAX_MARKED_ACTORS, QUEUE_IDLE, RETRY_INTERVAL, TASK_BUDGET_BYTES, WINDOW_BYTES};
 use crate::messages::{ActorId, ActorPlace, PoolView, RunRoute};
-use crate::process::{ActorProcess, ViewReceiver, note, request};
+use crate::notes::note;
+use crate::process::{ActorProcess, ViewReceiver, request};
 
 /// Minimum time between two lines about lost messages.
 const LOSS_NOTE_INTERVAL: Duration = Duration::from_secs(5);
@@ -81,12 +85,32 @@ impl ActorRoute {
     }
 }
 
-/// An actor in one run.
+/// The destination of a message: an actor in one run.
 #[derive(Clone)]
 pub(crate) struct CallTarget {
     pub(crate) node: Node,
     pub(crate) pid: Pid,
     pub(crate) run: u64,
+    /// Whether the message is the first request after lost messages, and must fail instead of being sent.
+    pub(crate) follows_gap: bool,
+    /// The number of the message in its window, from 1.
+    position: usize,
+    /// The position of the last request in that window that has a reply.
+    confirmed: Arc<AtomicUsize>,
+}
+
+impl CallTarget {
+    /// Records a reply, which shows that the earlier messages of the window have arrived.
+    pub(crate) fn confirm(&self) {
+        self.confirmed.fetch_max(self.position, Ordering::Relaxed);
+    }
+}
+
+/// A fact about an actor in the run with this number, which later calls must report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ActorMark {
+    Gap(u64),
+    Stopped(u64),
 }
 
 /// A message that has not been sent.
@@ -128,6 +152,9 @@ impl CallQueue {
 struct QueueTable {
     /// Each queue has a [`QueueSender`].
     by_actor: BTreeMap<ActorId, CallQueue>,
+    marks: BTreeMap<ActorId, ActorMark>,
+    /// The bytes that may still be sent to the task at each address.
+    budgets: BTreeMap<SocketAddr, Arc<Semaphore>>,
     last_serial: u64,
     loss_noted_at: Option<Time>,
     is_closed: bool,
@@ -141,6 +168,33 @@ impl CallQueues {
     pub(crate) fn unsent(&self, id: ActorId) -> CallLoad {
         let load = |queue: &CallQueue| CallLoad { messages: queue.calls.len(), bytes: queue.bytes };
         lock(&self.0).by_actor.get(&id).map(load).unwrap_or_default()
+    }
+
+    /// Reports whether earlier messages have found that an actor has stopped.
+    pub(crate) fn has_stopped(&self, route: &ActorRoute) -> bool {
+        let mark = lock(&self.0).marks.get(&route.place.id).copied();
+        mark.is_some()
+            && mark == route.place.run_in(&route.view.borrow()).map(|run| ActorMark::Stopped(run.number))
+    }
+
+    fn mark(&self, id: ActorId, mark: ActorMark) {
+        let marks = &mut lock(&self.0).marks;
+        if marks.len() >= MAX_MARKED_ACTORS {
+            marks.pop_first();
+        }
+        marks.insert(id, mark);
+    }
+
+    fn take_gap(&self, id: ActorId, run: u64) -> bool {
+        lock(&self.0).marks.remove(&id) == Some(ActorMark::Gap(run))
+    }
+
+    fn budget(&self, task: SocketAddr) -> Arc<Semaphore> {
+        let budgets = &mut lock(&self.0).budgets;
+        if !budgets.contains_key(&task) {
+            budgets.retain(|_, budget| Arc::strong_count(budget) > 1);
+        }
+        budgets.entry(task).or_insert_with(|| Arc::new(Semaphore::new(TASK_BUDGET_BYTES))).clone()
     }
 
     /// Drops all present and future messages, because nothing sends them any more.
@@ -221,9 +275,25 @@ impl Drop for CallTicket {
 
 /// The messages that an actor may not have handled yet.
 struct SentWindow {
+    /// The destination of the last message.
     target: CallTarget,
-    load: CallLoad,
-    has_one_way: bool,
+    /// One permit of the task's budget for each byte.
+    bytes: OwnedSemaphorePermit,
+    /// The position of the last message without a reply, or 0.
+    last_one_way: usize,
+    /// The node's count of losses at the start of the window.
+    losses: u64,
+}
+
+impl SentWindow {
+    fn is_unbroken(&self) -> bool {
+        self.target.node.losses_to(self.target.pid.address()) == self.losses
+    }
+
+    fn has_room(&self, max_messages: usize, run: Option<RunRoute>) -> bool {
+        let is_same_run = run.is_some_and(|run| run.number == self.target.run);
+        is_same_run && self.target.position < max_messages && self.bytes.num_permits() < WINDOW_BYTES
+    }
 }
 
 /// Sends the messages of one queue, until that stays empty.
@@ -238,15 +308,15 @@ impl QueueSender {
         let id = self.route.place.id;
         loop {
             let run = self.route.connected_run().await;
-            let is_closed = |window: &SentWindow| {
-                window.load.reaches(max_messages, WINDOW_BYTES)
-                    || run.is_none_or(|run| run.number != window.target.run)
-            };
-            if self.window.as_ref().is_some_and(is_closed) {
+            if self
+                .window
+                .as_ref()
+                .is_some_and(|window| !window.has_room(max_messages, run) || !window.is_unbroken())
+            {
                 Box::pin(self.confirm_window()).await;
             } else if let Some(call) = self.process.queues.take(id, None) {
                 match run {
-                    Some(run) => self.transmit(run, call).await,
+                    Some(run) => Box::pin(self.transmit(run, *call)).await,
                     None if call.is_one_way => self.note_loss(),
                     None => {}
                 }
@@ -259,34 +329,63 @@ impl QueueSender {
         }
     }
 
-    async fn transmit(&mut self, run: RunRoute, call: Box<QueuedCall>) {
-        let window = self.window.get_or_insert_with(|| {
-            let pid = Pid::new(self.route.place.id.name_in(run.number), run.address);
-            let target = CallTarget { node: self.process.node.clone(), pid, run: run.number };
-            SentWindow { target, load: CallLoad::default(), has_one_way: false }
+    async fn transmit(&mut self, run: RunRoute, call: QueuedCall) {
+        let id = self.route.place.id;
+        let budget = self.process.queues.budget(run.address);
+        if budget.available_permits() < call.bytes {
+            // Queues that waited while they hold permits could wait for one another.
+            Box::pin(self.confirm_window()).await;
+        }
+        let mut bytes = budget.acquire_many_owned(call.bytes as u32).await.expect("a budget must stay open");
+        let node = &self.process.node;
+        let window = self.window.get_or_insert_with(|| SentWindow {
+            target: CallTarget {
+                node: node.clone(),
+                pid: Pid::new(id.name_in(run.number), run.address),
+                run: run.number,
+                follows_gap: false,
+                position: 0,
+                confirmed: Arc::default(),
+            },
+            bytes: bytes.split(0).expect("an empty part must exist"),
+            last_one_way: 0,
+            losses: node.losses_to(run.address),
         });
-        window.load.messages += 1;
-        window.load.bytes += call.bytes;
-        // The actor handles a request behind these messages, and the caller notices its loss.
-        window.has_one_way = call.is_one_way;
+        window.bytes.merge(bytes);
+        window.target.position += 1;
+        window.target.follows_gap = !call.is_one_way && self.process.queues.take_gap(id, run.number);
+        if call.is_one_way {
+            window.last_one_way = window.target.position;
+        }
         self.route.during_run(run.number, (call.transmit)(window.target.clone())).await;
     }
 
     /// Waits until the sent messages have left the actor's mailbox, or their run has ended.
     async fn confirm_window(&mut self) {
-        let Some(SentWindow { target, has_one_way, .. }) = self.window.take() else { return };
+        let Some(window) = self.window.take() else { return };
+        let target = &window.target;
+        if target.confirmed.load(Ordering::Relaxed) == target.position {
+            return;
+        }
         let flush = async {
-            let mut is_unbroken = true;
-            // Any other error shows that the actor has stopped.
-            while let Err(AskError::Lost(_)) = request(&target.node, &target.pid, Flush).await {
-                is_unbroken = false;
-                tokio::time::sleep(RETRY_INTERVAL).await;
+            loop {
+                match request(&target.node, &target.pid, Flush).await {
+                    Err(AskError::Lost(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+                    result => return result,
+                }
             }
-            is_unbroken
         };
-        let is_confirmed = self.route.during_run(target.run, flush).await == Some(true);
-        if has_one_way && !is_confirmed && self.route.end().is_none() {
-            self.note_loss();
+        let flushed = self.route.during_run(target.run, flush).await;
+        if window.last_one_way <= target.confirmed.load(Ordering::Relaxed) || self.route.end().is_some() {
+            return;
+        }
+        match flushed {
+            Some(Ok(())) if window.is_unbroken() => {}
+            Some(Err(_)) => self.process.queues.mark(self.route.place.id, ActorMark::Stopped(target.run)),
+            Some(Ok(())) | None => {
+                self.process.queues.mark(self.route.place.id, ActorMark::Gap(target.run));
+                self.note_loss();
+            }
         }
     }
 

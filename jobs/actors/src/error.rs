@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Reason why a call has no reply. The first field of each variant describes the actor.
+/// Reason why a call has no reply. The first text of a variant describes the actor.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum CallError {
     /// The actor's task, or the connection to it, was lost after the request was sent.
@@ -34,14 +34,26 @@ pub enum CallError {
     /// The message is too large, or cannot be serialized.
     #[error("the message to {0} was not handled, because {1}")]
     InvalidMessage(String, String),
+    /// A connection has broken, and the actor continues without some messages of `tell` or `send`.
+    #[error("the request to {0} was not sent, because earlier messages may have been lost with a connection")]
+    Gap(String),
+    /// A call to a group has not reached one actor, but may have reached others.
+    #[error("{0}; other actors of the group may have handled it")]
+    Partial(Box<CallError>),
 }
 
 impl CallError {
     /// Reports whether the actor may have handled the request. If not, it is safe to repeat any request.
     pub fn may_have_been_handled(&self) -> bool {
         match self {
-            Self::Lost(_) | Self::TimedOut(_) | Self::NoReply(_) | Self::InvalidReply(..) => true,
-            Self::NotSent(..) | Self::Ended(..) | Self::Full(_) | Self::InvalidMessage(..) => false,
+            Self::Lost(_)
+            | Self::TimedOut(_)
+            | Self::NoReply(_)
+            | Self::InvalidReply(..)
+            | Self::Partial(_) => true,
+            Self::NotSent(..) | Self::Ended(..) | Self::Full(_) | Self::InvalidMessage(..) | Self::Gap(_) => {
+                false
+            }
         }
     }
 }
@@ -78,6 +90,8 @@ pub enum Error {
 /// The reason for all failures after the end of the owner's [`Program`](crate::Program).
 pub(crate) const PROGRAM_ENDED: &str =
     "the `Program` has ended; keep it in a variable while you use its pools";
+
+pub(crate) const STOPPED: &str = "the actor has stopped";
 
 impl Error {
     pub(crate) fn program_ended() -> Self {

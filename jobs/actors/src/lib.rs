@@ -56,6 +56,7 @@ mod error;
 pub mod in_process;
 mod limits;
 mod messages;
+mod notes;
 mod owner;
 mod pool;
 mod process;

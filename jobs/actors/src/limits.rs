@@ -16,13 +16,19 @@ pub(crate) const MAX_GREETING_BYTES: usize = 256 << 10;
 pub(crate) const WINDOW_MESSAGES: usize = 1024;
 /// Size of the messages after which a process waits until their actor has handled them, in bytes.
 pub(crate) const WINDOW_BYTES: usize = 4 << 20;
+/// Maximum size of the unhandled messages of one process for all actors of one task, in bytes.
+pub(crate) const TASK_BUDGET_BYTES: usize = 64 << 20;
+/// Number of actors for which a process remembers that they have stopped, or have missed messages.
+pub(crate) const MAX_MARKED_ACTORS: usize = 1 << 17;
+/// Maximum number of tunnels through the master. Each takes two of the 512 requests that a user may have open there.
+pub(crate) const MAX_RELAYED_RUNS: usize = 200;
 /// Number of unsent messages to one actor at which `tell` fails.
 pub(crate) const MAX_UNSENT_MESSAGES: usize = libactor::limits::MAILBOX_CAPACITY;
 /// Size of the unsent messages to one actor at which `tell` fails, in bytes.
 pub(crate) const MAX_UNSENT_BYTES: usize = 64 << 20;
 /// Capacity of a mailbox, in messages. The windows of the senders keep it from filling up.
 pub(crate) const MAILBOX_MESSAGES: usize = 1 << 22;
-/// Maximum number of actors that one process is starting or stopping at a time.
+/// Maximum number of actors that one process starts in one pool at a time. Each other kind of request has the same limit.
 pub(crate) const MAX_OPEN_CHANGES: usize = 1024;
 /// Maximum number of requests that wait for one actor's start or end. The sender of an older one repeats it.
 pub(crate) const MAX_WAITERS: usize = 4096;
@@ -35,13 +41,13 @@ pub(crate) const MAX_FAILED_STARTS: u32 = 3;
 
 /// Default time after which the pools of a vanished owner end.
 pub(crate) const LEASE: Duration = Duration::from_secs(60);
-/// Shortest lease. It must cover several heartbeats.
-pub(crate) const MIN_LEASE: Duration = Duration::from_secs(5);
+/// Shortest lease. It must outlast a renewal that a suspended leader leaves unanswered for 10 seconds.
+pub(crate) const MIN_LEASE: Duration = Duration::from_secs(20);
 /// Time after which a silent connection ends, and the default time after which an unreachable run is given up.
 pub(crate) const SILENCE: Duration = Duration::from_secs(15);
 /// Time for which a run that refuses connections is not given up, so that its agent can report why it has ended.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_millis(500);
-/// Interval at which the owner shows each run that it is alive.
+/// Interval at which the owner and each run show one another that they are alive.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for which the masters delay the response to a watch.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,5 @@
 //! The messages between an owner and its tasks. Both are built from the same source, so these have no versions.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,6 +144,8 @@ pub(crate) enum ActorRequest {
     },
     Stop(ActorId),
     AwaitEnd(ActorId),
+    /// Reports that an actor has stopped, by itself or on request.
+    Ended(ActorId),
 }
 
 /// The place of an actor that has started, or `None` if there is no such actor any more.
@@ -188,8 +189,8 @@ pub(crate) struct ChangeBatch {
 #[message(reply = ())]
 pub(crate) struct UpdateRun {
     pub(crate) batch: ChangeBatch,
-    /// The names in the certificates of replaced runs, if they have changed.
-    pub(crate) revoked: Option<BTreeSet<String>>,
+    /// The names in the certificates of further replaced runs.
+    pub(crate) revoked: Vec<String>,
 }
 
 /// The first message to a run. It travels through a session, which only the job's team may open.
@@ -206,6 +207,7 @@ pub(crate) struct Welcome {
     pub(crate) owner: SocketAddr,
     /// The parts of the run's `NodeCertificate`.
     pub(crate) certificate: [Vec<u8>; 3],
+    /// Time after which a run without an owner exits.
     pub(crate) lease: Duration,
     /// Number of threads for actors.
     pub(crate) workers: usize,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use libactor::{Behavior, MAX_NAME_BYTES, Message};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::messages::{ActorRequest, ActorSpec, ChangePool, OwnerRequest, PoolId, PoolView};
+use crate::messages::{
+    ActorId, ActorRequest, ActorSpec, ChangePool, OwnerRequest, PoolId, PoolView, WatchPool,
+};
 use crate::process::ActorProcess;
 use crate::request::check_size;
 use crate::types::encode_state;
@@ -28,7 +30,8 @@ pub struct CurrentTask {
     pub pool: Pool,
     /// The index of the task in that pool, from 0.
     pub index: u32,
-    /// A number that is higher after each restart of the task. With it, a database can reject the writes of an older run.
+    /// A number that is higher after each restart of the task or of its owner.
+    /// With it, a database can reject the writes of an older run.
     pub run: u64,
     /// The host name of the task's agent.
     pub host: String,
@@ -53,7 +56,7 @@ impl Pool {
     ///
     /// # Errors
     /// The type is not among the program's [`ActorTypes`](crate::ActorTypes), the state cannot be serialized or exceeds
-    /// 15 MiB, or the pool has ended.
+    /// 15 MiB, the task keeps failing at its start, or the pool has ended.
     pub fn supervise<A: Behavior + Message>(
         &self,
         state: A,
@@ -170,7 +173,7 @@ impl Pool {
 
     /// Returns the owner's view, because the copy in a task may lag behind.
     async fn latest_view(&self) -> Result<Arc<PoolView>, Error> {
-        unless_ended(self.process.ask_owner(crate::messages::WatchPool { pool: self.id, after: 0 }).await?)
+        unless_ended(self.process.ask_owner(WatchPool { pool: self.id, after: 0 }).await?)
     }
 
     async fn start<A: Behavior + Message>(
@@ -186,13 +189,37 @@ impl Pool {
             state: encode_state(&self.process, &state)?,
         };
         drop(state);
+        let mut unclaimed = UnclaimedActor { pool: self.clone(), id: Some(spec.id) };
         let started = self.locate(ActorRequest::Start { spec, index }).await?;
+        unclaimed.claim();
         Ok(started.expect("the supervisor must answer a start with a place or a denial"))
     }
 
     async fn locate<A>(self, request: ActorRequest) -> Result<Option<Remote<A>>, Error> {
         let place = self.process.change_at_owner(OwnerRequest { pool: self.id, request }).await??;
         Ok(place.map(|place| Remote::new(self.process, self.id, place)))
+    }
+}
+
+/// Stops an actor whose start was cancelled, because nobody has its handle.
+struct UnclaimedActor {
+    pool: Pool,
+    id: Option<ActorId>,
+}
+
+impl UnclaimedActor {
+    fn claim(&mut self) {
+        self.id = None;
+    }
+}
+
+impl Drop for UnclaimedActor {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.pool
+                .process
+                .tell_owner(OwnerRequest { pool: self.pool.id, request: ActorRequest::Stop(id) });
+        }
     }
 }
 

@@ -1,25 +1,31 @@
 //! The node of an owner or of a task, and its thread.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::io;
+use std::mem::{Discriminant, discriminant};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
 
-use libactor::http::StatusCode;
-use libactor::security::{HttpHead, NodeCertificate, Policy, RemoteClient, Security};
+use libactor::http::{HttpLimits, StatusCode};
+use libactor::security::{HttpHead, NodeCertificate, Policy, RemoteClient, Revocations, Security};
 use libactor::sync::lock;
 use libactor::{AskError, Dialer, HttpResponse, Identity, Node, NodeConfig, Pid, Request};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::calls::CallQueues;
-use crate::limits::{HEARTBEAT_INTERVAL, MAX_OPEN_CHANGES, RETRY_INTERVAL, SILENCE, START_TIMEOUT};
-use crate::messages::{ActorId, PoolId, PoolView, RECEPTION, RunKey, WatchPool, Welcome};
+use crate::error::PROGRAM_ENDED;
+use crate::limits::{MAX_OPEN_CHANGES, MAX_REVOKED_RUNS, RETRY_INTERVAL, SILENCE, START_TIMEOUT};
+use crate::messages::{
+    ActorAnswer, ActorId, ActorRequest, OwnerRequest, PoolId, PoolView, RECEPTION, RunKey, RunRoute,
+    WatchPool, Welcome,
+};
 use crate::{ActorTypes, Error};
 
 pub(crate) type ViewReceiver = watch::Receiver<Arc<PoolView>>;
@@ -29,10 +35,43 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<ActorProcess>>> = const { RefCell::new(None) };
 }
 
-/// Prints a line for the user.
-pub(crate) fn note(text: impl std::fmt::Display) {
-    // Without a standard error, there is no place to report its failure either.
-    drop(io::stderr().write_all(format!("meseta: {text}\n").as_bytes()));
+/// Number of open files that a process requests. Source: the maximum of macOS.
+const WANTED_FILES: u64 = 10_240;
+/// Maximum number of accepted connections. Those of strangers are closed first.
+const MAX_CONNECTIONS: usize = 4096;
+
+fn raise_file_limit() -> nix::Result<()> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, WANTED_FILES.clamp(soft, hard), hard)
+}
+
+/// The names in the certificates of the runs that were replaced last.
+#[derive(Debug, Default)]
+pub(crate) struct RevokedRuns {
+    /// Number of all revocations so far.
+    pub(crate) count: u64,
+    names: VecDeque<String>,
+}
+
+impl RevokedRuns {
+    /// Lets a node reject further certificates.
+    pub(crate) fn add(&mut self, names: Vec<String>, node: &Node) {
+        if names.is_empty() {
+            return;
+        }
+        self.count += names.len() as u64;
+        self.names.extend(names);
+        self.names.drain(..self.names.len().saturating_sub(MAX_REVOKED_RUNS));
+        node.security().set_revoked(Revocations {
+            nodes: self.names.iter().cloned().collect(),
+            ..Revocations::default()
+        });
+    }
+
+    /// Returns the names that were added since the count had this value.
+    pub(crate) fn since(&self, count: u64) -> Vec<String> {
+        self.names.range(self.names.len().saturating_sub((self.count - count) as usize)..).cloned().collect()
+    }
 }
 
 /// Accepts everything from the nodes of the program, and nothing from others.
@@ -57,13 +96,18 @@ pub(crate) fn node_config(
     dialer: Arc<dyn Dialer>,
     workers: usize,
 ) -> io::Result<NodeConfig> {
+    if let Err(error) = raise_file_limit() {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
     let security = Security::closed(Arc::new(OwnNodesOnly), None, None);
     security.set_certificate(certificate).map_err(io::Error::other)?;
     Ok(NodeConfig {
         security,
         workers,
         dialer: Some(dialer),
-        heartbeat: HEARTBEAT_INTERVAL,
+        watches_all_peers: true,
+        max_connections: MAX_CONNECTIONS,
+        http: HttpLimits { connections: 4, body_bytes: 0, ..HttpLimits::default() },
         silence: SILENCE,
         connect_timeout: START_TIMEOUT,
         // Each response belongs to a request for which a caller of the same program waits.
@@ -77,6 +121,13 @@ pub(crate) async fn request<M: Request>(node: &Node, to: &Pid, message: M) -> Re
     node.send_request(to, message).await?.await
 }
 
+/// Requests that wait for one another. Starts in a pool without tasks must not delay anything else.
+#[derive(PartialEq, Eq, Hash)]
+struct RequestLane {
+    pool: u32,
+    kind: Discriminant<ActorRequest>,
+}
+
 /// The state that all handles in an owner or in a task share.
 pub(crate) struct ActorProcess {
     pub(crate) node: Node,
@@ -88,9 +139,11 @@ pub(crate) struct ActorProcess {
     pub(crate) queues: CallQueues,
     runtime: Handle,
     owner: SocketAddr,
+    /// The handles of the owner's own actors work as long as this view has no end.
+    owner_view: watch::Sender<Arc<PoolView>>,
     views: Mutex<BTreeMap<PoolId, ViewReceiver>>,
     next_id: AtomicU64,
-    open_changes: Semaphore,
+    open_changes: Mutex<HashMap<RequestLane, Arc<Semaphore>>>,
 }
 
 impl ActorProcess {
@@ -98,16 +151,25 @@ impl ActorProcess {
     pub(crate) fn new(node: Node, types: ActorTypes, welcome: Option<&Welcome>) -> io::Result<Arc<Self>> {
         let random =
             libactor::entropy().ok_or_else(|| io::Error::other("the system provides no random numbers"))?;
+        let owner = welcome.map_or(node.address(), |welcome| welcome.owner);
+        let runs = vec![Some(RunRoute { number: 0, address: owner, is_connected: true })];
+        let owner_view = watch::Sender::new(Arc::new(PoolView {
+            version: 1,
+            job: "the owner".to_owned(),
+            runs,
+            ..PoolView::default()
+        }));
         let process = Arc::new(Self {
             pool: welcome.map_or(PoolId::OWNER, |welcome| welcome.pool),
             run: welcome.map_or(RunKey { index: 0, number: 0 }, |welcome| welcome.run),
             host: welcome.map(|welcome| welcome.host.clone()),
-            owner: welcome.map_or(node.address(), |welcome| welcome.owner),
+            owner,
             queues: CallQueues::default(),
             runtime: Handle::current(),
-            views: Mutex::default(),
+            views: Mutex::new([(PoolId::OWNER, owner_view.subscribe())].into()),
+            owner_view,
             next_id: AtomicU64::new(random as u64),
-            open_changes: Semaphore::new(MAX_OPEN_CHANGES),
+            open_changes: Mutex::default(),
             node,
             types,
         });
@@ -185,12 +247,21 @@ impl ActorProcess {
         Err(Error::program_ended())
     }
 
+    /// Delivers a request in the background.
+    pub(crate) fn tell_owner(self: &Arc<Self>, message: OwnerRequest) {
+        let process = self.clone();
+        // This fails only if the process ends.
+        self.spawn(async move { drop(process.change_at_owner(message).await) });
+    }
+
     /// Does the same as [`Self::ask_owner`] for requests of which a program may make very many at once.
-    pub(crate) async fn change_at_owner<M: Request + Clone + Sync>(
-        &self,
-        message: M,
-    ) -> Result<M::Reply, Error> {
-        let _turn = self.open_changes.acquire().await;
+    pub(crate) async fn change_at_owner(&self, message: OwnerRequest) -> Result<ActorAnswer, Error> {
+        let lane = RequestLane { pool: message.pool.0, kind: discriminant(&message.request) };
+        let turns = lock(&self.open_changes)
+            .entry(lane)
+            .or_insert_with(|| Arc::new(Semaphore::new(MAX_OPEN_CHANGES)))
+            .clone();
+        let _turn = turns.acquire().await;
         Box::pin(self.ask_owner(message)).await
     }
 }
@@ -230,6 +301,8 @@ impl NodeThread {
             runtime.shutdown_background();
             drop(is_open);
             if let Some(process) = CURRENT.take() {
+                let end = Some(PROGRAM_ENDED.to_owned());
+                process.owner_view.send_replace(Arc::new(PoolView { end, ..PoolView::default() }));
                 process.queues.close();
                 libactor::run(process.node.shutdown());
             }

@@ -2,16 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use client::{Client, Cluster, Selection};
+use client::Cluster;
 use libactor::Behavior;
 
 use crate::in_process::TestHosts;
-use crate::limits::START_TIMEOUT;
 use crate::messages::{ActorPlace, PoolId, TASK_ARGUMENT};
-use crate::owner::{LOCAL_WORKER, PoolOwner};
-use crate::process::{NodeThread, note};
+use crate::owner::{LOCAL_WORKER, PoolOwner, ignore_signals, select_cluster};
+use crate::process::NodeThread;
 use crate::types::start_here;
 use crate::{ActorTypes, Error, PoolRequest, Remote, task};
 
@@ -24,7 +22,8 @@ pub struct Program {
 }
 
 impl Program {
-    /// Starts the owner, for the cluster and the login that the command `meseta` would use.
+    /// Starts the owner. Like the command `meseta`, it uses the current context or the cluster of this host, unless
+    /// `MESOS_MASTER`, `MESETA_CONTEXT`, `MESETA_TOKEN` or `MESETA_TEAM` select something else.
     ///
     /// Call this first in `main`. The tasks of a pool run the same executable without your arguments. There, this function
     /// serves actors and never returns.
@@ -34,10 +33,9 @@ impl Program {
     pub async fn start(types: ActorTypes) -> Result<Self, Error> {
         if std::env::args_os().nth(1).is_some_and(|argument| argument == TASK_ARGUMENT) {
             let Err(error) = task::serve(types).await;
-            note(format_args!("the task ends: {error}"));
-            std::process::exit(1);
+            task::exit(error);
         }
-        Self::own(Cluster::select(Selection::default())?, types, None).await
+        Self::own(select_cluster()?, types, None).await
     }
 
     pub(crate) async fn own(
@@ -45,9 +43,7 @@ impl Program {
         types: ActorTypes,
         hosts: Option<Arc<dyn TestHosts>>,
     ) -> Result<Self, Error> {
-        let client =
-            Client::new(cluster).with_leader_timeout(START_TIMEOUT).failing_fast(|delay| note(delay));
-        let start = async move |stop| PoolOwner::start(client, types, hosts, stop).await;
+        let start = async move |stop| PoolOwner::start(cluster, types, hosts, stop).await;
         let (thread, owner) =
             NodeThread::start(start, async |owner: Arc<PoolOwner>, _| owner.serve().await).await?;
         Ok(Self { owner, _thread: thread })
@@ -74,7 +70,7 @@ impl Program {
 
     /// Leaves Ctrl-C and SIGTERM to your own handlers. By default, these signals stop the pools and exit the process.
     pub fn ignore_signals(&self) {
-        self.owner.ignores_signals.store(true, Ordering::Relaxed);
+        ignore_signals();
     }
 }
 

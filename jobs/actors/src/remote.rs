@@ -9,17 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::{BoxFuture, join_all};
 use libactor::{AskError, Behavior, Handles, Message, Rejection, Request, SendError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::oneshot;
 
 use crate::calls::{ActorRoute, CallTarget, CallTicket, QueuedCall};
+use crate::error::STOPPED;
 use crate::limits::{
     MAX_MESSAGE_BYTES, MAX_UNSENT_BYTES, MAX_UNSENT_MESSAGES, RETRY_INTERVAL, WINDOW_BYTES, WINDOW_MESSAGES,
 };
 use crate::messages::{ActorPlace, ActorRequest, OwnerRequest, PoolId};
-use crate::process::{ActorProcess, note};
+use crate::notes::note;
+use crate::process::ActorProcess;
 use crate::types::{checked_size, short_name};
 use crate::{CallError, Error, Pool};
 
@@ -50,8 +52,9 @@ pub struct Remote<A> {
 
 /// A request that has left its queue.
 struct SentRequest<F> {
-    run: u64,
-    response: Result<F, SendError>,
+    target: CallTarget,
+    /// Absent if the request follows a gap.
+    response: Option<Result<F, SendError>>,
 }
 
 impl<A> Remote<A> {
@@ -65,7 +68,8 @@ impl<A> Remote<A> {
         self.route.place.index
     }
 
-    /// Stops the actor for good after its current message, and drops the messages that wait for it.
+    /// Stops the actor for good after its current message, and drops the messages that wait for it. The future ends when
+    /// the actor has ended.
     pub fn stop(&self) -> impl Future<Output = ()> + Send + use<A> {
         let process = self.process.clone();
         let request = OwnerRequest { pool: self.pool, request: ActorRequest::Stop(self.route.place.id) };
@@ -91,7 +95,7 @@ impl<A> Remote<A> {
 
     fn explain(&self, error: AskError) -> CallError {
         let actor = self.to_string();
-        let stopped = || "the actor has stopped".to_owned();
+        let stopped = || STOPPED.to_owned();
         match error {
             AskError::Lost(_) => CallError::Lost(actor),
             AskError::TimedOut(_) => CallError::TimedOut(actor),
@@ -139,9 +143,13 @@ impl<A: Behavior> Remote<A> {
         let (report, sent) = oneshot::channel();
         let ticket = self.enqueue(request, false, move |target, request| {
             Box::pin(async move {
-                let response = target.node.send_request(&target.pid, request).await;
+                let response = if target.follows_gap {
+                    None
+                } else {
+                    Some(target.node.send_request(&target.pid, request).await)
+                };
                 // An error means that the caller has given up.
-                drop(report.send(SentRequest { run: target.run, response }));
+                drop(report.send(SentRequest { target, response }));
             })
         });
         let deadline = self.process.node.clock().sleep(timeout);
@@ -149,12 +157,15 @@ impl<A: Behavior> Remote<A> {
         async move {
             let mut ticket = ticket?;
             let reply = async {
-                let SentRequest { run, response } = sent.await.map_err(|_| actor.dropped())?;
+                let SentRequest { target, response } = sent.await.map_err(|_| actor.dropped())?;
+                let response = response.ok_or_else(|| CallError::Gap(actor.to_string()))?;
                 let mut response = pin!(response.map_err(|error| actor.explain(error.into()))?);
                 // The reply is decoded on this thread, and may contain handles.
                 let response = poll_fn(|cx| actor.process.within(|| response.poll_unpin(cx)));
-                match actor.route.clone().during_run(run, response).await {
-                    Some(result) => result.map_err(|error| actor.explain(error)),
+                match actor.route.clone().during_run(target.run, response).await {
+                    Some(result) => {
+                        result.inspect(|_| target.confirm()).map_err(|error| actor.explain(error))
+                    }
                     None => Err(CallError::Lost(actor.to_string())),
                 }
             };
@@ -206,7 +217,7 @@ impl<A: Behavior> Remote<A> {
     /// Queues a message without waiting, and ignores its reply. The message is lost if the actor's task fails first.
     ///
     /// # Errors
-    /// The message is invalid, the actor's task has ended for good, or 16,384 messages or 64 MiB wait in this process.
+    /// The message is invalid, the actor is known to have ended, or 16,384 messages or 64 MiB wait in this process.
     pub fn tell<M: Message>(&self, message: M) -> Result<(), CallError>
     where
         A: Handles<M>,
@@ -251,6 +262,9 @@ impl<A: Behavior> Remote<A> {
         message: M,
         report: Option<oneshot::Sender<()>>,
     ) -> Result<CallTicket, CallError> {
+        if self.process.queues.has_stopped(&self.route) {
+            return Err(CallError::Ended(self.to_string(), STOPPED.to_owned()));
+        }
         self.enqueue(message, true, move |target, message| {
             Box::pin(async move {
                 match target.node.send(&target.pid, message).await {
@@ -332,6 +346,18 @@ impl<'de, A> Deserialize<'de> for Remote<A> {
     }
 }
 
+/// Returns all replies of a group, or an error that holds for the whole group.
+fn combined<T>(results: Vec<Result<T, CallError>>) -> Result<Vec<T>, CallError> {
+    let is_untouched =
+        results.iter().all(|result| result.as_ref().is_err_and(|error| !error.may_have_been_handled()));
+    match Result::from_iter(results) {
+        Err(error) if !is_untouched && !error.may_have_been_handled() => {
+            Err(CallError::Partial(Box::new(error)))
+        }
+        result => result,
+    }
+}
+
 /// A list of handles that can be called together. It has all methods of a `Vec`, and can be sent like a handle.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
@@ -341,7 +367,7 @@ impl<A: Behavior> RemoteGroup<A> {
     /// Sends a request to all actors at once, and returns the replies in the order of the group.
     ///
     /// # Errors
-    /// The error of the first actor without a reply, after all calls have ended. Other actors may have handled the request.
+    /// The error of the first actor without a reply, after all calls have ended.
     pub fn ask_all<M: Request + Clone>(
         &self,
         request: M,
@@ -350,7 +376,7 @@ impl<A: Behavior> RemoteGroup<A> {
     where
         A: Handles<M>,
     {
-        join_all(self.iter().map(|actor| actor.ask(request.clone(), timeout))).map(Result::from_iter)
+        join_all(self.iter().map(|actor| actor.ask(request.clone(), timeout))).map(combined)
     }
 
     /// Does the same as [`Self::ask_all`] with [`Remote::ask_retrying`].
@@ -365,7 +391,7 @@ impl<A: Behavior> RemoteGroup<A> {
     where
         A: Handles<M>,
     {
-        join_all(self.iter().map(|actor| actor.ask_retrying(request.clone(), timeout))).map(Result::from_iter)
+        join_all(self.iter().map(|actor| actor.ask_retrying(request.clone(), timeout))).map(combined)
     }
 
     /// Queues a message for all actors, as [`Remote::tell`] does.
@@ -377,7 +403,7 @@ impl<A: Behavior> RemoteGroup<A> {
         A: Handles<M>,
     {
         let results: Vec<_> = self.iter().map(|actor| actor.tell(message.clone())).collect();
-        results.into_iter().collect()
+        combined(results).map(drop)
     }
 
     /// Resizes a pool together with this group, which has one actor in each of its tasks. `state` gets the index of a new task.
@@ -408,8 +434,11 @@ impl<A: Behavior> RemoteGroup<A> {
     {
         self.truncate(size as usize);
         let added =
-            try_join_all((self.len() as u32..size).map(|index| pool.supervise_on(index, state(index))));
-        self.extend(added.await?);
+            join_all((self.len() as u32..size).map(|index| pool.supervise_on(index, state(index)))).await;
+        if added.iter().any(Result::is_err) {
+            join_all(added.iter().flatten().map(Remote::stop)).await;
+        }
+        self.extend(added.into_iter().collect::<Result<Vec<_>, _>>()?);
         Ok(())
     }
 }

@@ -89,13 +89,14 @@ impl PoolRequest {
     }
 
     /// Runs this build of the same program in the tasks, instead of the owner's own executable. An owner needs it if the
-    /// agents have another processor, another operating system, or an older C library.
+    /// agents have another processor, another operating system, or an older C library. Only the names of its actor
+    /// types are compared with the owner's, so build it again after each change.
     pub fn executable(mut self, path: impl Into<PathBuf>) -> Self {
         self.settings.executable = Some(path.into());
         self
     }
 
-    /// Sets the time after which the pool ends if its owner has vanished. The default is 60 seconds, and the minimum is 5.
+    /// Sets the time after which the pool ends if its owner has vanished. The default is 60 seconds, and the minimum is 20.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.settings.lease = lease;
         self
@@ -158,6 +159,11 @@ impl PoolSettings {
             let (name, amount) = part.split_once(':').ok_or_else(expected)?;
             set_resource(&mut file.resources, name.trim(), amount.trim())
                 .map_err(|error| invalid(format!("'{part}': {error}")))?;
+        }
+        if file.team.is_none()
+            && let Some(team) = crate::owner::variable("MESETA_TEAM")
+        {
+            file.team = Some(team.parse().map_err(|error| invalid(format!("MESETA_TEAM: {error}")))?);
         }
         file.name = format!("{}-{suffix:08x}", self.name).as_str().into();
         file.ports.push(PortSpec { name: Some(PORT_NAME.to_owned()), ..PortSpec::default() });

@@ -8,21 +8,22 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use libactor::security::{NodeCertificate, Revocations};
+use libactor::security::NodeCertificate;
 use libactor::{BindError, Dialer, Node, NodeConfig, actor, codec};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::ActorTypes;
 use crate::backchannel::{self, DirectDialer, TaskDialer};
 use crate::in_process::TaskNode;
-use crate::limits::{LEASE, MAX_GREETING_BYTES, SILENCE};
+use crate::limits::{HEARTBEAT_INTERVAL, LEASE, MAX_GREETING_BYTES, SILENCE};
 use crate::messages::{ActorChange, SOCKET_DIRECTORY, SOCKET_NAME, UpdateRun, Welcome};
-use crate::process::{ActorProcess, NodeThread, node_config, note};
+use crate::notes::{flush_notes, note};
+use crate::process::{ActorProcess, NodeThread, RevokedRuns, node_config};
 
 /// The first part of the name of each run's [`ActorHost`].
 pub(crate) const ROLE: &str = "host";
@@ -30,16 +31,14 @@ const OTHER_BUILD: &str = "the executable has other actors than its owner; build
 
 /// Serves as the task of a pool, until the process is killed or loses its owner.
 pub(crate) async fn serve(types: ActorTypes) -> io::Result<Infallible> {
+    // Shows the messages that the task cannot decode.
+    libactor::log_to_stderr();
     let listener = listen()?;
     let greeted = timeout(LEASE, receive_welcome(&listener)).await;
     let (mut stream, bytes) = greeted.map_err(|_| io::Error::other("its owner has not contacted it"))??;
     let welcome = codec::decode::<Welcome>(&bytes).ok().filter(|welcome| welcome.types == types.names());
     let welcome = welcome.ok_or_else(|| io::Error::other(OTHER_BUILD))?;
-    let exit = || {
-        note("the task ends: it has lost its owner");
-        std::process::exit(1)
-    };
-    let node = start(welcome, types, Arc::new(DirectDialer), exit).await?;
+    let node = start(welcome, types, Arc::new(DirectDialer), || exit("it has lost its owner")).await?;
     loop {
         // The owner repeats its welcome if the response is lost.
         if let Err(error) = stream.write_all(node.address.to_string().as_bytes()).await {
@@ -48,6 +47,12 @@ pub(crate) async fn serve(types: ActorTypes) -> io::Result<Infallible> {
         drop(stream);
         (stream, _) = receive_welcome(&listener).await?;
     }
+}
+
+pub(crate) fn exit(reason: impl std::fmt::Display) -> ! {
+    note(format_args!("the task ends: {reason}"));
+    flush_notes();
+    std::process::exit(1)
 }
 
 /// Creates a socket that only the task's user can reach.
@@ -84,28 +89,31 @@ pub(crate) async fn start(
     network: Arc<dyn Dialer>,
     on_orphaned: fn(),
 ) -> io::Result<TaskNode> {
-    let lease = welcome.lease;
-    let heartbeat = Arc::new(Notify::new());
-    let heartbeats = heartbeat.clone();
+    let Welcome { lease, owner, .. } = welcome;
     let start = async move |_| {
         let dialer = Arc::new(TaskDialer::new(welcome.owner, network));
         let node = bind(&welcome, dialer.clone()).await?;
         let process = ActorProcess::new(node.clone(), types, Some(&welcome))?;
         let pid = |role| welcome.run.pid(role, welcome.pool, node.address());
         dialer.spawn_backchannel(&node, pid(backchannel::ROLE).name()).map_err(io::Error::other)?;
-        let host = ActorHost { process, heartbeat, applied_serial: 0, started: 0 };
+        let host = ActorHost { process, revoked: RevokedRuns::default(), applied_serial: 0, started: 0 };
         node.spawn_local(pid(ROLE).name(), host).map_err(io::Error::other)?;
-        Ok(node.address())
+        Ok(node)
     };
-    let serve = async move |_, stop: CancellationToken| {
+    let serve = async move |node: Node, stop: CancellationToken| {
         let orphaned = async {
-            while timeout(lease, heartbeats.notified()).await.is_ok() {}
+            // Any bytes count, because a heartbeat can wait behind large messages.
+            let mut silence = Duration::ZERO;
+            while silence < lease {
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                silence = node.silence_of(owner).unwrap_or(silence + HEARTBEAT_INTERVAL);
+            }
             on_orphaned();
         };
         stop.run_until_cancelled(orphaned).await;
     };
-    let (thread, address) = NodeThread::start(start, serve).await?;
-    Ok(TaskNode { address, _thread: thread })
+    let (thread, node) = NodeThread::start(start, serve).await?;
+    Ok(TaskNode { address: node.address(), _thread: thread })
 }
 
 async fn bind(welcome: &Welcome, dialer: Arc<TaskDialer>) -> io::Result<Node> {
@@ -134,7 +142,7 @@ async fn bind(welcome: &Welcome, dialer: Arc<TaskDialer>) -> io::Result<Node> {
 /// Applies the owner's changes. It runs on the node's thread, so it also responds while all actors are busy.
 struct ActorHost {
     process: Arc<ActorProcess>,
-    heartbeat: Arc<Notify>,
+    revoked: RevokedRuns,
     applied_serial: u64,
     /// Number of actors so far. They take the worker threads in turn.
     started: usize,
@@ -144,10 +152,7 @@ struct ActorHost {
 impl ActorHost {
     fn update(&mut self, UpdateRun { batch, revoked }: UpdateRun) {
         let process = &self.process;
-        self.heartbeat.notify_one();
-        if let Some(nodes) = revoked {
-            process.node.security().set_revoked(Revocations { nodes, ..Revocations::default() });
-        }
+        self.revoked.add(revoked, &process.node);
         if batch.serial <= self.applied_serial {
             return;
         }

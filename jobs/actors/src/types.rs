@@ -12,7 +12,8 @@ use serde::Serialize;
 use crate::Error;
 use crate::limits::{MAILBOX_MESSAGES, MAX_STATE_BYTES};
 use crate::messages::{ActorId, ActorRequest, ActorSpec, OwnerRequest};
-use crate::process::{ActorProcess, note};
+use crate::notes::note;
+use crate::process::ActorProcess;
 
 /// Delays after panics. They are short, because other requests wait in the mailbox meanwhile.
 const BACKOFF: Backoff = Backoff {
@@ -41,6 +42,8 @@ impl ActorTypes {
     /// Adds another type to the list.
     #[must_use]
     pub fn and<A: Behavior + Message>(mut self) -> Self {
+        // Conflicting handlers cause their panic here, rather than in a task.
+        A::mailbox_capacity();
         self.0.push(ActorType {
             id: TypeId::of::<A>(),
             name: short_name::<A>(),
@@ -112,10 +115,8 @@ struct EndReport {
 
 impl Drop for EndReport {
     fn drop(&mut self) {
-        let process = self.process.clone();
-        let request = OwnerRequest { pool: process.pool, request: ActorRequest::Stop(self.id) };
-        // This fails only if the process ends.
-        self.process.spawn(async move { drop(process.change_at_owner(request).await) });
+        self.process
+            .tell_owner(OwnerRequest { pool: self.process.pool, request: ActorRequest::Ended(self.id) });
     }
 }
 

@@ -340,7 +340,10 @@ async fn change(
 ) -> JsonResult<JobReceipt> {
     // All actions share this path, so the audit log needs the name of the action.
     original.call.get_or_init(|| request.action.name());
-    session.ask(Timing::default(), |caller| caller.change(request)).await
+    // A pool grows only if it could fit.
+    let is_scaling = matches!(request.action, jobs::JobAction::Scale { .. });
+    let timing = if is_scaling { with_agents(Duration::ZERO) } else { Timing::default() };
+    session.ask(timing, |caller| caller.change(request)).await
 }
 
 /// Lists the differences between the restored jobs and what the agents report.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use api::job_file::JobKind;
 use bytes::Bytes;
 use protocol::TeamName;
 use protocol::upload::ChunkHash;
@@ -69,11 +68,7 @@ impl TeamUploads {
             let running: BTreeSet<u64> = jobs.tasks(name).map(|task| task.version).collect();
             for (age, (_, version)) in jobs.tables().versions.of(name).rev().enumerate() {
                 // A stopped service can start again, and a failed update returns to the previous version.
-                let may_start = if version.spec.kind() == JobKind::Batch {
-                    age == 0 && jobs.is_active(name)
-                } else {
-                    age <= 1
-                };
+                let may_start = if version.is_finite() { age == 0 && jobs.is_active(name) } else { age <= 1 };
                 let is_needed = may_start || running.contains(&version.number);
                 let list = if is_needed { &mut found.needed } else { &mut found.spare };
                 list.extend(version.spec.task.uploads());

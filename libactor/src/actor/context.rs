@@ -23,6 +23,8 @@ pub struct Context<A: Actor<Context = Self>> {
     me: Me,
     state: ActorState,
     sender: Option<Pid>,
+    /// Number of deliveries that a failed state has left at the front of the mailbox.
+    pub(super) inherited: u32,
     /// Created when the actor spawns its first future.
     futures: Option<Box<Futures<A>>>,
     plain: OnceCell<Box<PlainMailbox<A>>>,
@@ -47,7 +49,14 @@ struct PlainMailbox<A: Actor<Context = Context<A>>> {
 
 impl<A: Actor<Context = Self>> Context<A> {
     pub(super) fn new(me: Me) -> Self {
-        Self { me, state: ActorState::Started, sender: None, futures: None, plain: OnceCell::new() }
+        Self {
+            me,
+            state: ActorState::Started,
+            sender: None,
+            inherited: 0,
+            futures: None,
+            plain: OnceCell::new(),
+        }
     }
 
     /// Returns the handle with which the actor sends messages.
@@ -63,6 +72,11 @@ impl<A: Actor<Context = Self>> Context<A> {
 
     pub(super) fn set_sender(&mut self, sender: Option<Pid>) {
         self.sender = sender;
+    }
+
+    /// Whether a failed state has sent the current message to itself, for example with a timer.
+    pub(super) fn is_leftover(&self, from: Option<&Pid>) -> bool {
+        self.inherited > 0 && from == Some(self.me.pid())
     }
 
     pub(super) fn set_running(&mut self) {

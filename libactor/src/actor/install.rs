@@ -99,7 +99,9 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
         handle: impl Fn(&mut A, M, (Option<Pid>, Identity), &mut Context<A>) + Send + Sync + 'static,
     ) -> &mut Self {
         self.add::<M>(Some(deliver::<M>), wire_name::<M>(), false, move |actor, messages, ctx| {
-            if let Some(Incoming { message, origin }) = next(messages) {
+            if let Some(Incoming { message, origin }) = next(messages)
+                && !ctx.is_leftover(origin.from.as_ref())
+            {
                 handle(actor, message, (origin.from, origin.identity), ctx);
             }
         })
@@ -177,7 +179,9 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
                     None => return,
                 },
             };
-            handle(actor, message, (origin.from, origin.identity), reply, ctx);
+            if !ctx.is_leftover(origin.from.as_ref()) {
+                handle(actor, message, (origin.from, origin.identity), reply, ctx);
+            }
         })
     }
 
@@ -209,7 +213,9 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
 
     pub(crate) fn exited_with(&mut self, handle: HandleExited<A>) -> &mut Self {
         self.handlers.by_index[EXITED] = Box::new(move |actor, messages, ctx| {
-            if let Some(LinkEnded(pid, end)) = next(messages) {
+            if let Some(LinkEnded(pid, end)) = next(messages)
+                && ctx.inherited == 0
+            {
                 handle(actor, pid, end, ctx);
             }
         });

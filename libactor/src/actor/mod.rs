@@ -65,7 +65,8 @@ pub trait Behavior: Actor<Context = Context<Self>> {
 )]
 pub trait Handles<M> {}
 
-/// A request that every [`Behavior`] accepts. Its response shows that the sender's earlier messages have left the mailbox.
+/// A request that the actors of [`Node::spawn`](crate::Node::spawn) and of its supervising variants accept.
+/// Its response shows that the sender's earlier messages have left the mailbox.
 #[crate::message(name = "libactor.Flush", reply = ())]
 #[derive(Debug)]
 pub struct Flush;

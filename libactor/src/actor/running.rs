@@ -30,7 +30,7 @@ pub(crate) struct RunningActor<A: Actor<Context = Context<A>>> {
     handlers: Arc<Handlers<A>>,
     result: Option<oneshot::Sender<Ending>>,
     /// Whether the name and the mailbox outlive this state. The supervisor must release them.
-    pub(crate) keeps_mailbox: bool,
+    keeps_mailbox: bool,
 }
 
 // No field is structurally pinned.
@@ -44,6 +44,13 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
         result: Option<oneshot::Sender<Ending>>,
     ) -> Self {
         Self { actor, context: Context::new(me), handlers, result, keeps_mailbox: false }
+    }
+
+    /// Makes the actor one of several states that use the same mailbox in turn.
+    pub(crate) fn in_place(mut self) -> Self {
+        self.keeps_mailbox = true;
+        self.context.inherited = self.entry().mailbox.len().try_into().unwrap_or(u32::MAX);
+        self
     }
 
     fn entry(&self) -> &Arc<ActorEntry> {
@@ -88,6 +95,7 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
                     // Before the call: a message whose handler panics has been taken out of the batch.
                     handled += 1;
                     handle(actor, &mut *batch.messages, context);
+                    context.inherited = context.inherited.saturating_sub(1);
                     if batch.messages.len() == 0 {
                         turn.pop_front();
                     }

@@ -2,9 +2,10 @@
 //! for new ones, so that a client that only holds connections open does not exclude others.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +37,8 @@ struct ConnectionRecord {
     last: AtomicU64,
     /// Whether the client has shown a certificate of the cluster.
     is_certified: AtomicBool,
+    /// The address at which the client listens, if it is a node.
+    listener: OnceLock<SocketAddr>,
     /// Set if the client uses HTTP.
     activity: OnceLock<Arc<Activity>>,
     closed: CancellationToken,
@@ -81,6 +84,13 @@ impl Connections {
         lock(&self.open).values().filter(|entry| entry.is_http()).count()
     }
 
+    pub(crate) fn silence_of(&self, node: SocketAddr) -> Option<Duration> {
+        let open = lock(&self.open);
+        let own = open.values().filter(|entry| entry.listener.get() == Some(&node));
+        let last = own.map(|entry| entry.last.load(Ordering::Relaxed)).max()?;
+        Some(Duration::from_millis(self.now().saturating_sub(last)))
+    }
+
     fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -96,6 +106,7 @@ impl Connections {
             address,
             last: AtomicU64::new(self.now()),
             is_certified: AtomicBool::new(false),
+            listener: OnceLock::new(),
             activity: OnceLock::new(),
             closed: CancellationToken::new(),
         });
@@ -123,6 +134,12 @@ fn evict(
             *id,
         ));
     }
+    // Otherwise a stranger with many addresses would displace the nodes of a host.
+    if clients.values().flatten().any(|(is_certified, ..)| !is_certified) {
+        for silent in clients.values_mut() {
+            silent.retain(|(is_certified, ..)| !is_certified);
+        }
+    }
     let most = clients.into_iter().max_by_key(|(address, silent)| (silent.len(), *address));
     let Some((_, mut silent)) = most else { return 0 };
     silent.sort_unstable();
@@ -139,6 +156,12 @@ impl AcceptedConnection {
     /// Records that the client has a certificate, so that other users of its host cannot displace it.
     pub(crate) fn certified(&self) {
         self.entry.is_certified.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the client is the node at this address.
+    pub(crate) fn identified(&self, node: SocketAddr) {
+        self.entry.listener.get_or_init(|| node);
+        self.received();
     }
 
     /// Records that the client has sent something.

@@ -69,7 +69,7 @@ pub(crate) async fn serve(
         charge => charge.flatten(),
     };
     let _logged_in = is_logged_in.then(|| security.logged_in(remote));
-    connection.received();
+    connection.identified(remote);
     let (out, waiting) = mpsc::channel(node.config().max_queued_responses.max(1));
     let mut inbound = Inbound {
         id: node.next_number(),

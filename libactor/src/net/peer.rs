@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -26,6 +27,8 @@ use crate::node::RemoteResponse;
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     pub(crate) outbox: Outbox,
+    /// Number of lost connections and failed attempts.
+    pub(crate) losses: AtomicU64,
     /// Cancelled when nothing more is written.
     ended: CancellationToken,
 }
@@ -33,7 +36,12 @@ pub(crate) struct Peer {
 impl Peer {
     /// Creates a peer and the task that serves it, which the caller must spawn.
     pub(crate) fn new(node: Node, address: SocketAddr) -> (Arc<Self>, impl Future<Output = ()> + Send) {
-        let peer = Arc::new(Self { address, outbox: Outbox::default(), ended: CancellationToken::new() });
+        let peer = Arc::new(Self {
+            address,
+            outbox: Outbox::default(),
+            losses: AtomicU64::new(0),
+            ended: CancellationToken::new(),
+        });
         let outbound =
             Outbound { node, peer: peer.clone(), buffer: Vec::new(), logged: false, login_problem: None };
         (peer, outbound.run())
@@ -155,7 +163,7 @@ impl Outbound {
         let Peer { outbox, .. } = &*self.peer;
         let mut is_due = true;
         loop {
-            if std::mem::take(&mut is_due) && self.node.has_links_to(self.peer.address) {
+            if std::mem::take(&mut is_due) && self.node.expects_heartbeats_of(self.peer.address) {
                 // Before the frames in the queue, which may wait for full mailboxes.
                 let mut frame = Vec::new();
                 frame::put(&ping, b"", &mut frame);
@@ -186,6 +194,7 @@ impl Outbound {
     fn lost(&mut self, end: LinkEnd) {
         self.buffer.clear();
         let dropped = self.peer.outbox.clear();
+        self.peer.losses.fetch_add(1, Ordering::Relaxed);
         // Leader detection retries as long as a node is away, so only the first failure is logged.
         if dropped > 0 && !std::mem::replace(&mut self.logged, true) {
             let about = format_args!("cannot reach {}", self.peer.address);
@@ -271,7 +280,7 @@ async fn watch_silence(
             // yet.
             linked_since = None;
         }
-        if !node.has_links_to(address) {
+        if !node.expects_heartbeats_of(address) {
             linked_since = None;
             continue;
         }

@@ -54,7 +54,7 @@ impl Node {
         let finished = join_all(entries.iter().map(|entry| async {
             // An error means that the actor has stopped by itself.
             let _ = entry.mailbox.send(FINISH, Finish).await;
-            entry.mailbox.closed().await;
+            self.ended(&entry.pid).await;
         }));
         tokio::select! {
             _ = finished => {}

@@ -1,8 +1,10 @@
 //! Supervision that replaces only the state of a failed actor.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
 use super::spawn::Unstarted;
@@ -59,13 +61,18 @@ async fn run_states<A: Behavior>(
     let clock = me.node.clock();
     let mut failure = None;
     let mut pause = backoff.min;
-    while let Some(state) = make(failure.take()) {
+    while !me.entry.mailbox.is_stopping()
+        && let Some(state) = make(failure.take())
+    {
         let started_at = clock.now();
         let handled_before = me.entry.handled.load(Ordering::Relaxed);
         let (result, ended) = oneshot::channel();
-        let mut running = RunningActor::new(state, me.clone(), handlers.clone(), Some(result));
-        running.keeps_mailbox = true;
-        running.await;
+        let running = RunningActor::new(state, me.clone(), handlers.clone(), Some(result)).in_place();
+        // Only the `Drop` of the state can panic here, after the result was sent. The panic hook reports it.
+        let ended_state = async {
+            running.await;
+        };
+        drop(AssertUnwindSafe(ended_state).catch_unwind().await);
         let Ok(Ending::Failed(reason)) = ended.await else { return };
         if !me.entry.mailbox.recover() {
             return;

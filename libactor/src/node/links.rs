@@ -153,9 +153,9 @@ impl Node {
         }
     }
 
-    /// Whether there are links to actors of that node.
-    pub(crate) fn has_links_to(&self, address: SocketAddr) -> bool {
-        lock(&self.0.links).any_at(address)
+    /// Whether the silence of that node ends the connection to it.
+    pub(crate) fn expects_heartbeats_of(&self, address: SocketAddr) -> bool {
+        self.config().watches_all_peers || lock(&self.0.links).any_at(address)
     }
 
     /// Adds a connection's link to an actor of this node.

@@ -66,6 +66,8 @@ pub struct NodeConfig {
     pub heartbeat: Duration,
     /// Time after which a silent peer with links is considered dead.
     pub silence: Duration,
+    /// Whether `heartbeat` and `silence` also apply to peers without links.
+    pub watches_all_peers: bool,
     /// Timeout for connecting to a peer.
     pub connect_timeout: Duration,
     /// Maximum number of accepted connections.
@@ -102,6 +104,7 @@ impl Default for NodeConfig {
             clock: Clock::real(),
             heartbeat: Duration::from_secs(5),
             silence: Duration::from_secs(15),
+            watches_all_peers: false,
             connect_timeout: limits::CONNECT_TIMEOUT,
             max_connections: limits::MAX_CONNECTIONS,
             max_queued_responses: limits::ANSWER_QUEUE,
@@ -311,6 +314,16 @@ impl Node {
     /// Whether there is an actor with this name.
     pub fn has_actor(&self, name: &str) -> bool {
         self.entry(name).is_some()
+    }
+
+    /// Returns a number that changes whenever messages to the node at an address may have been lost.
+    pub fn losses_to(&self, address: SocketAddr) -> u64 {
+        lock(&self.0.peers).get(&address).map_or(0, |peer| peer.losses.load(Ordering::Relaxed))
+    }
+
+    /// Returns the time since bytes have arrived from the node at an address, if it has a connection to this one.
+    pub fn silence_of(&self, address: SocketAddr) -> Option<Duration> {
+        self.0.connections.silence_of(address)
     }
 
     /// Sets a filter for the messages to this node's actors, or removes it with `None`. For tests.

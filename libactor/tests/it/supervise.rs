@@ -135,3 +135,53 @@ async fn children_end_with_their_parent() {
         node.shutdown().await;
     }
 }
+
+#[message]
+struct Tick;
+
+/// Counts its ticks. It sends itself one before it panics, and panics again when it is dropped.
+struct Ticking {
+    ticks: usize,
+    has_crashed: bool,
+}
+
+#[actor]
+impl Ticking {
+    fn tick(&mut self, _: Tick) {
+        self.ticks += 1;
+    }
+
+    fn count(&self, _: Incarnations) -> usize {
+        self.ticks
+    }
+
+    fn crash(&mut self, _: Crash, ctx: &mut Context<Self>) {
+        self.has_crashed = true;
+        ctx.tell(ctx.pid(), Tick).unwrap();
+        panic!("on request");
+    }
+}
+
+impl Drop for Ticking {
+    fn drop(&mut self) {
+        assert!(!self.has_crashed, "on request");
+    }
+}
+
+#[libactor::test]
+async fn restart_in_place_keeps_only_the_messages_of_others() {
+    for workers in [0, 2] {
+        let node = Node::bind(NodeConfig { workers, ..NodeConfig::default() }).await.unwrap();
+        let settings = libactor::InPlace { backoff: Backoff::default(), mailbox: 10, worker: 3 };
+        let pid = node
+            .supervise_in_place("a", settings, |_| Some(Ticking { ticks: 0, has_crashed: false }))
+            .unwrap();
+        node.tell(&pid, Tick).unwrap();
+        node.tell(&pid, Crash).unwrap();
+        node.tell(&pid, Tick).unwrap();
+        node.ask(&pid, libactor::Flush, Duration::from_secs(60)).await.unwrap();
+        assert_eq!(node.ask(&pid, Incarnations, Duration::from_secs(60)).await, Ok(1));
+        node.stop("a");
+        node.ended(&pid).await;
+    }
+}

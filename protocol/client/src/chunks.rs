@@ -24,23 +24,24 @@ const CONNECTIONS: usize = 4;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(120);
 
 /// The masters and the team that receive the uploads of one job.
-pub struct UploadTarget {
-    client: Client,
+pub struct UploadTarget<'a> {
+    client: &'a Client,
     owner: UploadQuery,
     /// The chunks that the job will need.
     stored: Vec<ChunkHash>,
     renew_at: Time,
+    note: fn(&str),
 }
 
-impl UploadTarget {
-    /// Prepares the uploads for one job.
-    pub fn new(client: Client, owner: UploadQuery) -> Self {
-        Self { renew_at: client.clock().now() + RENEWAL_INTERVAL, client, owner, stored: Vec::new() }
+impl<'a> UploadTarget<'a> {
+    /// Prepares the uploads for one job. `note` prints the reason for a delay.
+    pub fn new(client: &'a Client, owner: UploadQuery, note: fn(&str)) -> Self {
+        Self { renew_at: client.clock().now() + RENEWAL_INTERVAL, client, owner, note, stored: Vec::new() }
     }
 
     /// Ensures that the masters have these chunks. Returns the number of bytes that it has sent.
     fn store(&mut self, chunks: &BTreeMap<ChunkHash, &[u8]>) -> Result<u64, ClientError> {
-        let client = &self.client;
+        let client = self.client;
         let owner = &self.owner;
         let mut first = self.stored.len();
         if client.clock().now() >= self.renew_at {
@@ -48,7 +49,8 @@ impl UploadTarget {
             first = 0;
         }
         self.stored.extend(chunks.keys());
-        let missing = client.missing_chunks(owner, &self.stored[first..])?;
+        let missing =
+            client.patiently(self.note, |client| client.missing_chunks(owner, &self.stored[first..]))?;
         let contents: Vec<&[u8]> = missing.iter().filter_map(|hash| chunks.get(hash).copied()).collect();
         thread::scope(|scope| {
             let mut senders = Vec::new();
@@ -76,9 +78,9 @@ pub struct SentUpload {
 }
 
 /// The writer of one upload.
-pub struct ChunkSender<'a> {
+pub struct ChunkSender<'a, 'b> {
     /// Absent if only the hash is needed.
-    target: Option<&'a mut UploadTarget>,
+    target: Option<&'a mut UploadTarget<'b>>,
     buffer: Vec<u8>,
     index: Vec<ChunkHash>,
     read_bytes: u64,
@@ -88,9 +90,9 @@ pub struct ChunkSender<'a> {
     failure: Option<ClientError>,
 }
 
-impl<'a> ChunkSender<'a> {
+impl<'a, 'b> ChunkSender<'a, 'b> {
     /// Starts an upload. Without a target, it only computes the hash. `on_progress` gets the number of completed bytes.
-    pub fn new(target: Option<&'a mut UploadTarget>, on_progress: &'a mut dyn FnMut(u64)) -> Self {
+    pub fn new(target: Option<&'a mut UploadTarget<'b>>, on_progress: &'a mut dyn FnMut(u64)) -> Self {
         Self {
             target,
             buffer: Vec::new(),
@@ -152,7 +154,7 @@ impl<'a> ChunkSender<'a> {
     }
 }
 
-impl Write for ChunkSender<'_> {
+impl Write for ChunkSender<'_, '_> {
     fn write(&mut self, content: &[u8]) -> io::Result<usize> {
         if self.failure.is_none() && self.buffer.len() >= BATCH_BYTES {
             // The end of a chunk that starts later would depend on the end of the buffer.

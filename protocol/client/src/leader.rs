@@ -125,6 +125,24 @@ impl Client {
         Self { leader_timeout: Duration::ZERO, on_delay: None, ..self.clone() }
     }
 
+    /// Makes a request. If no master runs, it prints a note, and waits for one also in a client that fails fast.
+    ///
+    /// # Errors
+    /// The error of the request.
+    pub fn patiently<T>(
+        &self,
+        note: fn(&str),
+        request: impl Fn(&Self) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        const PATIENCE: Duration = Duration::from_secs(30);
+        let error = match request(self) {
+            Err(error @ ClientError::NoMaster(_)) => error,
+            result => return result,
+        };
+        note(&format!("{error}; still trying"));
+        request(&self.without_retries().with_leader_timeout(PATIENCE))
+    }
+
     /// Returns the clock by which the client measures its timeouts.
     pub fn clock(&self) -> &Clock {
         &self.clock

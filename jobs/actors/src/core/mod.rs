@@ -24,6 +24,7 @@ use protocol::TaskId;
 
 use self::roster::ActorRoster;
 use self::run::TaskRun;
+use crate::error::STOPPED;
 use crate::limits::{CONTACT_GAP, MAX_FAILED_STARTS, RETRY_INTERVAL};
 use crate::messages::{
     ActorAnswer, ActorChange, ActorId, ActorRequest, ActorSpec, ChangeBatch, Denial, PoolView, RunKey,
@@ -38,7 +39,7 @@ pub(crate) enum Input<W> {
     },
     /// The job has ended for this reason, or is being stopped.
     JobEnded(String),
-    /// The scheduler reports a task. It may repeat that.
+    /// The scheduler reports a task. New tasks appear in the order of their launches, and reports may repeat.
     Task {
         id: TaskId,
         index: u32,
@@ -67,6 +68,7 @@ pub(crate) enum Input<W> {
 
 #[derive(Clone, Debug)]
 pub(crate) enum TaskStage {
+    Starting,
     Running,
     /// The masters cannot reach its agent. The owner may still reach the task.
     Unreachable,
@@ -108,6 +110,8 @@ pub(crate) enum Output<W> {
 #[derive(Default)]
 struct TaskSlot {
     run: Option<TaskRun>,
+    /// The newest task, until it runs.
+    starting: Option<TaskId>,
     /// Number of tasks in a row that have failed before they were ready.
     failed_starts: u32,
     last_failure: String,
@@ -134,14 +138,15 @@ pub(crate) struct PoolSupervisor<W> {
 }
 
 impl<W> PoolSupervisor<W> {
-    pub(crate) fn new(job: String, patience: Duration) -> Self {
+    pub(crate) fn new(job: String, job_number: u64, patience: Duration) -> Self {
         Self {
             patience,
             view: PoolView { version: 1, job, ..PoolView::default() },
             slots: Vec::new(),
             roster: ActorRoster::new(),
             retired: BTreeMap::new(),
-            last_run: 0,
+            // The runs of an owner that has restarted then have higher numbers than its orphans.
+            last_run: job_number << 32,
             contact: None,
             next_tick: None,
         }
@@ -185,6 +190,7 @@ impl<W> PoolSupervisor<W> {
     fn resize(&mut self, size: u32, reason: &str, out: &mut Vec<Output<W>>) {
         for index in size..self.slots.len() as u32 {
             self.retire(index, out);
+            self.expect_task(index, None);
             for id in self.roster.ids_in(index) {
                 self.roster.remove(id, reason, out);
             }
@@ -198,6 +204,9 @@ impl<W> PoolSupervisor<W> {
         let slot = self.slots.get(index as usize);
         let is_current = slot.and_then(|slot| slot.run.as_ref()).is_some_and(|run| run.task == id);
         let is_wanted = slot.is_some();
+        if let Some(slot) = self.slots.get_mut(index as usize) {
+            slot.starting.take_if(|starting| *starting == id);
+        }
         match stage {
             TaskStage::Ended { has_failed, reason } => {
                 if is_current {
@@ -205,11 +214,16 @@ impl<W> PoolSupervisor<W> {
                 }
                 let was_ready = self.retired.remove(&id).unwrap_or(false);
                 if is_wanted && has_failed && !was_ready {
-                    self.count_failed_start(index, reason);
+                    self.count_failed_start(index, reason, out);
                 }
             }
-            TaskStage::Running | TaskStage::Unreachable if is_current || self.retired.contains_key(&id) => {}
+            TaskStage::Unreachable if is_current && self.view.runs[index as usize].is_none() => {
+                self.retire(index, out)
+            }
+            _ if is_current || self.retired.contains_key(&id) => {}
+            TaskStage::Starting if is_wanted => self.expect_task(index, Some(id)),
             TaskStage::Running if is_wanted => {
+                self.expect_task(index, None);
                 self.retire(index, out);
                 self.last_run += 1;
                 let run = RunKey { index, number: self.last_run };
@@ -217,15 +231,24 @@ impl<W> PoolSupervisor<W> {
                 self.slots[index as usize].run = Some(TaskRun::new(now, run, id.clone(), starts));
                 out.push(Output::Greet { run, task: id });
             }
-            TaskStage::Running | TaskStage::Unreachable => drop(self.retired.insert(id, false)),
+            TaskStage::Starting | TaskStage::Running | TaskStage::Unreachable => {
+                drop(self.retired.insert(id, false))
+            }
+        }
+    }
+
+    /// Gives up an older task that has not started yet, because it would later displace a newer one.
+    fn expect_task(&mut self, index: u32, newer: Option<TaskId>) {
+        if let Some(older) = std::mem::replace(&mut self.slots[index as usize].starting, newer) {
+            self.retired.insert(older, false);
         }
     }
 
     /// Stops using the run at an index, if there is one.
     fn retire(&mut self, index: u32, out: &mut Vec<Output<W>>) {
         let Some(run) = self.slots[index as usize].run.take() else { return };
-        for id in run.unconfirmed_stops() {
-            self.roster.remove(id, STOPPED, out);
+        for id in &run.stopping {
+            self.roster.remove(*id, STOPPED, out);
         }
         out.push(Output::Discard(run.key));
         self.retired.insert(run.task.clone(), run.route().is_some());
@@ -234,20 +257,28 @@ impl<W> PoolSupervisor<W> {
 
     fn give_up(&mut self, index: u32, reason: String, out: &mut Vec<Output<W>>) {
         out.push(Output::Note(format!("replacing task {index}: {reason}")));
-        if self.view.runs[index as usize].is_none() {
-            self.count_failed_start(index, reason);
-        }
+        self.count_failed_start(index, reason, out);
         self.retire(index, out);
     }
 
-    fn count_failed_start(&mut self, index: u32, reason: String) {
+    fn count_failed_start(&mut self, index: u32, reason: String, out: &mut Vec<Output<W>>) {
         // The report can arrive after the replacement is ready.
-        if self.view.runs[index as usize].is_none() {
-            let slot = &mut self.slots[index as usize];
-            slot.failed_starts = slot.failed_starts.saturating_add(1);
-            slot.last_failure = format!("task {index} of the pool {} cannot start: {reason}", self.view.job);
-            self.publish_failed_start();
+        if self.view.runs[index as usize].is_some() {
+            return;
         }
+        let slot = &mut self.slots[index as usize];
+        slot.failed_starts = slot.failed_starts.saturating_add(1);
+        slot.last_failure = format!("task {index} of the pool {} cannot start: {reason}", self.view.job);
+        if slot.failed_starts >= MAX_FAILED_STARTS {
+            // The program waits for these actors, and one of them may be the cause.
+            for id in self.roster.never_started_in(index) {
+                self.roster.remove(id, &slot.last_failure, out);
+                if let Some(run) = &mut slot.run {
+                    run.push(ActorChange::Stop(id));
+                }
+            }
+        }
+        self.publish_failed_start();
     }
 
     fn publish_failed_start(&mut self) {
@@ -299,9 +330,8 @@ impl<W> PoolSupervisor<W> {
         }
         self.publish_route(key.index);
         for change in changes {
-            match change {
-                ActorChange::Start(spec) => self.roster.confirm_start(spec.id, self.view.version, out),
-                ActorChange::Stop(id) => self.roster.remove(id, STOPPED, out),
+            if let ActorChange::Start(spec) = change {
+                self.roster.confirm_start(spec.id, self.view.version, out);
             }
         }
     }
@@ -326,6 +356,10 @@ impl<W> PoolSupervisor<W> {
             ActorRequest::Stop(id) => {
                 self.stop_actor(now, id, out);
                 self.roster.await_end(id, waiter, out);
+            }
+            ActorRequest::Ended(id) => {
+                self.actor_ended(id, out);
+                out.push(Output::Answer(waiter, Ok(None)));
             }
             ActorRequest::AwaitEnd(id) => self.roster.await_end(id, waiter, out),
         }
@@ -356,21 +390,36 @@ impl<W> PoolSupervisor<W> {
         };
         self.roster.add(spec.clone(), index)?;
         if let Some(run) = &mut slot.run {
-            out.extend(run.push(now, ActorChange::Start(spec)));
+            run.push(ActorChange::Start(spec));
+            out.extend(run.next_update(now));
         }
         Ok(())
+    }
+
+    fn actor_ended(&mut self, id: ActorId, out: &mut Vec<Output<W>>) {
+        let Some(index) = self.roster.index_of(id) else { return };
+        // The report may come from an earlier run, and may overtake the confirmation of the start.
+        if let Some(run) = &mut self.slots[index as usize].run
+            && !run.stopping.remove(&id)
+        {
+            run.push(ActorChange::Stop(id));
+        }
+        self.roster.confirm_start(id, self.view.version, out);
+        self.roster.remove(id, STOPPED, out);
     }
 
     fn stop_actor(&mut self, now: Time, id: ActorId, out: &mut Vec<Output<W>>) {
         let Some(index) = self.roster.index_of(id) else { return };
         match &mut self.slots[index as usize].run {
-            Some(run) => out.extend(run.push(now, ActorChange::Stop(id))),
+            Some(run) => {
+                run.stopping.insert(id);
+                run.push(ActorChange::Stop(id));
+                out.extend(run.next_update(now));
+            }
             None => self.roster.remove(id, STOPPED, out),
         }
     }
 }
-
-const STOPPED: &str = "the actor has stopped";
 
 impl<W> Machine for PoolSupervisor<W> {
     type Input = Input<W>;
@@ -401,7 +450,7 @@ impl<W> Machine for PoolSupervisor<W> {
         let has_network = contact.is_some_and(|contact| now.since(contact.since) >= self.patience);
         for index in 0..self.slots.len() as u32 {
             let Some(run) = &mut self.slots[index as usize].run else { continue };
-            if run.is_gone(now) {
+            if contact.is_some() && run.is_gone(now) {
                 self.give_up(index, "its process has ended".to_owned(), out);
             } else if has_network && run.outage_length(now).is_some_and(|length| length >= self.patience) {
                 self.give_up(index, "it does not respond".to_owned(), out);

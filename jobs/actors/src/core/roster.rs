@@ -45,6 +45,10 @@ impl<W> ActorRoster<W> {
         self.by_index.get(&index).cloned().unwrap_or_default()
     }
 
+    pub(super) fn never_started_in(&self, index: u32) -> Vec<ActorId> {
+        self.ids_in(index).into_iter().filter(|id| self.actors[id].place.is_none()).collect()
+    }
+
     pub(super) fn specs_in(&self, index: u32) -> impl Iterator<Item = ActorSpec> {
         self.ids_in(index).into_iter().map(|id| self.actors[&id].spec.clone())
     }

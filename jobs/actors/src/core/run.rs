@@ -1,6 +1,6 @@
 //! One run of a task: its connection, and the changes that it has not confirmed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(super) struct TaskRun {
     pub(super) task: TaskId,
     /// Absent until the run is greeted.
     pub(super) address: Option<SocketAddr>,
+    /// The actors that were asked to stop, and have not reported their end.
+    pub(super) stopping: BTreeSet<ActorId>,
     unsent: VecDeque<ActorChange>,
     /// The batch that is repeated until the run confirms it.
     unconfirmed: Option<ChangeBatch>,
@@ -41,6 +43,7 @@ impl TaskRun {
             key,
             task,
             address: None,
+            stopping: BTreeSet::new(),
             missing_actors: starts.len(),
             unsent: starts,
             unconfirmed: None,
@@ -56,9 +59,8 @@ impl TaskRun {
         Some(RunRoute { number: self.key.number, address, is_connected: self.outage.is_none() })
     }
 
-    pub(super) fn push<W>(&mut self, now: Time, change: ActorChange) -> Option<Output<W>> {
+    pub(super) fn push(&mut self, change: ActorChange) {
         self.unsent.push_back(change);
-        self.next_update(now)
     }
 
     /// Returns the batch to send now, if there is one.
@@ -111,13 +113,5 @@ impl TaskRun {
 
     pub(super) fn outage_length(&self, now: Time) -> Option<Duration> {
         self.outage.as_ref().map(|outage| outage.unnoticed + now.since(outage.noticed_at))
-    }
-
-    pub(super) fn unconfirmed_stops(&self) -> impl Iterator<Item = ActorId> {
-        let changes = self.unconfirmed.iter().flat_map(|batch| &batch.changes).chain(&self.unsent);
-        changes.filter_map(|change| match change {
-            ActorChange::Stop(id) => Some(*id),
-            ActorChange::Start(_) => None,
-        })
     }
 }

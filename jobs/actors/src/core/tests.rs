@@ -15,12 +15,20 @@ const FAULTY_PERIOD: Duration = Duration::from_secs(200);
 
 #[derive(Clone, Debug)]
 enum Packet {
-    Watch { size: u32, lost: Vec<TaskId> },
-    Job { version: u64, size: u32, tasks: Vec<ModelTask> },
+    Watch {
+        size: u32,
+        lost: Vec<TaskId>,
+    },
+    Job {
+        version: u64,
+        size: u32,
+        tasks: Vec<ModelTask>,
+    },
     Greet(RunKey, TaskId),
     Greeted(RunKey),
     Update(RunKey, ChangeBatch),
-    Applied(RunKey, u64),
+    /// Confirms a batch, and reports the ends of the actors that it has stopped.
+    Applied(RunKey, ChangeBatch),
     Refused(RunKey),
 }
 
@@ -29,7 +37,15 @@ struct ModelTask {
     id: TaskId,
     index: u32,
     host: Pid,
-    has_ended: bool,
+    stage: TaskStage,
+    /// Whether the task continues beside its replacement, as during a drain.
+    is_moving: bool,
+}
+
+impl ModelTask {
+    fn has_ended(&self) -> bool {
+        matches!(self.stage, TaskStage::Ended { .. })
+    }
 }
 
 /// The actors that each run has, by its number, as the hosts record them.
@@ -47,9 +63,10 @@ fn owner() -> Pid {
     pid(200)
 }
 
-/// Replaces only the tasks that the owner gives up. It repeats its reports, as the real one does after a failover.
-#[derive(Default)]
+/// Replaces the tasks that the owner gives up, and for some time also disturbs others. It repeats all its reports.
 struct ModelScheduler {
+    random: Random,
+    busy_until: Time,
     version: u64,
     size: u32,
     tasks: Vec<ModelTask>,
@@ -58,18 +75,32 @@ struct ModelScheduler {
 impl Host for ModelScheduler {
     type Message = Packet;
 
-    fn message(&mut self, _: Time, from: Pid, packet: Packet, cx: &mut Context<Packet>) {
+    fn message(&mut self, now: Time, from: Pid, packet: Packet, cx: &mut Context<Packet>) {
         let Packet::Watch { size, lost } = packet else { panic!("unexpected {packet:?}") };
         self.version += u64::from(self.size != size);
         self.size = size;
-        for task in &mut self.tasks {
-            task.has_ended |= task.index >= size || lost.contains(&task.id);
+        let ended = |has_failed| TaskStage::Ended { has_failed, reason: String::new() };
+        for task in self.tasks.iter_mut().filter(|task| !task.has_ended()) {
+            match (now < self.busy_until).then(|| self.random.below(150)) {
+                _ if task.index >= size || lost.contains(&task.id) => task.stage = ended(false),
+                Some(0) => task.stage = ended(true),
+                Some(1) => task.stage = TaskStage::Unreachable,
+                Some(2..5) => task.is_moving = true,
+                Some(5..100) => {}
+                Some(_) | None => task.stage = TaskStage::Running,
+            }
         }
         for index in 0..size {
-            if self.tasks.iter().all(|task| task.index != index || task.has_ended) {
+            if self.tasks.iter().all(|task| task.index != index || task.has_ended() || task.is_moving) {
                 let serial = self.tasks.len();
                 let host = pid(1 + (serial % usize::from(HOSTS)) as u8);
-                self.tasks.push(ModelTask { id: serial.to_string().into(), index, host, has_ended: false });
+                self.tasks.push(ModelTask {
+                    id: serial.to_string().into(),
+                    index,
+                    host,
+                    stage: TaskStage::Starting,
+                    is_moving: false,
+                });
             }
         }
         cx.send(&from, Packet::Job { version: self.version, size, tasks: self.tasks.clone() });
@@ -107,7 +138,7 @@ impl Host for ModelHost {
                     }
                 }
                 *applied = batch.serial.max(*applied);
-                cx.send(&from, Packet::Applied(run, batch.serial));
+                cx.send(&from, Packet::Applied(run, batch));
             }
             other => panic!("unexpected {other:?}"),
         }
@@ -120,6 +151,7 @@ struct ModelOwner {
     random: Random,
     started: StartedActors,
     hosts: BTreeMap<TaskId, Pid>,
+    newest_tasks: BTreeMap<u32, u64>,
     runs: BTreeMap<RunKey, Pid>,
     greetings: BTreeMap<RunKey, Time>,
     size: u32,
@@ -141,6 +173,11 @@ impl ModelOwner {
         for output in out {
             match output {
                 Output::Greet { run, task } => {
+                    let serial: u64 = task.as_str().parse().unwrap();
+                    assert!(
+                        self.newest_tasks.insert(run.index, serial) < Some(serial),
+                        "an older task displaces a newer one"
+                    );
                     self.runs.insert(run, self.hosts[&task].clone());
                     self.greetings.insert(run, now + START_TIMEOUT);
                     cx.send(&self.runs[&run], Packet::Greet(run, task));
@@ -198,21 +235,25 @@ impl Host for ModelOwner {
             Packet::Job { version, size, tasks } => {
                 self.feed(now, Input::Job { version, size, waiting: None }, cx);
                 self.handles.retain(|_, index| *index < size);
-                for ModelTask { id, index, host, has_ended } in tasks {
+                for ModelTask { id, index, host, stage, .. } in tasks {
                     self.hosts.insert(id.clone(), host);
-                    let ended = TaskStage::Ended { has_failed: false, reason: String::new() };
-                    self.feed(
-                        now,
-                        Input::Task { id, index, stage: if has_ended { ended } else { TaskStage::Running } },
-                        cx,
-                    );
+                    self.feed(now, Input::Task { id, index, stage }, cx);
                 }
             }
             Packet::Greeted(run) => {
                 self.greetings.remove(&run);
                 self.feed(now, Input::Greeted { run, address: Ok(from.address()) }, cx);
             }
-            Packet::Applied(run, serial) => self.feed(now, Input::Applied { run, serial }, cx),
+            Packet::Applied(run, ChangeBatch { serial, changes }) => {
+                self.feed(now, Input::Applied { run, serial }, cx);
+                for change in changes {
+                    if let ActorChange::Stop(id) = change {
+                        let waiter = ActorId(!id.0);
+                        self.unanswered.insert(waiter);
+                        self.feed(now, Input::Request { request: ActorRequest::Ended(id), waiter }, cx);
+                    }
+                }
+            }
             Packet::Refused(run) => {
                 self.feed(now, Input::Disconnected { run, cause: Disconnection::Refused }, cx)
             }
@@ -278,18 +319,27 @@ fn simulation(seed: u64, busy: Duration) -> Simulation<Packet> {
         };
         simulation.add(&pid(machine), Box::new(move |_| Box::new(host())));
     }
-    simulation.add(&scheduler(), Box::new(|_| Box::new(ModelScheduler::default())));
+    let busy_until = simulation.now() + busy;
+    let model = move || ModelScheduler {
+        random: Random::new(!seed),
+        busy_until,
+        version: 0,
+        size: 0,
+        tasks: Vec::new(),
+    };
+    simulation.add(&scheduler(), Box::new(move |_| Box::new(model())));
     let model = move |now: Time| ModelOwner {
-        machine: PoolSupervisor::new("pool".to_owned(), SILENCE),
+        machine: PoolSupervisor::new("pool".to_owned(), 0, SILENCE),
         random: Random::new(seed),
         started: started.clone(),
         hosts: BTreeMap::new(),
+        newest_tasks: BTreeMap::new(),
         runs: BTreeMap::new(),
         greetings: BTreeMap::new(),
         size: HOSTS.into(),
         handles: BTreeMap::new(),
         unanswered: BTreeSet::new(),
-        busy_until: now + busy,
+        busy_until,
         next_step: now,
     };
     simulation.add(&owner(), Box::new(move |start| Box::new(model(start.started_at))));
@@ -314,7 +364,7 @@ fn assert_settled(simulation: &Simulation<Packet>) -> &ModelOwner {
 
 #[test]
 fn every_actor_runs_once_after_any_faults() {
-    let seeds = std::env::var("MESETA_POOL_SEEDS").map_or(20, |count| count.parse().unwrap());
+    let seeds = std::env::var("MESETA_SIM_SEEDS").map_or(20, |count| count.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut simulation = simulation(seed, FAULTY_PERIOD);
@@ -354,6 +404,29 @@ fn run_on_a_silent_host_is_replaced_after_the_silence() {
     let mut simulation = simulation(1, Duration::ZERO);
     simulation.run_for(2 * SILENCE);
     simulation.inject(Fault::PowerOff { machine: pid(2).address().ip() });
-    simulation.run_for(SILENCE + 4 * WATCH_INTERVAL);
+    simulation.run_for(SILENCE + 5 * WATCH_INTERVAL);
     assert_eq!(assert_settled(&simulation).machine.last_run, u64::from(HOSTS) + 1);
+}
+
+#[test]
+fn start_of_an_actor_fails_if_its_task_keeps_failing() {
+    let now = Time::default();
+    let mut machine = PoolSupervisor::new("pool".to_owned(), 0, SILENCE);
+    let mut out = Vec::new();
+    machine.handle(now, Input::Job { version: 1, size: 1, waiting: None }, &mut out);
+    let spec = ActorSpec { id: ActorId(1), kind: 0, name: None, state: bytes::Bytes::new() };
+    machine.handle(
+        now,
+        Input::Request { request: ActorRequest::Start { spec, index: None }, waiter: () },
+        &mut out,
+    );
+    for attempt in 0..MAX_FAILED_STARTS {
+        assert!(out.is_empty() && machine.view().failed_start.is_none());
+        let stage = TaskStage::Ended { has_failed: true, reason: "no memory".to_owned() };
+        machine.handle(now, Input::Task { id: attempt.to_string().into(), index: 0, stage }, &mut out);
+    }
+    assert!(
+        matches!(&out[..], [Output::Answer((), Err(Denial::Ended(reason)))] if reason.ends_with("no memory"))
+    );
+    assert!(machine.view().failed_start.is_some());
 }

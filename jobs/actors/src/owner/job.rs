@@ -24,7 +24,7 @@ use crate::core::{Input, TaskStage};
 use crate::error::PROGRAM_ENDED;
 use crate::limits::{MAX_POOL_TASKS, RETRY_INTERVAL, WATCH_INTERVAL};
 use crate::messages::PoolId;
-use crate::process::note;
+use crate::notes::note;
 use crate::request::PoolSettings;
 
 const RENEWALS_PER_LEASE: u32 = 6;
@@ -68,8 +68,14 @@ impl PoolJob {
         let submitter = owner.clone();
         let submitted = settings.clone();
         let receipt = blocking(move || submitter.submit(file, &submitted)).await?;
-        let facts =
-            Arc::new(PoolFacts { id, job: receipt.name, settings, workers, reports: Default::default() });
+        let facts = Arc::new(PoolFacts {
+            id,
+            job: receipt.name,
+            number: receipt.number,
+            settings,
+            workers,
+            reports: Default::default(),
+        });
         let (lost, lost_tasks) = watch::channel(Vec::new());
         let supervisor = shell::spawn(&owner, facts.clone(), lost).map_err(|_| Error::program_ended())?;
         let job = Arc::new(Self { owner, facts, supervisor, lost_tasks });
@@ -90,7 +96,7 @@ impl PoolJob {
 
     /// Changes the job, and returns its version.
     pub(super) async fn change(&self, action: JobAction) -> Result<u64, ClientError> {
-        let client = self.owner.client.clone();
+        let client = self.owner.login.client();
         let name = self.name().exact();
         Ok(blocking(move || client.change_job(&name, action)).await?.version)
     }
@@ -121,7 +127,7 @@ impl PoolJob {
         loop {
             let lost: Vec<TaskId> = lost_tasks.borrow_and_update().iter().take(MAX_PAGE).cloned().collect();
             let mut is_settled = lost.is_empty();
-            let client = self.owner.client.without_retries();
+            let client = self.owner.login.client().without_retries();
             let name = self.name().exact();
             if let Err(error) = blocking(move || client.renew_job(&name, lost)).await {
                 // The watch meets the same error, and prints it.
@@ -161,11 +167,7 @@ impl PoolJob {
             };
             feed(&self.supervisor, input).await;
             for task in tasks {
-                if self.is_gang()
-                    && task.state == TaskState::Finished
-                    && task.ended_at.is_some()
-                    && !task.superseded
-                {
+                if self.is_gang() && task.cause.as_deref() == Some("success") {
                     // The scheduler takes that for a result, and does not start the task again.
                     let reason =
                         format!("task {} of the pool {} has exited with status 0", task.index, self.name());
@@ -180,26 +182,31 @@ impl PoolJob {
         }
     }
 
-    /// Repeats a watch until a master responds. The actors do not need the masters meanwhile.
+    /// Repeats a watch until a master responds. A user whose login has expired has one lease to log in again.
     async fn next_update(&self, query: &WatchQuery) -> Result<JobUpdate, ClientError> {
         let mut pause = RETRY_INTERVAL;
         let mut is_noted = false;
+        let mut denied_since = None;
         loop {
-            let client = self.owner.client.without_retries();
+            let client = self.owner.login.client().without_retries();
             let query = query.clone();
-            match blocking(move || client.watch_job(&query)).await {
-                Err(error) if !error.is_not_found() && !error.is_denied() => {
-                    if pause == WATCH_INTERVAL && !std::mem::replace(&mut is_noted, true) {
-                        note(format_args!(
-                            "{}: no task can start until the masters respond: {error}",
-                            self.name()
-                        ));
-                    }
-                    sleep(pause).await;
-                    pause = (2 * pause).min(WATCH_INTERVAL);
-                }
+            let error = match blocking(move || client.watch_job(&query)).await {
+                Err(error) if !error.is_not_found() => error,
                 result => return result,
+            };
+            if error.is_denied() {
+                let now = self.owner.process.node.clock().now();
+                if now.since(*denied_since.get_or_insert(now)) > self.facts.settings.lease {
+                    return Err(error);
+                }
+                let login = self.owner.login.clone();
+                blocking(move || login.reload()).await;
             }
+            if pause == WATCH_INTERVAL && !std::mem::replace(&mut is_noted, true) {
+                note(format_args!("{}: cannot follow the job; still trying: {error}", self.name()));
+            }
+            sleep(pause).await;
+            pause = (2 * pause).min(WATCH_INTERVAL);
         }
     }
 
@@ -215,7 +222,7 @@ impl PoolJob {
 
     /// Returns the reason why tasks wait, and prints it once.
     fn follow_wait(&self, summary: &JobSummary, known: &mut Option<PoolWait>) -> Option<String> {
-        let now = self.owner.client.clock().now();
+        let now = self.owner.process.node.clock().now();
         let reason =
             summary.waiting.filter(|reason| !matches!(reason, WaitReason::Starting | WaitReason::Backoff));
         known.take_if(|wait| Some(wait.reason) != reason);
@@ -259,6 +266,7 @@ impl PoolJob {
         let stage = match task.state {
             TaskState::Running => TaskStage::Running,
             TaskState::Unreachable => TaskStage::Unreachable,
+            TaskState::Staging | TaskState::Starting => TaskStage::Starting,
             _ => return,
         };
         lock(&self.facts.reports).insert(id.clone(), task);

@@ -2,6 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `login`, `signals` | selects the cluster, and handles Ctrl-C |
 //! | `submission` | uploads the executable, and submits the job |
 //! | `job` | follows the job, and renews its lease |
 //! | `output` | prints the output of a task |
@@ -10,45 +11,46 @@
 //! | `reception` | the actor that receives the requests of all handles |
 
 mod job;
+mod login;
 mod network;
 mod output;
 mod reception;
 mod shell;
+mod signals;
 mod submission;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
-use client::Client;
+use client::Cluster;
 use libactor::Node;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::job::PoolJob;
+use self::login::OwnerLogin;
+pub(crate) use self::login::{select_cluster, variable};
 use self::network::OwnerNetwork;
 use self::reception::Reception;
+pub(crate) use self::signals::ignore_signals;
 use crate::backchannel::DirectDialer;
 use crate::in_process::TestHosts;
 use crate::limits::{EXIT_TIMEOUT, MAX_AGENT_REQUESTS};
-use crate::messages::{PoolId, PoolView, RECEPTION, RunRoute};
-use crate::process::{ActorProcess, node_config, note};
+use crate::messages::{PoolId, RECEPTION};
+use crate::notes::{flush_notes, note};
+use crate::process::{ActorProcess, node_config};
 use crate::request::PoolSettings;
 use crate::{ActorTypes, Error, Pool};
 
 /// The worker thread for the user's actors. The reception is spawned first, and shares thread 0 with the supervisors.
 pub(crate) const LOCAL_WORKER: usize = 1;
-/// Number of open files that an owner requests. Source: the maximum of macOS.
-const WANTED_FILES: u64 = 10_240;
 
 pub(crate) struct PoolOwner {
     pub(crate) process: Arc<ActorProcess>,
-    pub(crate) ignores_signals: AtomicBool,
-    client: Client,
+    login: Arc<OwnerLogin>,
     network: Arc<OwnerNetwork>,
     /// Present if the cluster runs inside this process.
     hosts: Option<Arc<dyn TestHosts>>,
@@ -71,31 +73,23 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     }
 }
 
-fn raise_file_limit() -> nix::Result<()> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, WANTED_FILES.clamp(soft, hard), hard)
-}
-
 impl PoolOwner {
     /// Starts the owner's node on this thread.
     pub(crate) async fn start(
-        client: Client,
+        cluster: Cluster,
         types: ActorTypes,
         hosts: Option<Arc<dyn TestHosts>>,
         stop: CancellationToken,
     ) -> io::Result<Arc<Self>> {
-        if let Err(error) = raise_file_limit() {
-            tracing::warn!(%error, "cannot raise the limit of open files");
-        }
+        let login = Arc::new(OwnerLogin::new(cluster));
         let direct = hosts.as_ref().map_or(Arc::new(DirectDialer) as _, |hosts| hosts.owner_network());
-        let network = Arc::new(OwnerNetwork::new(client.without_retries(), direct, hosts.is_none())?);
+        let network = Arc::new(OwnerNetwork::new(login.clone(), direct, hosts.is_none())?);
         let certificate = network.issue(std::net::Ipv4Addr::LOCALHOST.into())?;
         let config = node_config(certificate, network.clone(), LOCAL_WORKER + 1)?;
         let node = Node::bind(config).await.map_err(io::Error::other)?;
         let owner = Arc::new(Self {
             process: ActorProcess::new(node.clone(), types, None)?,
-            ignores_signals: AtomicBool::new(false),
-            client,
+            login,
             network,
             hosts,
             pools: Mutex::default(),
@@ -104,27 +98,24 @@ impl PoolOwner {
             stop,
             unfinished: TaskTracker::new(),
         });
-        let own_view = owner.process.add_view(PoolId::OWNER);
-        let route =
-            RunRoute { number: owner.process.run.number, address: node.address(), is_connected: true };
-        own_view.send_replace(Arc::new(PoolView {
-            version: 1,
-            job: "the owner".to_owned(),
-            runs: vec![Some(route)],
-            ..PoolView::default()
-        }));
-        node.spawn(RECEPTION, Reception { owner: owner.clone(), _own_view: own_view })
-            .map_err(io::Error::other)?;
+        if owner.hosts.is_none() {
+            signals::stop_at_signal(&owner)?;
+        }
+        node.spawn(RECEPTION, Reception { owner: owner.clone() }).map_err(io::Error::other)?;
         Ok(owner)
     }
 
     /// Waits for the end of the program, and then for the end of its pools.
     pub(crate) async fn serve(&self) {
-        let signal = tokio::select! {
-            () = self.stop.cancelled() => None,
-            Ok(kind) = self.signaled(SignalKind::interrupt()), if self.hosts.is_none() => Some(kind),
-            Ok(kind) = self.signaled(SignalKind::terminate()), if self.hosts.is_none() => Some(kind),
-        };
+        self.stop.cancelled().await;
+        if signals::is_exiting() {
+            // The node must continue meanwhile, and `main` must not return with another status.
+            std::future::pending::<()>().await;
+        }
+        self.end_pools().await;
+    }
+
+    async fn end_pools(&self) {
         self.stop.cancel();
         self.unfinished.close();
         if tokio::time::timeout(EXIT_TIMEOUT, self.unfinished.wait()).await.is_err() {
@@ -132,17 +123,7 @@ impl PoolOwner {
                 "some tasks have not confirmed their end, so output may be missing; they end after their lease at the latest",
             );
         }
-        if let Some(kind) = signal {
-            std::process::exit(api::jobs::exit_status::SIGNALED + kind.as_raw_value());
-        }
-    }
-
-    async fn signaled(&self, kind: SignalKind) -> io::Result<SignalKind> {
-        signal(kind)?.recv().await;
-        if self.ignores_signals.load(Ordering::Relaxed) {
-            std::future::pending::<()>().await;
-        }
-        Ok(kind)
+        flush_notes();
     }
 
     pub(crate) async fn start_pool(self: Arc<Self>, settings: PoolSettings) -> Result<Pool, Error> {

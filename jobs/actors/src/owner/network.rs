@@ -1,6 +1,6 @@
 //! The certificates of the runs, and the owner's connections to them: direct ones if possible, and otherwise tunnels.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{self, Cursor};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,11 +11,11 @@ use api::jobs::TaskReport;
 use api::tasks::{FoundTask, TaskQuery};
 use api::{ApiError, ErrorCode};
 use client::session::{OpenConsole, TransferError, Tunnel};
-use client::{Client, ClientError, ContainerEndpoint};
+use client::{ClientError, ContainerEndpoint};
 use futures_util::future::BoxFuture;
 use libactor::security::{Authority, NodeCertificate};
 use libactor::sync::lock;
-use libactor::{Dialer, codec};
+use libactor::{Clock, Dialer, codec};
 use protocol::interactive::SessionTool;
 use protocol::wire::v1;
 use protocol::{FrameworkId, TaskId};
@@ -25,12 +25,15 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::blocking;
+use super::login::OwnerLogin;
 use crate::Error;
 use crate::backchannel::socket_pair;
 use crate::limits::{
-    DIRECT_TIMEOUT, MAX_AGENT_REQUESTS, MAX_GREETING_BYTES, MAX_REVOKED_RUNS, START_TIMEOUT, WATCH_INTERVAL,
+    DIRECT_TIMEOUT, MAX_AGENT_REQUESTS, MAX_GREETING_BYTES, MAX_RELAYED_RUNS, SILENCE, START_TIMEOUT,
+    WATCH_INTERVAL,
 };
 use crate::messages::{SOCKET_DIRECTORY, SOCKET_NAME, Welcome};
+use crate::process::RevokedRuns;
 
 /// Lifetime of certificates. The authority exists only in the owner's memory, so they are worthless after its end.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
@@ -80,30 +83,10 @@ impl RunPath {
     }
 }
 
-/// The names in the certificates of the runs that were discarded last.
-#[derive(Debug, Default)]
-pub(super) struct RevokedRuns {
-    /// Number of all revocations so far.
-    pub(super) count: u64,
-    names: VecDeque<String>,
-}
-
-impl RevokedRuns {
-    pub(super) fn add(&mut self, name: String) {
-        self.count += 1;
-        self.names.push_front(name);
-        self.names.truncate(MAX_REVOKED_RUNS);
-    }
-
-    pub(super) fn names(&self) -> BTreeSet<String> {
-        self.names.iter().cloned().collect()
-    }
-}
-
 /// Opens sessions in the containers of tasks. Its methods block.
 #[derive(Debug)]
 pub(super) struct AgentAccess {
-    client: Client,
+    login: Arc<OwnerLogin>,
     has_reached_agent: AtomicBool,
     has_missed_agent: AtomicBool,
 }
@@ -119,7 +102,7 @@ impl AgentAccess {
             framework: Some(framework.to_string()),
             ..TaskQuery::default()
         };
-        let found = self.client.find_tasks(&query)?.tasks;
+        let found = self.login.client().without_retries().find_tasks(&query)?.tasks;
         found
             .into_iter()
             .find(|task| task.id == *id && task.framework_id == *framework)
@@ -127,12 +110,13 @@ impl AgentAccess {
     }
 
     fn launch(&self, task: &TaskReport, tool: &SessionTool) -> Result<OpenConsole, ClientError> {
+        let client = self.login.client().without_retries();
         let found = self.find_task(&task.framework_id, &task.id)?;
         let container: v1::ContainerId = found.container_id.as_ref().ok_or_else(not_running)?.into();
         // A firewall that hides one agent mostly hides all of them.
         if self.reaches_agents() || !self.has_missed_agent.load(Ordering::Relaxed) {
             match ContainerEndpoint::direct(
-                &self.client,
+                &client,
                 &task.agent_address,
                 &task.agent_id,
                 &container.clone().into(),
@@ -148,7 +132,7 @@ impl AgentAccess {
                 Err(_) => self.has_missed_agent.store(true, Ordering::Relaxed),
             }
         }
-        ContainerEndpoint::through_master(&self.client, &task.agent_id)?.launch(
+        ContainerEndpoint::through_master(&client, &task.agent_id)?.launch(
             container,
             &tool.to_command(),
             None,
@@ -172,11 +156,15 @@ pub(super) struct OwnerNetwork {
 }
 
 impl OwnerNetwork {
-    pub(super) fn new(client: Client, direct: Arc<dyn Dialer>, has_tunnels: bool) -> io::Result<Self> {
+    pub(super) fn new(
+        login: Arc<OwnerLogin>,
+        direct: Arc<dyn Dialer>,
+        has_tunnels: bool,
+    ) -> io::Result<Self> {
         Ok(Self {
-            authority: Authority::create(client.clock().now()).map_err(io::Error::other)?,
+            authority: Authority::create(Clock::real().now()).map_err(io::Error::other)?,
             agents: Arc::new(AgentAccess {
-                client,
+                login,
                 has_reached_agent: false.into(),
                 has_missed_agent: false.into(),
             }),
@@ -189,7 +177,7 @@ impl OwnerNetwork {
     }
 
     pub(super) fn issue(&self, ip: IpAddr) -> io::Result<NodeCertificate> {
-        let now = self.agents.client.clock().now();
+        let now = Clock::real().now();
         self.authority
             .issue_own("node", &[ip.to_string()], now, CERTIFICATE_LIFETIME)
             .map_err(io::Error::other)
@@ -215,26 +203,43 @@ impl OwnerNetwork {
         });
         let framed =
             framed.map_err(|_| Error::Invalid("the program has too many types of actors".to_owned()))?;
-        let _turn = self.launches.acquire().await;
-        let mut problem = "no response".to_owned();
-        let attempts = async {
-            let mut pause = FIRST_PAUSE;
-            loop {
-                match self.exchange(task, &framed).await {
-                    Ok(address) => return Ok(address),
-                    Err(TransferError::Remote(error)) if error.is_denied() => return Err(error.into()),
-                    Err(error) => problem = error.to_string(),
+        let mut pause = FIRST_PAUSE;
+        let mut spent = Duration::ZERO;
+        loop {
+            let turn = self.launches.acquire().await;
+            let start = Clock::real().now();
+            let result = timeout(SILENCE, self.exchange(task, &framed)).await;
+            drop(turn);
+            match result.unwrap_or_else(|late| Err(io::Error::from(late).into())) {
+                Ok(address) => return self.check_relays().map(|()| address),
+                Err(TransferError::Remote(error)) if error.code() == ErrorCode::Forbidden => {
+                    return Err(error.into());
                 }
-                sleep(pause).await;
-                pause = (2 * pause).min(WATCH_INTERVAL);
+                // This is not the fault of the task.
+                Err(TransferError::Remote(ClientError::NoLeader(_) | ClientError::NoMaster(_))) => {}
+                Err(error) => {
+                    spent += Clock::real().now().since(start) + pause;
+                    if spent >= START_TIMEOUT {
+                        return Err(Error::FailedStart(format!(
+                            "it is unreachable, or has not called `Program::start` in time: {error}"
+                        )));
+                    }
+                }
             }
-        };
-        let greeted = timeout(START_TIMEOUT, attempts).await;
-        greeted.map_err(|_| {
-            Error::FailedStart(format!(
-                "it is unreachable, or has not called `Program::start` within {START_TIMEOUT:?}: {problem}"
-            ))
-        })?
+            sleep(pause).await;
+            pause = (2 * pause).min(WATCH_INTERVAL);
+        }
+    }
+
+    /// Refuses another run if its tunnel could leave the user no room for other requests, such as renewals.
+    fn check_relays(&self) -> Result<(), Error> {
+        let runs = lock(&self.paths).values().filter(|path| !path.discarded.is_cancelled()).count();
+        if self.agents.reaches_agents() || runs < MAX_RELAYED_RUNS {
+            return Ok(());
+        }
+        Err(Error::FailedStart(format!(
+            "the master relays at most {MAX_RELAYED_RUNS} tasks; use fewer and larger ones, or run on a host that reaches the agents"
+        )))
     }
 
     async fn exchange(&self, task: &TaskReport, welcome: &[u8]) -> Result<SocketAddr, TransferError> {
@@ -273,11 +278,13 @@ impl OwnerNetwork {
                 Err(error) => tracing::debug!(%address, %error, "no direct connection to a task"),
             }
         }
-        if path.is_refused() || !self.has_tunnels {
+        if !self.has_tunnels {
             return Err(io::ErrorKind::NotConnected.into());
         }
         let tool = SessionTool::Connect { host: address.ip().to_string(), port: address.port() };
         let tunnel = self.open_tunnel(&path.task, tool).await.map_err(io::Error::other)?;
+        // The process is alive, so a firewall has refused the connection.
+        path.change(DirectPath::Refused, DirectPath::Untried);
         let [near, far] = socket_pair().await?;
         let discarded = path.discarded.clone();
         libactor::task::spawn(async move {

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{PoolOwner, blocking};
-use crate::process::note;
+use crate::notes::note;
 
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ impl TaskOutput {
     pub(super) fn follow(owner: &Arc<PoolOwner>, pool: &str, task: &TaskReport) -> Self {
         let reader = OutputCopier {
             owner: owner.clone(),
-            client: SandboxClient::new(owner.client.without_retries()),
+            client: SandboxClient::new(owner.login.client().without_retries()),
             sandbox: TaskSandbox {
                 framework_id: task.framework_id.clone(),
                 task_id: task.id.clone(),
@@ -121,7 +121,11 @@ impl OutputCopier {
             self.sandbox = TaskSandbox::of(&task);
         }
         let request = OutputRequest { cursor: self.cursor, attached: true, ..OutputRequest::default() };
-        let part = self.client.read_output(&self.sandbox, &request)?;
+        let part = self.client.read_output(&self.sandbox, &request);
+        if part.as_ref().is_err_and(ClientError::is_denied) {
+            self.client = SandboxClient::new(self.owner.login.client().without_retries());
+        }
+        let part = part?;
         self.cursor = part.next;
         let mut data = part.data.clone();
         for piece in &part.pieces {

@@ -6,18 +6,15 @@ use std::sync::Arc;
 use api::jobs::JobAction;
 use libactor::sync::lock;
 use libactor::{Reply, actor};
-use tokio::sync::watch;
 
 use super::PoolOwner;
 use crate::core::Input;
 use crate::messages::{
-    ActorAnswer, ActorId, ActorRequest, ChangePool, Denial, OwnerRequest, PoolId, PoolView, WatchPool,
+    ActorAnswer, ActorRequest, ChangePool, Denial, OwnerRequest, PoolId, PoolView, WatchPool,
 };
 
 pub(super) struct Reception {
     pub(super) owner: Arc<PoolOwner>,
-    /// The handles of the owner's own actors work as long as this sender exists.
-    pub(super) _own_view: watch::Sender<Arc<PoolView>>,
 }
 
 #[actor]
@@ -56,14 +53,13 @@ impl Reception {
         // The pool has ended, or stands for the owner itself.
         match request {
             ActorRequest::Start { .. } => reply.send(Err(self.end_of(pool))),
-            ActorRequest::Find { .. } => reply.send(Ok(None)),
-            ActorRequest::Stop(id) => {
-                self.owner.process.node.stop(&self.own_name(id));
-                reply.send(Ok(None));
-            }
-            ActorRequest::AwaitEnd(id) => {
+            ActorRequest::Find { .. } | ActorRequest::Ended(_) => reply.send(Ok(None)),
+            ActorRequest::Stop(id) | ActorRequest::AwaitEnd(id) => {
                 let node = self.owner.process.node.clone();
-                let pid = node.pid(&self.own_name(id));
+                let pid = node.pid(&id.name_in(self.owner.process.run.number));
+                if let ActorRequest::Stop(_) = request {
+                    node.stop(pid.name());
+                }
                 libactor::task::spawn(async move {
                     node.ended(&pid).await;
                     reply.send(Ok(None));
@@ -74,10 +70,6 @@ impl Reception {
 }
 
 impl Reception {
-    fn own_name(&self, id: ActorId) -> String {
-        id.name_in(self.owner.process.run.number)
-    }
-
     fn end_of(&self, pool: PoolId) -> Denial {
         Denial::Ended(self.owner.process.view(pool).borrow().end.clone().unwrap_or_default())
     }

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use api::jobs::{JobId, TaskReport};
-use libactor::security::Revocations;
 use libactor::sync::lock;
 use libactor::{Edge, Me, Pid, Reply, ShellHandle, SpawnError, Time};
 use protocol::TaskId;
@@ -15,8 +14,10 @@ use tokio::sync::watch;
 use super::PoolOwner;
 use super::network::RunPath;
 use crate::core::{Disconnection, Input, Output, PoolSupervisor};
+use crate::limits::SILENCE;
 use crate::messages::{ActorAnswer, ChangeBatch, PoolId, PoolView, RECEPTION, RunKey, UpdateRun, Welcome};
-use crate::process::{note, request};
+use crate::notes::note;
+use crate::process::request;
 use crate::request::PoolSettings;
 use crate::{backchannel, in_process, task};
 
@@ -27,6 +28,7 @@ pub(super) type SupervisorHandle = ShellHandle<Input<AnswerReply>>;
 pub(super) struct PoolFacts {
     pub(super) id: PoolId,
     pub(super) job: JobId,
+    pub(super) number: u64,
     pub(super) settings: PoolSettings,
     /// Number of threads for the actors of a task.
     pub(super) workers: usize,
@@ -49,6 +51,8 @@ struct SupervisorEdge {
     facts: Arc<PoolFacts>,
     shell: Option<SupervisorHandle>,
     runs: BTreeMap<RunKey, RunContact>,
+    /// The names in the certificates of the runs that this turn has discarded.
+    discarded: Vec<String>,
     view: watch::Sender<Arc<PoolView>>,
     lost_tasks: watch::Sender<Vec<TaskId>>,
 }
@@ -59,10 +63,17 @@ pub(super) fn spawn(
     lost_tasks: watch::Sender<Vec<TaskId>>,
 ) -> Result<SupervisorHandle, SpawnError> {
     let name = format!("supervisor-{}", facts.id.0);
-    let machine = PoolSupervisor::new(facts.job.to_string(), facts.settings.patience);
+    let machine = PoolSupervisor::new(facts.job.to_string(), facts.number, facts.settings.patience);
     let view = owner.process.add_view(facts.id);
-    let edge =
-        SupervisorEdge { owner: owner.clone(), facts, shell: None, runs: BTreeMap::new(), view, lost_tasks };
+    let edge = SupervisorEdge {
+        owner: owner.clone(),
+        facts,
+        shell: None,
+        runs: BTreeMap::new(),
+        discarded: Vec::new(),
+        view,
+        lost_tasks,
+    };
     let (_, handle) = libactor::shell::spawn_beside(&owner.process.node, &name, RECEPTION, machine, edge)?;
     Ok(handle)
 }
@@ -99,7 +110,7 @@ impl SupervisorEdge {
             port: task.ports.last().copied().unwrap_or(0),
             owner: owner.process.node.address(),
             certificate: certificate.to_parts(),
-            lease: self.facts.settings.lease,
+            lease: self.facts.settings.lease.max(self.facts.settings.patience.saturating_add(SILENCE)),
             workers: self.facts.workers,
             types: owner.process.types.names(),
         };
@@ -116,8 +127,7 @@ impl SupervisorEdge {
         let contact = self.runs.get_mut(&run).expect("a run with an address must have been greeted");
         let host = contact.host.get_or_insert_with(|| run.pid(task::ROLE, self.facts.id, address)).clone();
         let all = lock(&self.owner.network.revoked);
-        let revoked =
-            (std::mem::replace(&mut contact.sent_revocations, all.count) != all.count).then(|| all.names());
+        let revoked = all.since(std::mem::replace(&mut contact.sent_revocations, all.count));
         drop(all);
         let path = contact.path.clone();
         me.link(&host);
@@ -141,9 +151,7 @@ impl SupervisorEdge {
             me.unlink(host);
         }
         contact.path.discarded.cancel();
-        let mut revoked = lock(&self.owner.network.revoked);
-        revoked.add(contact.certified_name);
-        me.node().security().set_revoked(Revocations { nodes: revoked.names(), ..Revocations::default() });
+        self.discarded.push(contact.certified_name);
     }
 
     fn link_ended(&mut self, pid: &Pid, cause: Disconnection) -> Option<Input<AnswerReply>> {
@@ -201,6 +209,7 @@ impl Edge<PoolSupervisor<AnswerReply>> for SupervisorEdge {
     }
 
     fn after(&mut self, machine: &PoolSupervisor<AnswerReply>, _: Time) {
+        lock(&self.owner.network.revoked).add(std::mem::take(&mut self.discarded), &self.owner.process.node);
         if self.view.borrow().version != machine.view().version {
             self.view.send_replace(Arc::new(machine.view().clone()));
         }

@@ -14,7 +14,7 @@ use protocol::upload::ChunkHash;
 
 use super::PoolOwner;
 use crate::messages::TASK_ARGUMENT;
-use crate::process::note;
+use crate::notes::note;
 use crate::request::PoolSettings;
 use crate::{Error, in_process};
 
@@ -32,6 +32,7 @@ pub(super) const BUILD_ADVICE: &str = "build the program for the agents, for exa
 
 impl PoolOwner {
     pub(super) fn submit(&self, mut file: JobFile, settings: &PoolSettings) -> Result<JobReceipt, Error> {
+        let client = self.login.client();
         let command = match self.hosts {
             Some(_) => in_process::placeholder(),
             None => format!("exec \"$MESOS_SANDBOX/{PROGRAM_FILE}\" {TASK_ARGUMENT}"),
@@ -44,9 +45,9 @@ impl PoolOwner {
             .with_lease(settings.lease);
         if self.hosts.is_none() {
             // A refusal should come before a long upload.
-            self.client.plan_job(request.clone())?;
+            client.plan_job(request.clone())?;
             let path = settings.executable.clone().map_or_else(own_executable, Ok)?;
-            let hash = upload(&self.client, UploadQuery { team: request.job.team.clone() }, &path)?;
+            let hash = upload(&client, UploadQuery { team: request.job.team.clone() }, &path)?;
             request.job.fetch.push(FetchSpec {
                 uri: hash.to_uri(),
                 executable: true,
@@ -55,7 +56,7 @@ impl PoolOwner {
                 output_file: Some(PROGRAM_FILE.to_owned()),
             });
         }
-        Ok(self.client.submit_job(request)?)
+        Ok(client.submit_job(request)?)
     }
 }
 
@@ -83,7 +84,7 @@ fn upload(client: &Client, owner: UploadQuery, path: &Path) -> Result<ChunkHash,
             note(format_args!("uploading the program: {} of {} MB", bytes >> 20, total >> 20));
         }
     };
-    let mut target = UploadTarget::new(client.clone(), owner);
+    let mut target = UploadTarget::new(client, owner, |text| note(text));
     let mut sender = ChunkSender::new(Some(&mut target), &mut show);
     let copied = io::copy(&mut file, &mut sender);
     if !sender.has_failed() {

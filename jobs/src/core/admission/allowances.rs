@@ -39,7 +39,7 @@ pub(super) fn written_limit(limit: Duration) -> Result<Written<Span>, Refusal> {
 }
 
 impl Admission<'_> {
-    pub(super) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
+    pub(in crate::core) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
         let directory = &self.policy.directory;
         let rules = &self.policy.rules;
         let settings = (!team.is_default()).then(|| directory.team(team));
@@ -73,7 +73,8 @@ impl Admission<'_> {
                 return;
             }
         }
-        if submission.lease.is_some() && spec.kind() == JobKind::Service {
+        let was_pool = self.tables.active_version(&spec.name).is_some_and(|old| old.is_pool());
+        if was_pool || (submission.lease.is_some() && spec.kind() == JobKind::Service) {
             // A pool competes with batch jobs.
             let class = allowance.classes.range(..=JobClass::Normal).next_back().copied();
             spec.placement.class = spec.placement.class.or(class);
@@ -105,7 +106,7 @@ impl Admission<'_> {
             self.check_class(version, &allowance)?;
             self.check_time(spec, &allowance)?;
             self.check_running_tasks(version)?;
-            if spec.kind() == JobKind::Batch && !self.tables.is_active(&spec.name) {
+            if version.is_finite() && !self.tables.is_active(&spec.name) {
                 new_jobs += 1;
                 self.check_waiting_jobs(version, &allowance, new_jobs)?;
             }

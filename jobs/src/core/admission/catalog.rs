@@ -272,7 +272,10 @@ impl CatalogEntry {
             state: view.state(),
             kind: spec.kind(),
             principal: version.principal.as_deref().map(Box::from),
-            is_waiting: is_active_batch && job.tally.done.is_empty() && !view.has_attempts(),
+            is_waiting: job.is_active()
+                && version.is_finite()
+                && job.tally.done.is_empty()
+                && !view.has_attempts(),
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
             number: version.job_number,

@@ -119,12 +119,8 @@ impl Admission<'_> {
             None => submission.spec.scale_to(instances)?,
         }
         let current = self.tables.current(name);
-        if current.is_pool() {
-            // An ended pool would start again without a client and without a lease.
-            self.tables.require_active(name)?;
-            if instances > current.spec.size() {
-                self.require_fit(&submission)?;
-            }
+        if current.is_pool() && instances > current.spec.size() {
+            self.require_fit(&submission)?;
         }
         Ok(submission)
     }

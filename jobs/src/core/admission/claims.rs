@@ -270,6 +270,11 @@ impl Admission<'_> {
         let mut candidates = self.automatic_ports(team).filter(|port| !requested.contains(port));
         for version in versions.iter_mut().filter(|version| version.spec.kind() == JobKind::Service) {
             let spec = &version.spec;
+            let is_published =
+                spec.task.ports.iter().any(|port| port.service_port.is_some() || port.route.is_some());
+            if version.is_pool() && !is_published {
+                continue;
+            }
             let mut chosen = Vec::new();
             for (position, port) in spec.task.ports.iter().enumerate() {
                 let is_free = |number: &u16| !taken.contains(number) && self.is_free_port(team, *number);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use access::AccessPolicy;
-use api::job_file::{JobId, JobKind};
+use api::job_file::JobId;
 use libactor::Time;
 use protocol::TeamName;
 
@@ -302,10 +302,7 @@ impl Retention<'_> {
                         && !(self.tables.ended[key].has_failed() && self.tables.is_active(&key.job))
                 }
                 HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
-                HistoryKey::Job(name) => {
-                    let version = self.tables.current(name);
-                    is_over(name) && (version.spec.kind() == JobKind::Batch || version.is_pool())
-                }
+                HistoryKey::Job(name) => is_over(name) && self.tables.current(name).is_finite(),
             }
         });
         oldest_beyond(items, RECENT_WORK_BYTES)

@@ -385,6 +385,9 @@ impl Admission<'_> {
     /// Checks the lease that a submission requests.
     fn check_lease(&self, submission: &Submission) -> Result<(), Refusal> {
         let name = &submission.spec.name;
+        if submission.spec.service().is_some() && submission.spec.task.session.is_some() {
+            return Err(Refusal::Invalid("only a batch job can be interactive".to_owned()));
+        }
         let Some(lease) = submission.lease else {
             let is_attached = self.tables.active_version(name).is_some_and(|version| version.lease.is_some());
             if submission.spec.task.session.is_some() && !is_attached {
@@ -392,13 +395,14 @@ impl Admission<'_> {
                     "an interactive job needs a client: remove 'session', or use 'meseta run'".to_owned(),
                 ));
             }
+            let needs_client = self.tables.find_current(name).is_some_and(|version| version.needs_client());
+            if submission.is_derived && needs_client && !is_attached {
+                return Err(Refusal::Conflict(format!("the pool '{name}' has ended; run its program again")));
+            }
             return Ok(());
         };
         if submission.spec.kind() == JobKind::Scheduled {
             return Err(Refusal::Invalid("a scheduled job cannot have a lease".to_owned()));
-        }
-        if submission.spec.service().is_some() && submission.spec.task.session.is_some() {
-            return Err(Refusal::Invalid("only a batch job can be interactive".to_owned()));
         }
         if !(MIN_LEASE..=MAX_LEASE).contains(&lease) {
             let bounds = format!("{} to {}", Span(MIN_LEASE), Span(MAX_LEASE));

@@ -1,7 +1,6 @@
 //! Warns idle jobs, and stops them.
 
 use access::IdleLimits;
-use api::job_file::JobKind;
 use api::jobs::RowState;
 use protocol::idle::IdleReport;
 use protocol::task::{CommandRequest, TaskOrder};
@@ -26,13 +25,18 @@ impl Jobs {
         let task = &self.tables.tasks[&key];
         if task.agent_id != *agent_id
             || task.is_stopping()
-            || self.current(&key.job).spec.kind() != JobKind::Batch
+            || !self.current(&key.job).is_finite()
             || self.tables.is_frozen(&key.job)
             || self.recovery().require_recovered(&key.job).is_err()
         {
             return;
         }
-        let members = self.tables.members_beside(&key, task.position);
+        // A pool would replace a single task, so it is idle only as a whole.
+        let members = if self.current(&key.job).is_pool() {
+            self.tables.tasks.keys_of_where(&key.job, |task| !task.is_stopping())
+        } else {
+            self.tables.members_beside(&key, task.position)
+        };
         let idleness = task.idleness.as_deref();
         let warning =
             idleness.filter(|state| self.job(&key.job).is_recent(state)).and_then(|state| state.warning);

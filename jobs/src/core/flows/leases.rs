@@ -7,10 +7,11 @@
 use api::job_file::JobId;
 use api::jobs::MAX_PAGE;
 use protocol::TaskId;
+use protocol::notation::Span;
 
 use crate::core::Jobs;
 use crate::core::answers::Refusal;
-use crate::core::store::StopCause;
+use crate::core::store::{JobResult, StopCause};
 
 impl Jobs {
     /// Extends the lease of an attached job. This has no effect once the job has a result.
@@ -22,7 +23,26 @@ impl Jobs {
             return Err(Refusal::Conflict(format!("the job '{name}' has no lease")));
         }
         self.grant_lease(name);
+        self.enforce_max_time(name);
         Ok(())
+    }
+
+    /// Ends a pool as soon as one of its tasks has run for the maximum time of batch tasks.
+    fn enforce_max_time(&mut self, name: &JobId) {
+        let version = self.current(name);
+        let allowance = self.admission().allowance(&name.team(), version.principal.as_deref());
+        if let Some(max) = allowance.max_time.filter(|_| version.is_pool() && !self.recovery().suspends(name))
+            && self
+                .tasks(name)
+                .filter_map(|task| task.started_at)
+                .any(|start| self.clock.now().since(start) >= max)
+        {
+            self.decide(
+                name,
+                JobResult::Failed,
+                format!("it has run for the maximum time of {} (--max_time)", Span(max)),
+            );
+        }
     }
 
     /// Kills the tasks that the client of a job cannot reach. If their agent is away too, they count as unreachable at

@@ -11,7 +11,11 @@ use crate::limits::{SHORTAGE_PATIENCE, SHORTAGE_REMINDER};
 impl Jobs {
     pub(in crate::core) fn track_shortage(&mut self, name: &JobId) {
         let _focus = self.focus.on(name);
-        if self.tables.find_current(name).is_none_or(|version| version.spec.kind() != JobKind::Service) {
+        if self
+            .tables
+            .find_current(name)
+            .is_none_or(|version| version.spec.kind() != JobKind::Service || version.is_pool())
+        {
             return;
         }
         let wanted = self.job(name).unfinished_size() as usize;

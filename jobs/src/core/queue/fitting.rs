@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use api::job_file::limits::MAX_NODES;
-use api::job_file::{JobSpec, TaskSize, Written};
+use api::job_file::{JobSpec, Rule, TaskSize, Written};
 use api::jobs::TaskSpread;
 use libactor::Time;
 use protocol::Scalar;
 
 use super::JobQueue;
 use super::handles::QueueView;
-use super::quotas::Allowance;
+use super::quotas::{Allowance, Counted};
 use super::search::HostSearch;
 use super::waiting::Demand;
 use crate::core::answers::Refusal;
@@ -96,7 +96,20 @@ impl QueueView<'_> {
     fn check_pool_size(&self, demand: &Demand) -> Result<(), Refusal> {
         let size = demand.version().spec.size();
         let wanted = size.min(MAX_NODES);
-        let placer = Placer::new(&self.sites, demand.version(), []);
+        for limit in self.allowances(&demand.group) {
+            let whole = Allowance { needed: limit.needed.saturating_mul(size.into()), ..limit };
+            if whole.key.counted != Counted::RunningJobs && whole.exceeds_max() {
+                return Err(Refusal::Conflict(format!(
+                    "the job can never fit: its {size} tasks exceed a limit of {} {} for its team, user or role",
+                    Scalar::from_millis(whole.max),
+                    whole.key.counted
+                )));
+            }
+        }
+        // Under these rules, the result would depend on the order of the agents.
+        let constraints = &demand.version().spec.placement.constraints;
+        let is_ordered = constraints.iter().any(|one| matches!(one.rule, Rule::Cluster | Rule::GroupBy(_)));
+        let mut placer = Placer::new(&self.sites, demand.version(), []);
         let mut placed = 0;
         for host in self.fleet.all() {
             let mut free = host.total.clone();
@@ -105,6 +118,9 @@ impl QueueView<'_> {
             {
                 free = fit.rest;
                 placed += 1;
+                if !is_ordered {
+                    placer.count(host, true);
+                }
             }
             if placed == wanted {
                 return Ok(());

@@ -7,7 +7,6 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::JobPlan;
 use protocol::{AgentId, Resources};
 
-use super::bookings::Tenure;
 use super::handles::QueueView;
 use super::quotas::{Allowance, Counted};
 use super::search::HostSearch;
@@ -130,7 +129,7 @@ impl<'a> DryRun<'a> {
             if demand.version().spec.gang().is_none() {
                 placer.count(host, true);
             }
-            if demand.tenure == Tenure::Endless {
+            if demand.spreads() {
                 hosts.push_back(host);
             } else {
                 hosts.push_front(host);

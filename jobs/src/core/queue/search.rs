@@ -171,7 +171,7 @@ impl<'a> HostSearch<'a> {
 
     /// Returns the agents on which a task can start now, in the order of packing or spreading.
     pub(super) fn open_hosts(self) -> impl Iterator<Item = &'a Host> {
-        let order = if self.demand.tenure == Tenure::Endless { HostOrder::Spread } else { HostOrder::Pack };
+        let order = if self.demand.spreads() { HostOrder::Spread } else { HostOrder::Pack };
         self.hosts(order).filter(move |host| self.has_room(host) && self.hindrance(host, 1).is_none())
     }
 
@@ -183,7 +183,7 @@ impl<'a> HostSearch<'a> {
                 && host.capacity.unavailability.is_some_and(is_ahead),
             wastes_gpus: self.demand.shape().load.gpus == 0 && host.total_load.gpus > 0,
             splits_gpu: self.splits_gpu(host),
-            neighbors: if self.demand.tenure == Tenure::Endless { self.placer.tasks_on(host) } else { 0 },
+            neighbors: if self.demand.spreads() { self.placer.tasks_on(host) } else { 0 },
         }
     }
 

@@ -137,6 +137,11 @@ pub(super) struct Demand {
 }
 
 impl Demand {
+    /// Reports whether the tasks should use many agents, so that the loss of one ends few of them.
+    pub(super) fn spreads(&self) -> bool {
+        self.version().spec.service().is_some()
+    }
+
     pub(super) fn name(&self) -> &JobId {
         &self.rank.job
     }

@@ -97,6 +97,16 @@ impl JobVersion {
         self.lease.is_some() && self.spec.service().is_some()
     }
 
+    /// Reports whether the job is work that ends: a batch job or a pool.
+    pub(crate) fn is_finite(&self) -> bool {
+        self.spec.kind() == api::job_file::JobKind::Batch || self.is_pool()
+    }
+
+    /// Reports whether the tasks would restart for ever without their client, as those of a pool or of its gang do.
+    pub(crate) fn needs_client(&self) -> bool {
+        self.lease.is_some() && self.spec.batch().is_none_or(|batch| batch.retry.retries == u32::MAX)
+    }
+
     /// Returns the team of the job, and the principal whose rights the tasks of this version have.
     pub fn owner(&self) -> Owner {
         Owner { team: self.spec.name.team(), submitter: self.principal.clone() }

@@ -331,7 +331,9 @@ fn substitute_version(key: &VersionKey, job: &JobRecord, record: &FaultyRecord) 
     version.number = key.number;
     version.spec.name = key.job.clone();
     version.note = "only partly readable".to_owned();
-    if version.spec.kind() == JobKind::Service && version.spec.task.ports.len() != version.service_ports.len()
+    if version.spec.kind() == JobKind::Service
+        && !version.is_pool()
+        && version.spec.task.ports.len() != version.service_ports.len()
     {
         version.spec.task.ports.clear();
         version.service_ports.clear();

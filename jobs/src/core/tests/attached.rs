@@ -114,11 +114,13 @@ fn positions(cluster: &ModelCluster) -> Vec<u32> {
 #[test]
 fn pool_competes_with_batch_jobs_and_ends_with_its_lease() {
     let cluster = &mut ModelCluster::new(1);
-    attach(cluster, "pool", "service", "command='x';instances=2").unwrap();
+    attach(cluster, "pool", "service", "command='x';instances=2;ports=[{}]").unwrap();
+    assert!(cluster.jobs.current(&id("pool")).service_ports.is_empty());
     assert_eq!(cluster.jobs.current(&id("pool")).spec.class(), protocol::JobClass::Normal);
     cluster.run(12);
     assert_eq!(cluster.result("pool"), Some(Stopped));
-    assert!(matches!(cluster.jobs.scale(&id("pool"), 3), Err(Refusal::Conflict(_))));
+    assert!(matches!(cluster.jobs.scale(&id("pool"), 1), Err(Refusal::Conflict(_))));
+    assert!(matches!(cluster.jobs.restart(&id("pool")), Err(Refusal::Conflict(_))));
 }
 
 #[test]
@@ -142,4 +144,54 @@ fn client_gives_up_only_the_tasks_of_its_own_job() {
     cluster.jobs.give_up_tasks(&id("pool"), &foreign).unwrap();
     cluster.run(3);
     assert!(cluster.running_ids().contains(&foreign[0]));
+}
+
+#[test]
+fn given_up_task_on_a_silent_host_is_replaced_and_killed_when_it_returns() {
+    for (kind, lines) in [("service", "command='x';instances=2"), ("batch", "command='x';nodes=2;retries=9")]
+    {
+        let cluster = &mut ModelCluster::new(3);
+        attach(cluster, "pool", kind, lines).unwrap();
+        cluster.run(1);
+        let lost = [cluster.launched[0].task_id.clone()];
+        cluster.silent.insert(cluster.launched[0].agent_id.clone(), api::cluster::Silence::Suspected);
+        cluster.run(1);
+        cluster.jobs.give_up_tasks(&id("pool"), &lost).unwrap();
+        cluster.run(4);
+        assert_eq!(positions(cluster), [0, 1], "{kind}");
+        assert!(cluster.jobs.tasks(&id("pool")).all(|task| task.id != lost[0]), "{kind}");
+        cluster.silent.clear();
+        cluster.run(2);
+        assert_eq!(cluster.running_ids().len(), 2, "{kind}");
+    }
+}
+
+#[test]
+fn pool_ends_at_the_maximum_time() {
+    let cluster = &mut ModelCluster::new(1);
+    let mut policy = cluster.jobs.policy().clone();
+    std::sync::Arc::make_mut(&mut policy.rules).max_time_secs = Some(10);
+    cluster.jobs.set_policy(&policy);
+    attach(cluster, "pool", "service", "command='x'").unwrap();
+    for result in [None, Some(Failed)] {
+        cluster.run(7);
+        cluster.jobs.at(cluster.now).renew(&id("pool")).unwrap();
+        assert_eq!(cluster.result("pool"), result);
+    }
+}
+
+#[test]
+fn pool_cannot_grow_beyond_the_limit_of_its_user() {
+    let cluster = &mut ModelCluster::with_agent("cpus:8;mem:8192;gpus:8");
+    let mut policy = cluster.jobs.policy().clone();
+    std::sync::Arc::make_mut(&mut policy.directory).users.entry("ann".to_owned()).or_default().queue.gpus =
+        Some(2);
+    cluster.jobs.set_policy(&policy);
+    let pool = submission("pool", "service", "command='x';resources.gpus=1");
+    let pool = Submission { lease: Some(LEASE), principal: Some("ann".to_owned()), ..pool };
+    cluster.jobs.at(cluster.now).submit(vec![pool]).unwrap();
+    cluster.run(2);
+    cluster.jobs.scale(&id("pool"), 2).unwrap();
+    let refusal = cluster.jobs.scale(&id("pool"), 3).unwrap_err().to_string();
+    assert!(refusal.contains("exceed a limit of 2 gpus"), "{refusal}");
 }

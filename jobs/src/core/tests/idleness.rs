@@ -86,3 +86,18 @@ fn services_and_sleeping_batch_jobs_continue() {
         assert!(cluster.jobs.is_active(&id("a")), "{kind}");
     }
 }
+
+#[test]
+fn pool_is_stopped_only_if_all_its_gpus_are_idle() {
+    let cluster = &mut ModelCluster::new(2);
+    set_limits(cluster);
+    let mut pool = submission("a", "service", "command='x';instances=2");
+    pool.principal = Some("ann".to_owned());
+    pool.lease = Some(LONG);
+    cluster.jobs.at(cluster.now).submit(vec![pool]).unwrap();
+    cluster.run(2);
+    report(cluster, 1, IDLE_GPUS, 15);
+    assert_eq!(cluster.result("a"), None);
+    report(cluster, 2, IDLE_GPUS, 15);
+    assert_eq!(cluster.result("a"), Some(JobResult::Stopped));
+}

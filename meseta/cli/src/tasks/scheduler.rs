@@ -9,7 +9,7 @@ use client::{Client, ClientError};
 use nix::unistd::{Uid, User};
 use protocol::TeamName;
 
-use crate::connection::{ConnectionArgs, DEFAULT_MASTER_TIMEOUT};
+use crate::connection::ConnectionArgs;
 use crate::exit::usage;
 use crate::output::print_note;
 
@@ -81,12 +81,7 @@ pub(super) fn with_patience<T>(
     client: &Client,
     request: impl Fn(&Client) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let error = match request(client) {
-        Err(error @ ClientError::NoMaster(_)) => error,
-        result => return result,
-    };
-    print_note(&format!("{error}; still trying"));
-    request(&client.without_retries().with_leader_timeout(DEFAULT_MASTER_TIMEOUT))
+    client.patiently(print_note, request)
 }
 
 /// Receives the changes of one job as they happen.

@@ -18,7 +18,6 @@ use super::{TaskFlags, files};
 use crate::exit::invalid_flag;
 use crate::output::{Progress, print_note, units};
 use crate::tasks::project::{FileTree, ResultPatterns, TreeKind, scan_mount};
-use crate::tasks::scheduler::with_patience;
 
 /// Size above which an upload is probably a mistake.
 const DEFAULT_LIMIT: ByteSize = ByteSize::from_megabytes(500);
@@ -94,8 +93,7 @@ impl TaskFlags {
 
 /// Uploads the files of one request, and keeps the earlier ones from expiring meanwhile.
 pub(in crate::tasks) struct Uploader<'a> {
-    client: &'a Client,
-    target: Option<UploadTarget>,
+    target: Option<UploadTarget<'a>>,
     mode: UploadMode,
     limit: ByteSize,
 }
@@ -110,8 +108,7 @@ impl<'a> Uploader<'a> {
     ) -> Self {
         let owner = UploadQuery { team: team.or_else(|| client.selected_team().cloned()) };
         Self {
-            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client.clone(), owner)),
-            client,
+            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner, print_note)),
             mode,
             limit: limit.unwrap_or(DEFAULT_LIMIT),
         }
@@ -197,10 +194,6 @@ impl<'a> Uploader<'a> {
         expected_bytes: u64,
         produce: impl FnOnce(&mut dyn io::Write) -> anyhow::Result<()>,
     ) -> anyhow::Result<SentUpload> {
-        let step = "cannot upload the job's files";
-        if self.target.is_some() {
-            with_patience(self.client, Client::job_defaults).context(step)?;
-        }
         let text = format!("uploading {}", units::size(expected_bytes));
         let mut progress = Progress::transient();
         let mut show = |bytes: u64| progress.update(&text, bytes.min(expected_bytes), expected_bytes);
@@ -209,7 +202,7 @@ impl<'a> Uploader<'a> {
         if !sender.has_failed() {
             produced?;
         }
-        sender.finish().context(step)
+        sender.finish().context("cannot upload the job's files")
     }
 
     fn report(&self, description: &str, sent_bytes: u64) {
