@@ -1,6 +1,7 @@
 """Fixtures of all tests."""
 
 import tempfile
+import venv
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,3 +26,10 @@ def public_directory() -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as name:
         Path(name).chmod(0o755)
         yield Path(name)
+
+
+@pytest.fixture
+def bare_python(public_directory: Path) -> str:
+    """An interpreter that has only the standard library."""
+    venv.create(public_directory / "bare", symlinks=True)
+    return str(public_directory / "bare/bin/python")

@@ -3,11 +3,12 @@
 import queue
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from meseta import Client
 from meseta.framework import Offer, Scheduler, SchedulerDriver, TaskStatus
 
 PACKAGE = Path(__file__).resolve().parents[1]
@@ -20,6 +21,30 @@ def eventually(condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < deadline, "the condition has not become true"
         time.sleep(0.05)
+
+
+def states(client: Client, name: str) -> list[str]:
+    return [job.state for job in client.jobs() if job.name.startswith(name)]
+
+
+def journal_class() -> Callable[..., object]:
+    """Returns a class for actors. It is local, because workers cannot import this module."""
+
+    class Journal:
+        def __init__(self, entries: Iterable[object] = ()) -> None:
+            self.entries = list(entries)
+
+        def add(self, entry: object) -> int:
+            self.entries.append(entry)
+            return len(self.entries)
+
+        def read(self) -> list[object]:
+            return self.entries
+
+        def run(self, function: Callable[..., object], *args: object) -> object:
+            return function(*args)
+
+    return Journal
 
 
 class Gate(ExitStack):

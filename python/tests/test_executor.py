@@ -1,8 +1,12 @@
 """Functions on a healthy cluster."""
 
+import ctypes
 import importlib
+import linecache
 import os
+import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -13,20 +17,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import PATIENCE_SECS, Gate, eventually
+from support import PATIENCE_SECS, Gate, eventually, states
 
 import meseta
 from meseta import Client, ClusterExecutor
+from meseta._worker import MAX_SILENCE_SECS
+from meseta.models import JobActionSignal
 
 pytestmark = pytest.mark.usefixtures("meseta_client")
 
 
-def states(client: Client, name: str) -> list[str]:
-    return [job.state for job in client.jobs() if job.name.startswith(name)]
-
-
 def test_bare_python_gets_modules_and_large_arguments(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    bare_python: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "own").mkdir()
     (tmp_path / "own/tools.py").write_text("def reverse(data): print('reversing'); return data[::-1]")
@@ -34,13 +36,13 @@ def test_bare_python_gets_modules_and_large_arguments(
     tools = importlib.import_module("own.tools")
     # This is more than the limit for the body of a request.
     data = os.urandom(17 << 20)
-    with ClusterExecutor(1, modules=[tools], python=os.path.realpath(sys.executable)) as executor:
-        assert executor.submit(find_spec, "meseta").result() is None
+    with ClusterExecutor(1, modules=[tools], python=bare_python) as executor:
+        assert executor.submit(find_spec, "pydantic").result() is None
         assert list(executor.map(pow, range(5), [2] * 9, chunksize=3)) == [0, 1, 4, 9, 16]
         assert hash(executor.submit(tools.reverse, data=data).result()) == hash(data[::-1])
         with pytest.raises(ModuleNotFoundError, match="modules="):
             executor.submit(eventually, bool).result()
-    assert capsys.readouterr().out == "reversing\n"
+    assert re.fullmatch(r"\[python-\w+ on \S+\] reversing\n", capsys.readouterr().out)
 
 
 def test_exceptions_arrive_and_leave_the_worker_alive() -> None:
@@ -155,4 +157,86 @@ def test_call_can_take_longer_than_the_lease() -> None:
 
 def test_script_without_shutdown_completes_its_calls() -> None:
     script = "import meseta; meseta.ClusterExecutor(idle_timeout=1000).submit(print, 'done')"
-    assert subprocess.check_output([sys.executable, "-c", script], timeout=PATIENCE_SECS) == b"done\n"
+    assert subprocess.check_output([sys.executable, "-c", script], timeout=PATIENCE_SECS).endswith(
+        b"] done\n"
+    )
+
+
+def test_calls_that_were_sent_ahead_leave_a_worker_that_holds_the_gil(gate: Gate) -> None:
+    address = gate.server.getsockname()
+
+    def hold_gil() -> None:
+        with socket.create_connection(address) as connection:
+            ctypes.PyDLL(None).read(connection.fileno(), ctypes.create_string_buffer(1), 1)
+
+    with ClusterExecutor(2) as executor:
+        for _ in range(200):
+            executor.submit(int).result()
+        slow = executor.submit(hold_gil)
+        fast = [executor.submit(abs, number) for number in range(50)]
+        connection = gate.await_call()
+        stranded = wait(fast, PATIENCE_SECS).not_done
+        given_up = wait([slow], MAX_SILENCE_SECS + 3).done
+        connection.send(b"1")
+    assert not stranded
+    assert not given_up
+
+
+def test_crash_and_abort_spare_the_calls_that_were_sent_ahead(gate: Gate) -> None:
+    with ClusterExecutor(1) as executor:
+        futures = [executor.submit(lambda n: n == 200 and os._exit(1), n) for n in range(400)]
+        assert [n for n, future in enumerate(futures) if future.exception()] == [200]
+        slow = executor.submit(gate.function())
+        aborted = executor.submit(os._exit, 1)
+        cancelled = executor.submit(os._exit, 1)
+        connection = gate.await_call()
+        executor.abort(aborted)
+        eventually(cancelled.cancel)
+        connection.send(b"1")
+        assert slow.result() == b"1"
+
+
+def test_large_values_travel_once_and_are_released(gate: Gate) -> None:
+    def blobs() -> list[int]:
+        return [
+            id(blob) for blob in sys.modules["meseta._payload"]._blobs.values() if len(blob.data) >> 20 == 3
+        ]
+
+    data = bytearray(3 << 20)
+    with ClusterExecutor(1) as executor:
+        executor.submit(gate.function())
+        futures = [
+            executor.submit(lambda own, _: (own.pop(), len(own), *blobs()), data, n) for n in range(20)
+        ]
+        copies = len(blobs())
+        gate.await_call().send(b"1")
+        assert copies == 1
+        assert len({future.result() for future in futures}) == 1
+        shared = executor.share(data)
+        assert len(set(executor.map(lambda own: id(own.value), [shared] * 20))) == 1
+        assert executor.submit(lambda own: own, shared).result().value == data
+        del shared
+        eventually(lambda: not blobs() and not executor.submit(blobs).result())
+
+
+def test_signal_for_the_job_reaches_the_function(meseta_client: Client, gate: Gate) -> None:
+    blocked = gate.function()
+
+    def await_signal() -> None:
+        signal.signal(signal.SIGUSR1, lambda *_: sys.exit("signalled"))
+        blocked()
+
+    with ClusterExecutor(name="signalled") as executor:
+        future = executor.submit(await_signal)
+        with gate.await_call():
+            action = JobActionSignal(signal="SIGUSR1")
+            meseta_client.job(next(meseta_client.jobs()).name).change(action)
+            assert str(future.exception(PATIENCE_SECS)) == "signalled"
+
+
+def test_traceback_shows_source_that_only_the_owner_has(monkeypatch: pytest.MonkeyPatch) -> None:
+    source = "lambda: 1 / 0"
+    monkeypatch.setitem(linecache.cache, "cell-1", (len(source), None, [source], "cell-1"))
+    with ClusterExecutor() as executor, pytest.raises(ZeroDivisionError) as raised:
+        executor.submit(eval(compile(source, "cell-1", "eval"))).result()
+    assert f'File "cell-1", line 1, in <lambda>\n    {source}\n' in str(raised.value.__cause__)

@@ -1,17 +1,23 @@
 """Logins, failovers and lost agents, with masters and agents as separate processes. They need root."""
 
+import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from daemons import Daemons
-from support import Gate, Recorder, running
+from support import Gate, Recorder, journal_class, running
 
 import meseta
 from meseta import Client, ClusterExecutor, JobSpec
 from meseta._login import find_program
+from meseta._session import Stream
+from meseta._wire import PRIVATE_DIRECTORY
+from meseta._worker import MAX_SILENCE_SECS
 from meseta.framework import SchedulerDriver, Task
 
 
@@ -130,3 +136,77 @@ def test_framework_recovers_the_calls_that_a_failover_has_lost(daemons: Daemons)
         driver.kill_task("early")
         scheduler.await_state("late", "TASK_LOST")
         scheduler.await_state("early", "TASK_KILLED")
+
+
+def test_no_call_is_lost_or_repeated_while_leaders_and_the_agent_fail(daemons: Daemons) -> None:
+    daemons.start_masters(3)
+    agent = daemons.start_agent()
+    client = Client(daemons.leader(), environment={"MESETA_TOKEN": daemons.add_member()})
+    with ClusterExecutor(client=client, max_pending=100) as executor, ThreadPoolExecutor() as threads:
+        actor = executor.spawn(journal_class())
+
+        def disturb() -> None:
+            for outage_secs in 0, MAX_SILENCE_SECS + 3:
+                actor.run(int).result()
+                daemons.kill(agent)
+                time.sleep(outage_secs)
+                daemons.restart(agent)
+                actor.run(int).result()
+                leader = daemons.leader()
+                daemons.kill(leader)
+                actor.run(int).result()
+                daemons.restart(leader)
+
+        faults = threads.submit(disturb)
+        futures: list[Future[int]] = []
+        while not faults.done():
+            futures.append(actor.add(len(futures)))
+        faults.result()
+        assert [future.result() - 1 for future in futures] == list(range(len(futures)))
+        assert actor.read().result() == list(range(len(futures)))
+
+
+def test_actor_keeps_its_state_while_the_leader_is_silent(daemons: Daemons) -> None:
+    daemons.start_masters(3)
+    daemons.start_agent()
+    with ClusterExecutor(client=Client(daemons.leader())) as executor:
+        actor = executor.spawn(journal_class())
+        actor.add(1).result()
+        daemons.processes[daemons.leader()].send_signal(signal.SIGSTOP)
+        assert actor.add(2).result() == 2
+
+
+def test_actor_leaves_a_silent_host_long_before_it_is_unreachable(daemons: Daemons) -> None:
+    daemons.start_masters(1)
+    agent = daemons.start_agent()
+    client = Client(daemons.masters[0], environment={"MESETA_TOKEN": daemons.add_member()})
+    with ClusterExecutor(client=client) as executor:
+        actor = executor.spawn(journal_class(), restarts=1)
+        actor.add(1).result()
+        daemons.start_agent()
+        daemons.processes[agent].send_signal(signal.SIGSTOP)
+        with pytest.raises(meseta.WorkerLostError, match=r"silent for 15 seconds.*may have run"):
+            actor.add(2).result(2 * MAX_SILENCE_SECS)
+        assert actor.read().result(2 * MAX_SILENCE_SECS) == []
+
+
+def test_other_users_cannot_reach_a_worker(daemons: Daemons, tmp_path: Path) -> None:
+    daemons.start_masters(1)
+    daemons.start_agent()
+    client = Client(daemons.masters[0], team="ml", environment={"MESETA_TOKEN": daemons.add_member()})
+    token = daemons.command("user", "add", "mallory", "--account=daemon").strip()
+    (tmp_path / "data").touch()
+    with ClusterExecutor(client=client, project=tmp_path) as executor:
+        actor = executor.spawn(journal_class())
+        private = actor.run(Path.cwd).result() / PRIVATE_DIRECTORY
+        assert (private / "socket").is_socket()
+        assert private.stat().st_mode & 0o077 == 0
+
+        job = client.job(next(client.jobs()).name)
+        stranger = Client(daemons.masters[0], environment={"MESETA_TOKEN": token})
+        [task] = job.status().tasks
+        stream = Stream(stranger._transport, print, print)
+        stream._container = Stream(client._transport, print, print)._find_container(task)
+        with pytest.raises(meseta.RequestError) as raised:
+            stream._run_session(task)
+        assert raised.value.status in (403, 404)

@@ -3,4 +3,4 @@
 set -eu
 python3 -m venv "$1"
 "$1/bin/pip" install -q cloudpickle==3.1.3 pydantic==2.14.4 urllib3==2.8.1 \
-    flit_core==4.2.0 mypy==2.5.0 pytest==9.2.0 pytest-timeout==2.4.0 ruff==0.17.8
+    flit_core==4.2.0 mypy==2.5.0 pytest==9.2.0 pytest-timeout==2.4.0 ruff==0.17.8 uv==0.14.0

@@ -1,31 +1,43 @@
 """Runs jobs, functions and frameworks on a Meseta cluster.
 
-Start with `Client` for jobs, and with `ClusterExecutor` for functions. `meseta.framework` has the driver for
-schedulers of your own, and `meseta.models` has all types of the API.
+Start with `Client` for jobs, and with `ClusterExecutor` for functions and actors. `meseta.framework` has
+the driver for schedulers of your own, and `meseta.models` has all types of the API.
 """
 
-from meseta.client import Client
-from meseta.errors import (
-    CallAbortedError,
-    IncompleteOutputWarning,
-    JobFailedError,
-    LoginError,
-    MesetaError,
-    NotFoundError,
-    RemoteError,
-    RequestError,
-    UnavailableError,
-    WorkerLostError,
-    WorkerStartError,
-)
-from meseta.executor import ClusterExecutor
-from meseta.job import Job
-from meseta.local import LocalCluster
-from meseta.models import JobSpec, TaskSize
-from meseta.sandbox import LogChunk
+import importlib
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from meseta._actor import Actor
+    from meseta._payload import Shared
+    from meseta.client import Client
+    from meseta.errors import (
+        ActorDiedError,
+        CallAbortedError,
+        CallError,
+        IncompleteOutputWarning,
+        JobFailedError,
+        LoginError,
+        MesetaError,
+        MessageTooLargeError,
+        NotFoundError,
+        RemoteError,
+        RequestError,
+        UnavailableError,
+        WorkerLostError,
+        WorkerStartError,
+    )
+    from meseta.executor import ClusterExecutor
+    from meseta.job import Job
+    from meseta.local import LocalCluster
+    from meseta.models import JobSpec, TaskSize
+    from meseta.sandbox import LogChunk
 
 __all__ = [
+    "Actor",
+    "ActorDiedError",
     "CallAbortedError",
+    "CallError",
     "Client",
     "ClusterExecutor",
     "IncompleteOutputWarning",
@@ -36,11 +48,30 @@ __all__ = [
     "LogChunk",
     "LoginError",
     "MesetaError",
+    "MessageTooLargeError",
     "NotFoundError",
     "RemoteError",
     "RequestError",
+    "Shared",
     "TaskSize",
     "UnavailableError",
     "WorkerLostError",
     "WorkerStartError",
 ]
+
+# Names are imported at their first use, because a worker may lack the libraries of `models` and what follows.
+_MODULES = ("errors", "_payload", "_actor", "executor", "models", "sandbox", "job", "client", "local")
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        if name in _MODULES:
+            return importlib.import_module(f"meseta.{name}")
+        if name in __all__:
+            for module in map(__getattr__, _MODULES):
+                if hasattr(module, name):
+                    return globals().setdefault(name, getattr(module, name))
+        raise AttributeError(f"module 'meseta' has no attribute '{name}'")
+
+    def __dir__() -> list[str]:
+        return [*globals(), *__all__]

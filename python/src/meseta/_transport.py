@@ -2,11 +2,13 @@
 
 import io
 import json
+import subprocess
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlencode, urlsplit
 
@@ -14,7 +16,7 @@ import urllib3
 from pydantic import ValidationError
 from urllib3.exceptions import HTTPError, SSLError
 
-from meseta._login import Login, export_login
+from meseta._login import Login, export_login, find_program
 from meseta._model import Model
 from meseta.errors import LoginError, MesetaError, NotFoundError, RequestError, UnavailableError
 from meseta.models import ApiError
@@ -111,6 +113,21 @@ class Transport:
         """Closes the idle connections."""
         self._connections.pools.clear()
 
+    def run_program(self, arguments: list[str], directory: Path) -> None:
+        """Runs `meseta` with this cluster and login, or raises `subprocess.CalledProcessError`."""
+        command = [find_program(), *arguments, f"--master={','.join(self._masters)}"]
+        if context := self._connections.login.context:
+            command.append(f"--context={context}")
+        subprocess.run(
+            command,
+            cwd=directory,
+            env=self._environment,
+            input="",
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+
     def get(self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Requests an object of Meseta's API."""
         return result.model_validate_json(self.request(api_target(path, parameters)))
@@ -190,7 +207,7 @@ class Transport:
                 raise LoginError(f"the master {address} rejects the login: {rejection}")
         else:
             raise rejection
-        raise UnavailableError(f"the master {address} does not serve the request: {rejection}")
+        raise UnavailableError(f"the master {address} does not serve the request: {rejection}") from rejection
 
     def _prefer(self, leader: str) -> None:
         self._masters = list(dict.fromkeys([leader, *self._masters]))[:MAX_MASTERS]

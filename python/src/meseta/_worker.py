@@ -1,289 +1,245 @@
-"""The client's side of a worker: a batch job with a lease, which runs `_worker_main`."""
+"""The job of one worker: its submission, its lease, the detection of its loss, and its end."""
 
-import base64
-import io
 import logging
 import secrets
-import shlex
-import sys
 import threading
 import time
-import zipfile
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from importlib import resources
-from pathlib import Path
-from types import ModuleType
-from typing import Any, TypeVar
+from collections.abc import Callable
+from enum import Enum, auto
+from http import HTTPStatus
+from typing import NamedTuple, Protocol, TypeVar
 
-import cloudpickle
-
-from meseta._upload import upload
-from meseta.client import Client
-from meseta.errors import (
-    CallAbortedError,
-    MesetaError,
-    NotFoundError,
-    RequestError,
-    UnavailableError,
-    WorkerLostError,
-)
+from meseta._launch import WorkerTemplate
+from meseta._output import OutputForwarder
+from meseta._session import Stream
+from meseta._wire import Frame, Kind
+from meseta.errors import MesetaError, NotFoundError, RequestError, UnavailableError
 from meseta.job import ENDED_STATES, Job
-from meseta.models import (
-    FetchSpec,
-    JobReceipt,
-    JobSpec,
-    JobUpdate,
-    RenewRequest,
-    TaskContainer,
-    TaskList,
-    TaskReport,
-)
-from meseta.sandbox import BOTH_STREAMS, OutputReader, sandbox_target
+from meseta.models import JobReceipt, JobSpec, JobUpdate, RenewRequest
 
 logger = logging.getLogger("meseta.executor")
 T = TypeVar("T")
 
-PROGRAM_FILE = "meseta_worker.py"
-# The executor sets these fields of the job file itself, or needs their defaults.
-RESERVED_FIELDS = frozenset(
-    ["name", "type", "command", "args", "array", "nodes", "retries", "retry_on", "docker"]
-)
 FIRST_PAUSE_SECS = 0.01
 MAX_PAUSE_SECS = 1.0
 RENEWALS_PER_LEASE = 5
-EXPLAIN_AFTER_SECS = 5.0
+EXPLAIN_AFTER_SECS = 3.0
 EXIT_TIMEOUT_SECS = 10.0
-STDERR_TAIL_CHARS = 1000
-# A repetition does not help after these HTTP statuses.
-PERMANENT_STATUSES = (400, 403, 413, 501)
+MAX_SILENCE_SECS = 15.0
+# An agent may itself need 15 seconds to notice that the previous leader is silent.
+MAX_SILENCE_AFTER_FAILOVER_SECS = 40.0
+# After a longer time between two checks, the masters or this process were away, so silence proves nothing.
+MAX_CHECK_GAP_SECS = 5.0
+# The causes of a task's end for which the cluster has wanted the resources back.
+EVICTIONS = ("preemption", "drain", "revocation")
 
 
-def worker_spec(name: str, python: str | None, fields: Mapping[str, Any]) -> JobSpec:
-    """Returns the job of a worker, with further fields of the job file."""
-    reserved = RESERVED_FIELDS.intersection(fields)
-    if reserved:
-        raise ValueError(f"the job of a worker cannot have these fields: {', '.join(sorted(reserved))}")
-    spec = JobSpec(name=name, type="batch", **fields)
-    version = f"{sys.version_info.major}.{sys.version_info.minor}"
-    candidates = [f"python{version}", "python3"]
-    if python is not None:
-        candidates = [python]
-    elif spec.image is None:
-        candidates.insert(0, sys.executable)
-    spec.command = (
-        f'for python in {shlex.join(candidates)}; do command -v "$python" >/dev/null && break; done; '
-        f'exec "$python" -u "$MESOS_SANDBOX/{PROGRAM_FILE}" {version}'
-    )
-    program = base64.b64encode(resources.files("meseta").joinpath("_worker_main.py").read_bytes()).decode()
-    spec.fetch = [*(spec.fetch or []), FetchSpec(uri=f"data:;base64,{program}", output_file=PROGRAM_FILE)]
-    return spec
+class LossCause(Enum):
+    """The kinds of loss that the executor treats differently."""
+
+    REJECTION = auto()
+    FAILURE = auto()
+    EVICTION = auto()
+    LOST_HOST = auto()
 
 
-def archive_modules(modules: Iterable[ModuleType]) -> bytes:
-    """Returns a ZIP archive with cloudpickle, and with the top-level package of each module."""
-    buffer = io.BytesIO()
-    names = {module.__name__.partition(".")[0] for module in [cloudpickle, *modules]}
-    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
-        for name in sorted(names):
-            module = sys.modules[name]
-            if hasattr(module, "__path__"):
-                for directory in module.__path__:
-                    for path in Path(directory).rglob("*"):
-                        relative = path.relative_to(directory)
-                        if not any(part.startswith((".", "__pycache__")) for part in relative.parts):
-                            archive.write(path, name / relative)
-            elif file := getattr(module, "__file__", None):
-                archive.write(file, Path(file).name)
-            else:
-                raise ValueError(f"cannot send the module {name}, because it has no file")
-    return buffer.getvalue()
+class Loss(NamedTuple):
+    """The end of a worker that its owner has not requested."""
+
+    cause: LossCause
+    message: str
+
+
+class Observer(Protocol):
+    """Receives the events of a worker, in the worker's threads."""
+
+    def on_frames(self, frames: list[Frame]) -> None:
+        """Frames have arrived."""
+
+    def on_check(self, delay: str | None) -> None:
+        """The job was checked, as it is every second. `delay` explains a long wait in the queue."""
+
+    def on_loss(self, loss: Loss) -> None:
+        """The worker is lost."""
+
+    def on_close(self) -> None:
+        """The job needs no more attention. This is the last event."""
 
 
 class Worker:
-    """Submits and controls one worker. One thread uses it; others may only set `aborted`.
+    """Submits a job and watches it, in a thread of its own."""
 
-    Methods that wait raise `CallAbortedError` when `aborted` is set, and `WorkerLostError` when the job has
-    ended or its agent is unreachable.
-    """
+    def __init__(self, template: WorkerTemplate, spec: JobSpec, observer: Observer) -> None:
+        self._name = f"{spec.name}-{secrets.token_hex(4)}"
+        self._request = template.client._submission(spec.model_copy(update={"name": self._name}))
+        self._request.lease_ms = round(template.lease_secs * 1000)
+        self._lease_secs = template.lease_secs
+        self._transport = template.client._transport
+        self._observer = observer
+        self._woken = threading.Event()
+        self._is_closing = False
+        self._is_exiting = False
+        self._output: OutputForwarder | None = None
+        self._signs_of_life = 0
+        self._max_silence_secs = MAX_SILENCE_SECS
+        self._renewed_at = self._checked_at = self._alive_at = self._reached_at = time.monotonic()
+        self.origin = self._name
+        self.submitted = threading.Event()
+        self.stream = Stream(self._transport, observer.on_frames, self._woken.set)
+        self.stream.send(Frame(Kind.MODULES, body=template.modules))
 
-    def __init__(self, client: Client, spec: JobSpec, lease_secs: float) -> None:
-        request = client._submission(spec.model_copy(update={"name": f"{spec.name}-{secrets.token_hex(4)}"}))
-        request.lease_ms = round(lease_secs * 1000)
-        self.aborted = threading.Event()
-        self._transport = client._transport
-        receipt = self._transport.post("/jobs/submit", request, JobReceipt)
+    def start(self, *, after: threading.Event | None, require_fit: bool) -> None:
+        """Submits the job after an event, which gives another job an earlier place in the queue."""
+        self._request.require_fit = require_fit
+        threading.Thread(target=self._run, args=[after], name="meseta-worker", daemon=True).start()
+
+    def close(self, *, is_idle: bool) -> None:
+        """Ends the job. An idle worker exits by itself, so that its job counts as succeeded."""
+        if is_idle and self.stream.is_connected:
+            self._is_exiting = True
+            self.stream.send(Frame(Kind.EXIT))
+        self._is_closing = True
+        self._woken.set()
+
+    def _run(self, after: threading.Event | None) -> None:
+        job = None
+        try:
+            try:
+                job = self._submit(after)
+                loss = self._watch(job)
+            except Exception as error:
+                loss = self._loss(LossCause.REJECTION, f"has failed: {error}")
+            if loss is not None:
+                self._observer.on_loss(loss)
+            if job is not None:
+                self._end(job, is_reachable=loss is None or loss.cause != LossCause.LOST_HOST)
+        finally:
+            self.stream.close()
+            if self._output is not None:
+                self._output.close()
+            self._observer.on_close()
+
+    def _submit(self, after: threading.Event | None) -> Job:
+        try:
+            if after is not None:
+                after.wait()
+            receipt = self._retry(lambda: self._transport.post("/jobs/submit", self._request, JobReceipt))
+        finally:
+            self.submitted.set()
         if receipt.warning:
             logger.warning("worker %s: %s", receipt.name, receipt.warning)
-        self.job = Job(self._transport, receipt.name)
-        self._lease_secs = lease_secs
-        self._renewed_at = time.monotonic()
-        self._task: TaskReport | None = None
-        self._container: TaskContainer | None = None
-        self._output: OutputReader | None = None
-        self._stderr_tail = ""
-        self._request_number = 0
-        self._has_failed = False
-        self._is_idle = False
+        return Job(self._transport, receipt.name)
 
-    def start(self, modules: bytes, is_needed: Callable[[], bool], on_delay: Callable[[str], None]) -> bool:
-        """Waits until the worker accepts calls. Returns false as soon as it is no longer needed."""
+    def _watch(self, job: Job) -> Loss | None:
+        """Returns when the worker is lost or closed."""
         explain_at = time.monotonic() + EXPLAIN_AFTER_SECS
-        for _ in self._polls():
-            if not is_needed():
-                return False
-            summary = self._retry(self._inspect).summary
-            if self._task is not None:
-                break
-            if summary.state == "pending" and time.monotonic() >= explain_at:
-                on_delay(f"worker {self.job.name} is waiting: {summary.message}")
-        self.exchange(modules)
-        return True
-
-    def exchange(self, request: bytes) -> bytes:
-        """Sends a request, and returns its reply. The worker runs it once, however often it is uploaded."""
-        self._is_idle = False
-        self._retry(lambda: self._send(request))
-        polls = self._polls()
-        while (reply := self._retry(self._receive)) is None:
-            next(polls)
-            self.check()
-        self._request_number += 1
-        self._is_idle = True
-        return reply
-
-    def check(self) -> None:
-        """Checks that the worker still runs, renews its lease, and prints its new output."""
-        self._retry(self._inspect)
-        self._forward_output()
-
-    def close(self) -> None:
-        """Ends the job. An idle worker exits by itself, so that its job counts as succeeded."""
-        if self._is_idle:
-            try:
-                self._send(b"")
-            except MesetaError as error:
-                # The exit of the worker can end the session before its confirmation.
-                logger.debug("worker %s has not confirmed its exit: %s", self.job.name, error)
-        # A job fails shortly after its task. A stop in between would hide the failure.
-        if self._is_idle or self._has_failed:
-            try:
-                self.job.wait(EXIT_TIMEOUT_SECS, check=False)
-                if self._is_idle:
-                    self._forward_output(has_ended=True)
-                return
-            except (MesetaError, TimeoutError) as error:
-                logger.info("worker %s has not exited: %s", self.job.name, error)
-        try:
-            if self._task is None:
-                self.job.stop(EXIT_TIMEOUT_SECS)
-            else:
-                # Waiting for a task on an unreachable agent would delay the next worker.
-                self.job.change("stop")
-        except TimeoutError as error:
-            logger.info("worker %s has not stopped yet: %s", self.job.name, error)
-        except MesetaError as error:
-            logger.warning("cannot stop worker %s, which ends with its lease: %s", self.job.name, error)
-
-    def _polls(self) -> Iterator[None]:
-        """Yields forever, after growing pauses."""
         pause = FIRST_PAUSE_SECS
         while True:
-            self.aborted.wait(pause)
-            yield
-            pause = min(pause * 1.5, MAX_PAUSE_SECS)
+            if self._woken.wait(pause):
+                self._woken.clear()
+                pause = FIRST_PAUSE_SECS
+            else:
+                pause = MAX_PAUSE_SECS if self.stream.is_connected else min(pause * 1.3, MAX_PAUSE_SECS)
+            if self._is_closing:
+                return None
+            try:
+                update = self._retry(lambda: self._renew_and_inspect(job))
+            except NotFoundError:
+                return self._loss(LossCause.FAILURE, "was removed")
+            if loss := self._check_task(update) or self._check_stream():
+                return loss
+            is_delayed = update.summary.state == "pending" and time.monotonic() >= explain_at
+            delay = f"worker {job.name} is waiting: {update.summary.message}"
+            self._observer.on_check(delay if is_delayed else None)
 
     def _retry(self, operation: Callable[[], T]) -> T:
-        """Repeats an operation while a master or the agent is away, for at most the length of the lease."""
-        deadline = None
-        polls = self._polls()
+        """Repeats an operation while the masters are away or busy, for at most the length of the lease."""
+        deadline = time.monotonic() + self._lease_secs
         while True:
             try:
-                self._keep_alive()
-                if deadline is not None:
-                    self._inspect()
                 return operation()
             except (UnavailableError, RequestError) as error:
-                if isinstance(error, RequestError) and error.status in PERMANENT_STATUSES:
-                    # An agent also rejects requests for a container that has just ended.
-                    self._inspect()
+                is_final = isinstance(error, RequestError) and error.status < HTTPStatus.TOO_MANY_REQUESTS
+                if is_final or self._is_closing or time.monotonic() >= deadline:
                     raise
-                deadline = deadline or time.monotonic() + self._lease_secs
-                if time.monotonic() >= deadline:
-                    raise self._lost(f"does not answer: {error}") from error
-                logger.info("repeating a request for worker %s: %s", self.job.name, error)
-            next(polls)
+                logger.info("repeating a request for worker %s: %s", self._name, error)
+            time.sleep(MAX_PAUSE_SECS)
 
-    def _keep_alive(self) -> None:
-        if self.aborted.is_set():
-            raise CallAbortedError(f"the call on worker {self.job.name} was aborted")
+    def _renew_and_inspect(self, job: Job) -> JobUpdate:
         if time.monotonic() - self._renewed_at >= self._lease_secs / RENEWALS_PER_LEASE:
-            try:
-                self._transport.post("/jobs/renew", RenewRequest(name=self.job._id), JobReceipt)
-            except NotFoundError:
-                raise self._lost("was removed") from None
+            self._transport.post("/jobs/renew", RenewRequest(name=job._id), JobReceipt)
             self._renewed_at = time.monotonic()
+        return job._snapshot()
 
-    def _inspect(self) -> JobUpdate:
-        try:
-            update = self.job._snapshot()
-        except NotFoundError:
-            raise self._lost("was removed") from None
+    def _check_task(self, update: JobUpdate) -> Loss | None:
         has_ended = update.summary.state in ENDED_STATES
         reason = update.summary.message
+        cause = LossCause.FAILURE
         for task in update.tasks:
             if task.state == "TASK_UNREACHABLE":
-                raise self._lost(f"is on the unreachable agent {task.host}")
-            if self._task is None and task.started_at is not None:
-                self._task = task
-                self._output = OutputReader(self._transport, task, BOTH_STREAMS, attached=True)
-            if self._task is not None and self._task.id == task.id and task.ended_at is not None:
+                return self._loss(LossCause.LOST_HOST, "is lost, because its agent is unreachable")
+            if task.cause in EVICTIONS and (task.started_at is not None or task is update.tasks[-1]):
+                cause = LossCause.EVICTION
+            if task.started_at is None:
+                continue
+            if self._output is None:
+                self.origin = f"{self._name} on {task.host}"
+                self._output = OutputForwarder(self._transport, task, self.origin)
+                self.stream.open(task)
+            if task.ended_at is not None:
                 has_ended = True
-                self._has_failed = task.failed
-                # The job gets its result and its message only after the end of the task.
+                # A job fails shortly after its task. A stop in between would hide the failure.
+                self._is_exiting = task.failed
                 reason = reason or task.message
-        if has_ended:
-            self._forward_output(has_ended=True)
-            raise self._lost(f"has ended: {reason}\n{self._stderr_tail}".rstrip())
-        return update
-
-    def _lost(self, reason: str) -> WorkerLostError:
-        self._is_idle = False
-        return WorkerLostError(f"worker {self.job.name} {reason}")
-
-    def _send(self, request: bytes) -> None:
-        task = self._task
-        assert task is not None, "the worker must have started"
-        if self._container is None:
-            found = self._transport.get("/tasks", TaskList, name=task.id, framework=task.framework_id)
-            self._container = next((other.container_id for other in found.tasks if other.id == task.id), None)
-        if self._container is None:
-            raise UnavailableError(f"the master does not list the container of {task.id}")
-        name = f"request-{self._request_number}"
-        upload(self._transport, task.agent_id, self._container, name, request, self._keep_alive)
-
-    def _receive(self) -> bytes | None:
-        assert self._task is not None, "the worker must have started"
-        target = sandbox_target("download", self._task, path=f"reply-{self._request_number}")
-        reply = io.BytesIO()
-        try:
-            with self._transport.open(target) as response:
-                for chunk in response.stream():
-                    self._keep_alive()
-                    reply.write(chunk)
-        except NotFoundError:
+        if not has_ended:
             return None
-        self._forward_output()
-        return reply.getvalue()
+        if self._output is not None:
+            self._output.finish(EXIT_TIMEOUT_SECS)
+            reason = f"{reason}\n{self._output.stderr_tail}".rstrip()
+        return self._loss(cause, f"has ended: {reason}")
 
-    def _forward_output(self, *, has_ended: bool = False) -> None:
-        if self._output is None:
-            return
+    def _check_stream(self) -> Loss | None:
+        """Measures silence. The masters have just responded."""
+        now = time.monotonic()
+        error = self.stream.error
+        is_excused = self._output is None or now - self._checked_at > MAX_CHECK_GAP_SECS
+        if is_excused or self._signs_of_life != self.stream.signs_of_life:
+            self._alive_at = now
+            self._max_silence_secs = MAX_SILENCE_SECS
+        if isinstance(error, NotFoundError):
+            self._max_silence_secs = MAX_SILENCE_AFTER_FAILOVER_SECS
+        if error is None or self.stream.is_connected:
+            self._reached_at = now
+        self._checked_at = now
+        self._signs_of_life = self.stream.signs_of_life
+        if isinstance(error, RequestError) and error.status == HTTPStatus.FORBIDDEN:
+            return self._loss(LossCause.REJECTION, f"accepts no session: {error}")
+        limit = self._max_silence_secs
+        detail = "" if error is None else f": {error}"
+        if now - self._alive_at >= limit:
+            return self._loss(LossCause.LOST_HOST, f"has been silent for {limit:g} seconds{detail}")
+        if now - self._reached_at >= self._lease_secs + limit:
+            return self._loss(LossCause.LOST_HOST, f"has been unreachable for longer than its lease{detail}")
+        return None
+
+    def _loss(self, cause: LossCause, event: str) -> Loss:
+        return Loss(cause, f"worker {self.origin} {event}")
+
+    def _end(self, job: Job, *, is_reachable: bool) -> None:
         try:
-            for chunk in self._output.read(has_ended=has_ended):
-                self._keep_alive()
-                if chunk.stream == "stderr":
-                    self._stderr_tail = (self._stderr_tail + chunk.text)[-STDERR_TAIL_CHARS:]
-                print(chunk.text, end="", file=getattr(sys, chunk.stream), flush=True)
-        except (UnavailableError, RequestError) as error:
-            # The next read continues at the same offsets.
-            logger.info("cannot read the output of worker %s: %s", self.job.name, error)
+            if not (self._is_exiting and self._await_end(job)):
+                job.change("stop")
+                if is_reachable:
+                    self._await_end(job)
+        except MesetaError as error:
+            logger.warning("cannot stop worker %s, which ends with its lease: %s", self._name, error)
+
+    def _await_end(self, job: Job) -> bool:
+        try:
+            job.wait(EXIT_TIMEOUT_SECS, check=False)
+        except TimeoutError as error:
+            logger.info("worker %s has not ended yet: %s", self._name, error)
+            return False
+        if self._output is not None:
+            self._output.finish(EXIT_TIMEOUT_SECS)
+        return True

@@ -1,6 +1,9 @@
 """The exceptions and warnings of this package."""
 
-from meseta.models import JobSummary
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from meseta.models import JobSummary
 
 
 class MesetaError(Exception):
@@ -43,7 +46,7 @@ class JobFailedError(MesetaError):
         summary: The state of the job, with `exit_status` and `failed_indices`.
     """
 
-    def __init__(self, summary: JobSummary) -> None:
+    def __init__(self, summary: "JobSummary") -> None:
         super().__init__(summary)
         self.summary = summary
 
@@ -52,16 +55,42 @@ class JobFailedError(MesetaError):
         return f"job {self.summary.name} has the state '{self.summary.state}': {reason}"
 
 
-class WorkerStartError(MesetaError):
+class CallError(MesetaError):
+    """A call of a function or an actor has no reply.
+
+    Attributes:
+        may_have_run: If true, the call may have run in part or completely, or may still run. If false, it
+            has not started and never will.
+    """
+
+    def __init__(self, message: str, may_have_run: bool = True) -> None:
+        super().__init__(message, may_have_run)
+        self.may_have_run = may_have_run
+
+    def __str__(self) -> str:
+        headline, newline, details = str(self.args[0]).partition("\n")
+        verdict = "the call may have run" if self.may_have_run else "the call has not run"
+        return f"{headline} ({verdict}){newline}{details}"
+
+
+class WorkerStartError(CallError):
     """The executor could not start a worker for a call."""
 
 
-class WorkerLostError(MesetaError):
-    """A worker has ended or is unreachable. Its call may have run in part or completely, or may still run."""
+class WorkerLostError(CallError):
+    """The worker that had the call has ended or is unreachable."""
 
 
-class CallAbortedError(MesetaError):
-    """A running call was aborted on request."""
+class ActorDiedError(CallError):
+    """An actor has ended for good: it was killed, its constructor has failed, or it has no restarts left."""
+
+
+class CallAbortedError(CallError):
+    """A call was aborted on request."""
+
+
+class MessageTooLargeError(MesetaError, ValueError):
+    """An argument or a result exceeds the limit of 1 GB."""
 
 
 class RemoteError(MesetaError):

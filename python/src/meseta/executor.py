@@ -1,53 +1,38 @@
-"""Runs Python functions on a cluster."""
+"""Runs Python functions and actors on a cluster."""
 
 import functools
-import io
+import inspect
 import itertools
-import pickle
-import threading
-import time
-from collections import deque
+import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Executor, Future
-from dataclasses import dataclass
 from types import ModuleType, TracebackType
-from typing import Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-import cloudpickle
+from meseta._actor import Actor, Find, Kill, Spawn, Target, class_of, has_async_methods
+from meseta._future import MAX_PENDING_CALLS, CallFuture
+from meseta._payload import Blob, Packed, Reference, Shared, intern, pack, pack_call
 
-from meseta._worker import Worker, archive_modules, logger, worker_spec
-from meseta.client import Client
-from meseta.errors import CallAbortedError, RemoteError, WorkerLostError, WorkerStartError
+if TYPE_CHECKING:
+    from meseta._scheduler import Scheduler
+    from meseta.client import Client
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
-_IDLE_CHECK_SECS = 1.0
 _MIN_LEASE_SECS = 5.0
-
-
-@dataclass(eq=False)
-class _Call:
-    future: Future[Any]
-    request: bytes
-    retries_left: int
-    worker: Worker | None = None
-
-    def claim(self) -> bool:
-        """Marks the future as running, unless it was cancelled. The future of a retry is running already."""
-        return self.future.running() or self.future.set_running_or_notify_cancel()
+_ASYNC_CONCURRENCY = 1000
 
 
 class ClusterExecutor(Executor):
-    """Runs calls in worker processes on a cluster, as `ProcessPoolExecutor` does on one host.
+    """Runs functions on a cluster, as `ProcessPoolExecutor` does on one host, and actors.
 
     Each worker is a batch job, and runs one call at a time. The agents need this minor version of Python, but
-    neither this package nor a shared file system.
+    neither this package nor a shared file system. Functions and actors can use the executor too.
 
     Args:
-        max_workers: Maximum number of workers. Calls start as soon as the cluster has room for one.
+        max_workers: Maximum number of workers for functions. Calls start as soon as one has room.
         client: The cluster. Default: `Client()`.
-        cpus: CPUs of each worker. Default: 1, or a part of the agent for each GPU.
+        cpus: CPUs of each worker. Default: 1 (0.1 for an actor), or a part of the agent for each GPU.
         mem: Memory of each worker, such as `"2GB"`. Default: 512 MB, or a part of the agent for each GPU.
         gpus: GPUs of each worker, or its part of one GPU, such as `0.25`.
         gpu_type: The model of the GPUs, such as `"a100"`.
@@ -55,8 +40,10 @@ class ClusterExecutor(Executor):
         image: A container image with Python and `sh`.
         python: The interpreter on the agents. Default: the path of this one if it exists there, or else the
             Python in their `PATH`.
+        project: A directory that is copied to each worker, where uv installs its `uv.lock`.
         modules: Your own modules and packages, which are copied to each worker.
-        retries: How often a call or a start is repeated after losing a worker. Exceptions cause no retry.
+        retries: How often a function or a start is repeated after losing a worker, not after an exception.
+        max_pending: Number of unfinished calls of functions, or of one actor, at which a further call waits.
         max_tasks_per_child: Number of calls after which a worker is replaced. Default: no limit.
         idle_timeout: Seconds after which an idle worker releases its resources.
         lease: Seconds after which the cluster stops the workers if this process has died or is cut off.
@@ -68,7 +55,7 @@ class ClusterExecutor(Executor):
         self,
         max_workers: int = 8,
         *,
-        client: Client | None = None,
+        client: "Client | None" = None,
         cpus: float | None = None,
         mem: str | None = None,
         gpus: float = 0,
@@ -76,60 +63,51 @@ class ClusterExecutor(Executor):
         gpu_mem: str | None = None,
         image: str | None = None,
         python: str | None = None,
+        project: str | os.PathLike[str] | None = None,
         modules: Iterable[ModuleType] = (),
         retries: int = 0,
+        max_pending: int = MAX_PENDING_CALLS,
         max_tasks_per_child: int | None = None,
         idle_timeout: float = 10,
         lease: float = 600,
         name: str = "python",
         job_fields: Mapping[str, Any] | None = None,
     ) -> None:
-        if max_workers < 1 or (max_tasks_per_child is not None and max_tasks_per_child < 1):
-            raise ValueError("max_workers and max_tasks_per_child must be at least 1")
+        # Workers import this module too, and may lack the libraries that these two need.
+        from meseta._launch import WorkerTemplate
+        from meseta._scheduler import PoolLimits, Scheduler
+
+        if min(max_workers, max_pending) < 1 or (max_tasks_per_child is not None and max_tasks_per_child < 1):
+            raise ValueError("max_workers, max_pending and max_tasks_per_child must be at least 1")
         if lease < _MIN_LEASE_SECS:
             raise ValueError(f"the lease must last at least {_MIN_LEASE_SECS:g} seconds")
         fields: dict[str, Any] = {"image": image, **(job_fields or {})}
-        size: dict[str, Any] = {} if gpus else {"cpus": 1, "mem": "512MB"}
-        given = {"cpus": cpus, "mem": mem, "gpus": gpus, **fields.get("resources", {})}
-        fields["resources"] = size | {key: amount for key, amount in given.items() if amount is not None}
-        for field, value in (("gpu_type", gpu_type), ("gpu_mem", gpu_mem)):
-            if value is not None:
-                fields["resources"].setdefault(field, value)
-        self._spec = worker_spec(name, python, fields)
-        self._modules = archive_modules(modules)
-        self._client = client or Client()
-        self._max_workers = max_workers
-        self._retries = retries
-        self._max_calls = max_tasks_per_child
-        self._idle_timeout = idle_timeout
-        self._lease = lease
+        size = _given(cpus=cpus, mem=mem, gpus=gpus, gpu_type=gpu_type, gpu_mem=gpu_mem)
+        fields["resources"] = size | fields.get("resources", {})
+        template = WorkerTemplate(
+            client,
+            name=name,
+            python=python,
+            project=project,
+            modules=modules,
+            lease_secs=lease,
+            fields=fields,
+        )
+        limits = PoolLimits(max_workers, retries, max_pending, max_tasks_per_child, idle_timeout)
+        scheduler = Scheduler(template, limits)
+        self._scheduler: Scheduler | None = scheduler
+        self._target: Target = scheduler.functions
 
-        # Guards the fields below. Futures are completed without it, because they run the user's callbacks.
-        self._changed = threading.Condition()
-        self._queue: deque[_Call] = deque()
-        self._running: set[_Call] = set()
-        # Each thread controls one worker at a time.
-        self._threads: set[threading.Thread] = set()
-        self._is_shut_down = False
-        self._has_reported_delay = False
+    def __getstate__(self) -> dict[str, object]:
+        return {"_scheduler": None, "_target": Reference(self._target)}
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> CallFuture[T]:
         """Queues a call. It pickles the function and the arguments at once, and raises if that fails.
 
-        Besides the function's own exceptions, the future can have `WorkerStartError`, `WorkerLostError`,
-        `CallAbortedError` or `RemoteError`.
+        If the arguments contain futures, the call waits for them, and gets their results instead. Besides the
+        function's own exceptions, the returned future can have a `CallError` or a `RemoteError`.
         """
-        call = _Call(Future(), cloudpickle.dumps(functools.partial(fn, *args, **kwargs)), self._retries)
-        with self._changed:
-            if self._is_shut_down:
-                raise RuntimeError("cannot submit a call after the shutdown of the executor")
-            if len(self._threads) < min(self._max_workers, len(self._queue) + len(self._running) + 1):
-                thread = threading.Thread(target=self._run_workers, name="meseta-executor")
-                thread.start()
-                self._threads.add(thread)
-            self._queue.append(call)
-            self._changed.notify_all()
-        return call.future
+        return self._target.call(pack_call(fn, args, kwargs))
 
     def map(
         self,
@@ -142,40 +120,102 @@ class ClusterExecutor(Executor):
         """Works like `Executor.map`, and sends `chunksize` items in each call to a worker."""
         if chunksize < 1:
             raise ValueError("chunksize must be at least 1")
-
-        # Workers lack this module, so the function must be local, and must not even mention `T`.
-        def run_chunk(chunk: list[tuple[Any, ...]]) -> list[Any]:
-            return [fn(*arguments) for arguments in chunk]
-
+        if chunksize == 1:
+            packed = cast(Callable[..., T], Packed(pack(fn)))
+            return super().map(packed, *iterables, timeout=timeout, **options)
         items = zip(*iterables, strict=False)
         chunks = iter(lambda: list(itertools.islice(items, chunksize)), [])
-        return itertools.chain.from_iterable(super().map(run_chunk, chunks, timeout=timeout, **options))
+        results = self.map(functools.partial(_run_chunk, fn), chunks, timeout=timeout, **options)
+        return itertools.chain.from_iterable(results)
+
+    def share(self, value: T) -> Shared[T]:
+        """Pickles a value once for many calls. Workers drop it when you have dropped the returned object."""
+        payload = pack(value)
+        if not isinstance(payload.data, Blob):
+            payload = payload._replace(data=intern(payload.data))
+        return Shared(payload)
+
+    def spawn(
+        self,
+        cls: Callable[..., object],
+        /,
+        *args: Any,
+        name: str | None = None,
+        restarts: int | None = None,
+        retries: int | None = None,
+        replicas: int | None = None,
+        concurrency: int | None = None,
+        cpus: float | None = None,
+        mem: str | None = None,
+        gpus: float | None = None,
+        **kwargs: Any,
+    ) -> Actor:
+        """Creates `cls(*args, **kwargs)` in a worker of its own, and returns its handle without waiting.
+
+        The actor ends with the executor, with `kill`, or when it has no name, no handles and no calls.
+
+        Args:
+            cls: A class, or a function that returns the object.
+            *args: The arguments of the constructor.
+            name: A name for `ClusterExecutor.actor`.
+            restarts: How often the actor is created anew after losing its worker. Default: never. Preemptions
+                and drains do not count.
+            retries: How often a call that may have run is repeated after a restart. Default: never.
+            replicas: Number of objects, each in its own worker. A call goes to any free one. Default: 1.
+            concurrency: Number of simultaneous calls of an object. Default: 1, or 1000 with `async` methods.
+            cpus: CPUs of the worker. Default: those of the executor.
+            mem: Memory of the worker. Default: that of the executor.
+            gpus: GPUs of the worker. Default: those of the executor.
+            **kwargs: Further arguments of the constructor.
+        """
+        size = _given(cpus=cpus, mem=mem, gpus=gpus)
+        counts = _given(replicas=replicas, concurrency=concurrency)
+        repetitions = _given(restarts=restarts, retries=retries)
+        if any(count < 1 for count in counts.values()) or any(count < 0 for count in repetitions.values()):
+            raise ValueError(
+                "replicas and concurrency must be at least 1, and restarts and retries at least 0"
+            )
+        _check_constructor(cls, args, kwargs, size | counts | repetitions | _given(name=name))
+        origin = class_of(cls)
+        methods = [key for key, _ in inspect.getmembers(origin, callable) if not key.startswith("__")]
+        shows_methods = inspect.isclass(origin) and not hasattr(origin, "__getattr__")
+        command = Spawn(
+            class_name=getattr(origin, "__name__", type(origin).__name__),
+            methods=frozenset(methods) if shows_methods else None,
+            name=name,
+            resources=size,
+            restarts=restarts or 0,
+            retries=retries or 0,
+            replicas=replicas or 1,
+            concurrency=concurrency or (_ASYNC_CONCURRENCY if has_async_methods(cls) else 1),
+        )
+        return cast(Actor, self._target.control(command, pack_call(cls, args, kwargs)))
+
+    def actor(self, name: str) -> Actor:
+        """Returns the living actor that was spawned with this name, or raises `LookupError`."""
+        return cast(Actor, self._target.control(Find(name)))
+
+    def kill(self, actor: Actor) -> None:
+        """Ends an actor for good. Its unfinished and later calls fail with `ActorDiedError`."""
+        actor._meseta_target.control(Kill())
 
     def abort(self, future: Future[Any]) -> None:
         """Cancels a call, and stops its worker if the call is running already.
 
         A running call fails with `CallAbortedError`, unless its result arrives first.
         """
-        self._abort(lambda call: call.future is future)
+        if not future.cancel():
+            self._own_scheduler().abort(future)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Accepts no further calls, and ends the workers after the remaining ones."""
-        with self._changed:
-            self._is_shut_down = True
-            queued = list(self._queue)
-            self._changed.notify_all()
-        if cancel_futures:
-            for call in queued:
-                call.future.cancel()
+        """Accepts no further calls, and ends the workers and the actors after the remaining ones."""
+        self._own_scheduler().shut_down(cancel_futures=cancel_futures)
         if wait:
-            with self._changed:
-                self._changed.wait_for(lambda: not self._threads)
+            self._own_scheduler().join()
 
     def terminate_workers(self) -> None:
         """Aborts all calls, and shuts the executor down."""
-        self.shutdown(wait=False)
-        self._abort(lambda _: True)
-        self.shutdown()
+        self._own_scheduler().terminate()
 
     def __exit__(
         self,
@@ -190,144 +230,37 @@ class ClusterExecutor(Executor):
         finally:
             self.terminate_workers()
 
-    def _abort(self, is_selected: Callable[[_Call], bool]) -> None:
-        with self._changed:
-            queued = [call for call in self._queue if is_selected(call)]
-            self._queue = deque(call for call in self._queue if not is_selected(call))
-            for call in self._running:
-                if is_selected(call) and call.worker is not None:
-                    call.worker.aborted.set()
-        for call in queued:
-            call.future.cancel()
-            if call.claim():
-                call.future.set_exception(CallAbortedError("the call was aborted before its retry"))
-
-    def _has_work(self) -> bool:
-        with self._changed:
-            while self._queue and self._queue[0].future.cancelled():
-                self._queue.popleft().claim()
-            return bool(self._queue)
-
-    def _report_delay(self, reason: str) -> None:
-        with self._changed:
-            if self._running or self._has_reported_delay:
-                return
-            self._has_reported_delay = True
-        logger.warning("%s", reason)
-
-    def _run_workers(self) -> None:
-        """Runs one worker after the other, while calls are queued."""
-        failed_starts = 0
-        while True:
-            with self._changed:
-                if not self._has_work():
-                    self._threads.remove(threading.current_thread())
-                    self._changed.notify_all()
-                    return
-            try:
-                self._run_worker()
-                failed_starts = 0
-            except BaseException as error:
-                failed_starts += 1
-                if isinstance(error, WorkerLostError) and failed_starts <= self._retries:
-                    logger.warning("starting another worker, because %s", error)
-                elif self._retire(error):
-                    return
-
-    def _retire(self, error: BaseException) -> bool:
-        """Leaves the calls to the other threads after a failed start. The last thread fails them instead."""
-        with self._changed:
-            if len(self._threads) > 1:
-                logger.warning("cannot start a worker: %s", error)
-                self._threads.remove(threading.current_thread())
-                return True
-            queued = list(self._queue)
-            self._queue.clear()
-        for call in queued:
-            if call.claim():
-                failure = WorkerStartError(f"cannot start a worker: {error}")
-                failure.__cause__ = error
-                call.future.set_exception(failure)
-        return False
-
-    def _run_worker(self) -> None:
-        worker = Worker(self._client, self._spec, self._lease)
-        try:
-            if not worker.start(self._modules, self._has_work, self._report_delay):
-                return
-            completed = 0
-            while completed != self._max_calls and (call := self._next_call(worker)):
-                if not self._run_call(worker, call):
-                    return
-                completed += 1
-        finally:
-            worker.close()
-
-    def _next_call(self, worker: Worker) -> _Call | None:
-        """Waits for a call. Returns `None` if the worker should end, or has ended."""
-        deadline = time.monotonic() + self._idle_timeout
-        while True:
-            with self._changed:
-                while self._queue:
-                    call = self._queue.popleft()
-                    if call.claim():
-                        call.worker = worker
-                        self._running.add(call)
-                        return call
-                if (
-                    self._is_shut_down
-                    or time.monotonic() >= deadline
-                    or not threading.main_thread().is_alive()
-                ):
-                    return None
-                self._changed.wait(_IDLE_CHECK_SECS)
-            try:
-                worker.check()
-            except WorkerLostError as error:
-                logger.warning("idle %s", error)
-                return None
-
-    def _run_call(self, worker: Worker, call: _Call) -> bool:
-        """Completes a call, or queues it again. Returns whether the worker can run further calls."""
-        try:
-            reply = worker.exchange(call.request)
-        except Exception as error:
-            with self._changed:
-                self._running.remove(call)
-                if (
-                    isinstance(error, WorkerLostError)
-                    and call.retries_left > 0
-                    and not worker.aborted.is_set()
-                ):
-                    logger.warning("repeating a call, because %s", error)
-                    call.retries_left -= 1
-                    self._queue.appendleft(call)
-                    self._changed.notify_all()
-                    return False
-            call.future.set_exception(error)
-            return False
-        with self._changed:
-            self._running.remove(call)
-        try:
-            result = _unpack(reply, worker.job.name)
-        except BaseException as error:
-            call.future.set_exception(error)
-        else:
-            call.future.set_result(result)
-        return not worker.aborted.is_set()
+    def _own_scheduler(self) -> "Scheduler":
+        if self._scheduler is None:
+            raise RuntimeError(
+                "only the program that has created an executor can abort calls or shut it down"
+            )
+        return self._scheduler
 
 
-def _unpack(reply: bytes, worker_name: str) -> Any:
-    """Returns the result of a call, or raises its exception."""
-    pickles = io.BytesIO(reply)
-    traceback = pickle.load(pickles)
-    if traceback is None:
-        return pickle.load(pickles)
-    remote = RemoteError(f"in worker {worker_name}:\n{traceback.rstrip()}")
+def _given(**values: Any) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def _run_chunk(fn: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
+    return [fn(*arguments) for arguments in chunk]
+
+
+def _check_constructor(
+    cls: Callable[..., object], args: tuple[Any, ...], kwargs: dict[str, Any], options: Iterable[str]
+) -> None:
+    """Rejects an option of `spawn` that may be meant for the constructor."""
     try:
-        error = pickle.load(pickles)
-    except Exception as problem:
-        raise remote from problem
-    if not isinstance(error, BaseException):
-        raise remote
-    raise error from remote
+        signature = inspect.signature(cls)
+    except ValueError:
+        # Some built-in classes have no signature.
+        return
+    given = set(signature.bind_partial(*args, **kwargs).arguments)
+    if isinstance(cls, functools.partial):
+        given.update(cls.keywords)
+    for option in options:
+        if option in signature.parameters and option not in given:
+            raise TypeError(
+                f"both spawn and the constructor have the parameter '{option}'; "
+                "pass the constructor's argument by position, or with functools.partial"
+            )

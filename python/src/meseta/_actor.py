@@ -1,0 +1,108 @@
+"""The handles of actors, which work alike in the owner and in workers."""
+
+import functools
+import inspect
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol
+
+from meseta._future import CallFuture, current_turn
+from meseta._payload import Payload, Reference, pack_call
+
+
+class Spawn(NamedTuple):
+    """Starts an actor. The payload is the call of its constructor, and the result is its handle."""
+
+    class_name: str
+    methods: frozenset[str] | None
+    """Absent if the class does not show its methods."""
+    name: str | None
+    resources: dict[str, Any]
+    restarts: int
+    retries: int
+    replicas: int
+    concurrency: int
+
+
+class Find(NamedTuple):
+    """Returns the handle of a named actor."""
+
+    name: str
+
+
+class Kill(NamedTuple):
+    """Ends the actor that is the target."""
+
+
+Command = Spawn | Find | Kill
+NO_PAYLOAD = Payload(b"")
+
+
+def class_of(constructor: Callable[..., object]) -> Callable[..., object]:
+    """Returns the class or function behind a `functools.partial`."""
+    return constructor.func if isinstance(constructor, functools.partial) else constructor
+
+
+def has_async_methods(constructor: Callable[..., object]) -> bool:
+    """Reports whether an actor runs in an event loop."""
+    return bool(inspect.getmembers(class_of(constructor), inspect.iscoroutinefunction))
+
+
+class Target(Protocol):
+    """An actor, or the workers that run the functions of an executor."""
+
+    def call(self, request: Payload) -> CallFuture[Any]:
+        """Queues a call as soon as there is room."""
+
+    def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
+        """Returns the result of a command to the owner."""
+
+
+class Actor:
+    """A handle from `ClusterExecutor.spawn`. It has the methods of the actor, but they return futures.
+
+    The handle keeps working after a restart, and can be passed to functions and to other actors.
+    """
+
+    def __init__(self, target: Target, number: int, class_name: str, methods: frozenset[str] | None) -> None:
+        self._meseta_target = target
+        self.__number = number
+        self.__class_name = class_name
+        self.__methods = methods
+
+    def __getattr__(self, name: str) -> Callable[..., CallFuture[Any]]:
+        is_method = not name.startswith("_") if self.__methods is None else name in self.__methods
+        if not is_method:
+            raise AttributeError(f"the actor {self.__class_name} has no method '{name}'")
+        return lambda *args, **kwargs: self.__send(pack_call(name, args, kwargs))
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> CallFuture[Any]:
+        """Calls the actor's `__call__`."""
+        return self.__send(pack_call("__call__", args, kwargs))
+
+    def __send(self, request: Payload) -> CallFuture[Any]:
+        future = self._meseta_target.call(request)
+        turn = current_turn.get()
+        if turn is not None and turn.actor_number == self.__number:
+            future._blocked_by = turn
+        return future
+
+    def __dir__(self) -> list[str]:
+        return list(self.__methods or ())
+
+    def __repr__(self) -> str:
+        return f"<Actor {self.__class_name} {self.__number}>"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Actor) and self.__number == other.__number
+
+    def __hash__(self) -> int:
+        return self.__number
+
+    def __copy__(self) -> "Actor":
+        return self
+
+    def __deepcopy__(self, _: object) -> "Actor":
+        return self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Actor, (Reference(self._meseta_target), self.__number, self.__class_name, self.__methods)

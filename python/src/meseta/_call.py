@@ -1,0 +1,78 @@
+"""The owner's record of a call, and the dependencies between calls. Only the scheduling thread uses them."""
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from meseta._future import CallFuture, Outcome
+from meseta._payload import Packed, Payload, pack
+
+if TYPE_CHECKING:
+    from meseta._pool import Pool
+    from meseta._slot import Slot
+
+# The pickle of a value that is nothing but a future.
+_FUTURE_ALONE = pack(Packed(None)).data
+
+
+@dataclass(eq=False, slots=True)
+class Call:
+    """A call from its submission on. After its end, it retains only its outcome."""
+
+    pool: "Pool"
+    request: Payload
+    address: object
+    """Keeps an actor alive that has no handles left."""
+    caller: "Slot | None" = None
+    future: CallFuture[Any] | None = None
+    """Absent if the caller is a worker."""
+    parent: "Call | None" = None
+    """The function that has submitted this one."""
+    children: "deque[Call] | None" = None
+    deputy: "Call | None" = None
+    """The latest child that was started in this call's own worker."""
+    slot: "Slot | None" = None
+    exports: range = range(0)
+    """The numbers under which the worker has received the references in the request."""
+    is_ready: bool = False
+    """Whether the futures in the request are replaced by their results."""
+    may_have_run: bool = False
+    retries_used: int = 0
+    outcome: Outcome | None = None
+    listeners: list[Callable[[Outcome], None]] = field(default_factory=list)
+
+
+def when_resolved(value: Outcome, listener: Callable[[Outcome], None]) -> None:
+    """Reports a value once its futures are replaced by their results, or else the first of their failures."""
+    calls = dict.fromkeys(part for part in value.payload.parts() if isinstance(part, Call))
+    missing = len(calls)
+    if not missing:
+        listener(value)
+        return
+
+    def count(outcome: Outcome) -> None:
+        nonlocal missing
+        if missing:
+            missing = 0 if outcome.has_failed else missing - 1
+            if not missing:
+                listener(
+                    outcome if outcome.has_failed else value._replace(payload=_substitute(value.payload))
+                )
+
+    for call in calls:
+        if call.outcome is None:
+            call.listeners.append(count)
+        else:
+            count(call.outcome)
+
+
+def _substitute(part: Any) -> Any:
+    if isinstance(part, Call):
+        assert part.outcome is not None, "all dependencies must have ended"
+        return part.outcome.payload
+    if not isinstance(part, Payload):
+        return part
+    references = tuple(map(_substitute, part.references))
+    # A chain of calls that each return the next one's future would otherwise nest without a limit.
+    return references[0] if part.data == _FUTURE_ALONE else Payload(part.data, references)

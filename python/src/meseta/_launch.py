@@ -1,0 +1,186 @@
+"""The job of a worker, and the code that travels to it."""
+
+import base64
+import io
+import os
+import re
+import secrets
+import shlex
+import shutil
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterable, Mapping
+from importlib import resources
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import cloudpickle
+
+import meseta
+from meseta.client import Client
+from meseta.errors import MesetaError
+from meseta.models import FetchSpec, JobSpec
+
+PROGRAM_FILE = ".meseta-worker.pyz"
+PYTHON_VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
+# The executor sets these fields of the job file itself, or needs their defaults.
+RESERVED_FIELDS = frozenset(
+    ["name", "type", "command", "args", "array", "nodes", "retries", "retry_on", "docker"]
+)
+FUNCTION_CPUS = 1
+# Most actors wait most of the time, and a program needs all its actors at once.
+ACTOR_CPUS = 0.1
+DEFAULT_MEM = "512MB"
+MAX_CLASS_NAME_CHARS = 20
+
+
+class WorkerTemplate:
+    """The settings that all workers of an executor have in common. Creating it uploads the project."""
+
+    def __init__(
+        self,
+        client: Client | None,
+        *,
+        name: str,
+        python: str | None,
+        project: str | os.PathLike[str] | None,
+        modules: Iterable[ModuleType],
+        lease_secs: float,
+        fields: Mapping[str, Any],
+    ) -> None:
+        reserved = RESERVED_FIELDS.intersection(fields)
+        if reserved:
+            raise ValueError(f"the job of a worker cannot have these fields: {', '.join(sorted(reserved))}")
+        spec = JobSpec(name=name, type="batch", **fields)
+        directory = None if project is None else Path(project).resolve()
+        if directory is not None and is_locked(directory):
+            preparation = install_project(python)
+        else:
+            own = [sys.executable] if spec.image is None else []
+            candidates = [python] if python else [*own, f"python{PYTHON_VERSION}", "python3"]
+            preparation = find_first("python", candidates)
+        arguments = [PYTHON_VERSION, str(lease_secs), *(import_paths(directory) if directory else [])]
+        spec.command = (
+            f'{preparation}; exec "$python" -u "$MESOS_SANDBOX/{PROGRAM_FILE}" {shlex.join(arguments)}'
+        )
+        spec.fetch = [
+            *(spec.fetch or []),
+            FetchSpec(uri=program_uri(), output_file=PROGRAM_FILE, extract=False),
+        ]
+        self.modules = archive_modules(modules)
+        self.lease_secs = lease_secs
+        self.client = client or Client()
+        if directory is not None:
+            spec.workplace = "upload"
+            spec.project = upload_project(self.client, directory, spec)
+        self._spec = spec
+
+    def for_functions(self) -> JobSpec:
+        """Returns the job of a worker that runs functions."""
+        return self._sized(self._spec.name, FUNCTION_CPUS, {})
+
+    def for_actor(self, class_name: str, size: Mapping[str, Any]) -> JobSpec:
+        """Returns the job of an actor."""
+        label = re.sub("[^a-z0-9]", "", class_name.lower())[:MAX_CLASS_NAME_CHARS] or "actor"
+        return self._sized(f"{self._spec.name}-{label}", ACTOR_CPUS, size)
+
+    def _sized(self, name: str, default_cpus: float, own: Mapping[str, Any]) -> JobSpec:
+        fields = self._spec.to_dict()
+        size = {**fields["resources"], **own}
+        if own.get("gpus") == 0:
+            size.pop("gpu_type", None)
+            size.pop("gpu_mem", None)
+        if not size.get("gpus"):
+            size = {"cpus": default_cpus, "mem": DEFAULT_MEM} | size
+        return JobSpec.model_validate(fields | {"name": name, "resources": size})
+
+
+def find_first(variable: str, programs: list[str]) -> str:
+    """Returns a command that sets a variable to the first program that exists, or else to the last one."""
+    return f'for {variable} in {shlex.join(programs)}; do command -v "${variable}" >/dev/null && break; done'
+
+
+def is_locked(project: Path) -> bool:
+    """Reports whether a project has an environment to install, as opposed to only files."""
+    if not project.is_dir():
+        raise ValueError(f"the project {project} is not a directory")
+    has_lock = (project / "uv.lock").exists()
+    if not has_lock and (project / "pyproject.toml").exists():
+        raise ValueError(f"the project {project} has no uv.lock; run 'uv lock' there")
+    return has_lock
+
+
+def install_project(python: str | None) -> str:
+    """Returns commands that install the uploaded `uv.lock`, and set the variable `python`."""
+    missing = "project= needs the program uv; install it on the agents, or choose an image= that has it"
+    # This package travels by itself, and the lock file may name a path for it that only the owner has.
+    flags = ["--quiet", "--frozen", "--no-install-package=meseta", f"--python={python or PYTHON_VERSION}"]
+    commands = [
+        find_first("uv", [shutil.which("uv") or "uv", "uv"]),
+        f'command -v "$uv" >/dev/null || {{ echo {shlex.quote(missing)} >&2; exit 127; }}',
+        '[ -w "$HOME" ] || export HOME="$MESOS_SANDBOX"',
+        'export UV_PROJECT_ENVIRONMENT="$MESOS_SANDBOX/.venv"',
+        f'"$uv" sync --project="$MESOS_SANDBOX" {shlex.join(flags)} || exit',
+        'export PATH="$UV_PROJECT_ENVIRONMENT/bin:$PATH"',
+        "python=python",
+    ]
+    return "; ".join(commands)
+
+
+def import_paths(project: Path) -> list[str]:
+    """Returns the directories of the project from which this process imports, such as that of the script."""
+    paths = [Path(entry).resolve() for entry in sys.path]
+    own = [path for path in paths if path.is_relative_to(project) and "site-packages" not in path.parts]
+    return [str(path.relative_to(project)) for path in dict.fromkeys([*own, project])]
+
+
+def upload_project(client: Client, project: Path, worker: JobSpec) -> str:
+    """Returns the hash of the upload. The program uploads only for a job, so it submits a held one."""
+    name = f"{worker.name}-upload-{secrets.token_hex(4)}"
+    arguments = ["submit", f"--name={name}", "--workplace=upload", "--hold", "--cpus=0.1", "--mem=32MB"]
+    if team := worker.team or client.team:
+        arguments.append(f"--team={team}")
+        name = f"{name}@{team}"
+    if worker.image is not None:
+        # A team may be allowed to run only images.
+        arguments.append(f"--image={worker.image}")
+    try:
+        client._transport.run_program([*arguments, "--command=true"], project)
+    except subprocess.CalledProcessError as error:
+        raise MesetaError(f"cannot upload the project {project}: {error.stderr.strip()}") from None
+    job = client.job(name)
+    job.change("stop")
+    return str(job.status().spec["project"])
+
+
+def program_uri() -> str:
+    """Returns the part of this package that a worker needs before it has a stream."""
+    package = resources.files("meseta")
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("__main__.py", package.joinpath("_worker_main.py").read_bytes())
+        for name in "__init__.py", "_wire.py", "_relay.py":
+            archive.writestr(f"meseta/{name}", package.joinpath(name).read_bytes())
+    return f"data:;base64,{base64.b64encode(buffer.getvalue()).decode()}"
+
+
+def archive_modules(modules: Iterable[ModuleType]) -> bytes:
+    """Returns a ZIP archive with cloudpickle, this package, and the top-level package of each module."""
+    buffer = io.BytesIO()
+    names = {module.__name__.partition(".")[0] for module in [cloudpickle, meseta, *modules]}
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
+        for name in sorted(names):
+            module = sys.modules[name]
+            if hasattr(module, "__path__"):
+                for directory in module.__path__:
+                    for path in Path(directory).rglob("*"):
+                        relative = path.relative_to(directory)
+                        if not any(part.startswith((".", "__pycache__")) for part in relative.parts):
+                            archive.write(path, name / relative)
+            elif file := getattr(module, "__file__", None):
+                archive.write(file, Path(file).name)
+            else:
+                raise ValueError(f"cannot send the module {name}, because it has no file")
+    return buffer.getvalue()

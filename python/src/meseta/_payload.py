@@ -1,0 +1,271 @@
+"""Pickled values, with their large parts stored once, and with their references to actors and futures."""
+
+import functools
+import hashlib
+import io
+import itertools
+import pickle
+import weakref
+from collections import ChainMap, OrderedDict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
+from types import CodeType
+from typing import Any, ClassVar, Generic, NamedTuple, TypeVar, cast
+
+import cloudpickle
+
+from meseta._wire import Bytes, Frame, Kind
+from meseta.errors import MessageTooLargeError
+
+T = TypeVar("T")
+
+LARGE_BYTES = 64 << 10
+MAX_MESSAGE_BYTES = 1 << 30
+# Beyond this total, a worker drops the blobs that it has not used for the longest time.
+CACHE_BYTES = 128 << 20
+
+# The references of the payload that this thread is packing or unpacking.
+_packing: ContextVar[list[Any]] = ContextVar("packing")
+_unpacking: ContextVar[Sequence[Any]] = ContextVar("unpacking")
+
+
+class Blob:
+    """A pickle of which a process has one copy."""
+
+    def __init__(self, digest: bytes, data: Bytes) -> None:
+        self.digest = digest
+        self.data = data
+
+    @functools.cached_property
+    def value(self) -> Any:
+        """The value that all users of a `Shared` get."""
+        return pickle.loads(self.data)
+
+
+_blobs: weakref.WeakValueDictionary[bytes, Blob] = weakref.WeakValueDictionary()
+
+
+def intern(data: Bytes) -> Blob:
+    """Returns the blob with this content."""
+    digest = hashlib.sha256(data).digest()
+    return _blobs.setdefault(digest, Blob(digest, data))
+
+
+class Payload(NamedTuple):
+    """A pickle, and the other payloads, the targets and the calls that it names by their positions."""
+
+    data: bytes | Blob
+    references: tuple[Any, ...] = ()
+
+    def parts(self) -> Iterator[Any]:
+        """Yields the data and the other references of this payload, and of those within it."""
+        yield self.data
+        for reference in self.references:
+            if isinstance(reference, Payload):
+                yield from reference.parts()
+            else:
+                yield reference
+
+    def blobs(self) -> set[Blob]:
+        """Returns the blobs that a receiver needs."""
+        return {part for part in self.parts() if isinstance(part, Blob)}
+
+    def unpack(self) -> Any:
+        """Returns a new copy of the value."""
+        token = _unpacking.set(self.references)
+        try:
+            return pickle.loads(self.data.data if isinstance(self.data, Blob) else self.data)
+        finally:
+            _unpacking.reset(token)
+
+
+class Reference:
+    """Carries an object beside a pickle. Unpickling yields the object's counterpart in that process."""
+
+    def __init__(self, referent: object) -> None:
+        self._referent = referent
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        references = _packing.get(None)
+        if references is None:
+            raise TypeError("only a ClusterExecutor can pickle actors, futures, shared values and executors")
+        references.append(self._referent)
+        return _referent, (len(references) - 1,)
+
+
+def _referent(position: int) -> Any:
+    return _unpacking.get()[position]
+
+
+class Packed:
+    """Stands in for a value that is pickled already, or for the result of a call."""
+
+    def __init__(self, source: object) -> None:
+        self._source = source
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _unpack, (Reference(self._source),)
+
+
+def _unpack(payload: Payload) -> Any:
+    return payload.unpack()
+
+
+class Shared(Generic[T]):
+    """A value from `ClusterExecutor.share`. Pass it to calls, or use it in their functions."""
+
+    def __init__(self, payload: Payload) -> None:
+        self._payload = payload
+
+    @functools.cached_property
+    def value(self) -> T:
+        """The value. Do not change it, because the calls in one worker get the same object."""
+        data, references = self._payload
+        return cast(T, data.value if isinstance(data, Blob) and not references else self._payload.unpack())
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Shared, (Reference(self._payload),)
+
+
+class _BoundedFile:
+    def __init__(self, limit: int) -> None:
+        self.content = io.BytesIO()
+        self._limit = limit
+
+    def write(self, data: bytes) -> None:
+        view = pickle.PickleBuffer(data).raw()
+        if self.content.tell() + len(view) > self._limit:
+            raise MessageTooLargeError(
+                f"cannot send a value of more than {self._limit >> 20} MB; split it, or pass a path or a URL"
+            )
+        self.content.write(view)
+
+
+def _reduce_code(code: CodeType) -> tuple[Any, ...]:
+    """Retains the name of the file for tracebacks. Newer versions of cloudpickle drop it."""
+    constructor, arguments = cloudpickle.Pickler.dispatch_table[CodeType](code)
+    return constructor, tuple(code.co_filename if part == "<dynamic-code>" else part for part in arguments)
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    dispatch_table: ClassVar = ChainMap({CodeType: _reduce_code}, *cloudpickle.Pickler.dispatch_table.maps)
+
+
+def pack(value: object, limit: int = MAX_MESSAGE_BYTES) -> Payload:
+    """Pickles a value, or raises `MessageTooLargeError` or the error of `pickle`."""
+    file = _BoundedFile(limit)
+    references: list[Any] = []
+    token = _packing.set(references)
+    try:
+        _Pickler(file).dump(value)
+    finally:
+        _packing.reset(token)
+    data = file.content.getvalue()
+    return Payload(intern(data) if len(data) > LARGE_BYTES else data, tuple(references))
+
+
+def pack_call(function: object, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Payload:
+    """Pickles a call. Each large argument becomes a blob of its own, which other calls can have too."""
+    try:
+        return pack((function, args, kwargs), LARGE_BYTES)
+    except (MessageTooLargeError, TypeError, pickle.PicklingError):
+        # The second attempt finds the part that is responsible.
+        pass
+    # An object that is passed twice must arrive as one object.
+    parts: dict[int, object] = {}
+
+    def separate(label: str, value: object) -> object:
+        if id(value) not in parts:
+            try:
+                payload = pack(value)
+            except Exception as error:
+                error.add_note(f"Meseta cannot send {label}, which has the type {type(value).__name__}.")
+                raise
+            parts[id(value)] = Packed(payload) if isinstance(payload.data, Blob) else value
+        return parts[id(value)]
+
+    function = separate("the function or class with the variables that it uses", function)
+    args = [separate(f"argument {position}", value) for position, value in enumerate(args, 1)]
+    kwargs = {name: separate(f"the argument '{name}'", value) for name, value in kwargs.items()}
+    return pack((function, args, kwargs))
+
+
+class _SentBlob(NamedTuple):
+    number: int
+    size: int
+
+
+class Codec:
+    """Converts between payloads and the frames of one stream, on which each blob travels once.
+
+    `export` returns the number under which a reference travels, and `resolve` is its inverse.
+    """
+
+    def __init__(
+        self, send: Callable[[Frame], None], export: Callable[[Any], int], resolve: Callable[[int], Any]
+    ) -> None:
+        self._send = send
+        self._export = export
+        self._resolve = resolve
+        self._numbers = itertools.count()
+        # By digest, with the most recently used one last.
+        self._sent: OrderedDict[bytes, _SentBlob] = OrderedDict()
+        self._received: dict[int, Blob] = {}
+
+    def has_sent_blobs(self, payload: Payload) -> bool:
+        """Reports whether the other end has all blobs of a payload."""
+        return all(blob.digest in self._sent for blob in payload.blobs())
+
+    def send(self, kind: Kind, number: int, payload: Payload, details: object = None) -> None:
+        """Sends a payload after its blobs. `details` must contain none of the user's objects."""
+        if blobs := payload.blobs():
+            self._send_blobs(blobs)
+        self._send(Frame(kind, number, pickle.dumps((self._flatten(payload), details))))
+
+    def decode(self, frame: Frame) -> tuple[Payload, Any]:
+        """Returns the payload and the details of a frame."""
+        flat, details = pickle.loads(frame.body)
+        return self._restore(flat), details
+
+    def update_blobs(self, frame: Frame) -> None:
+        """Handles `BLOB` or `DROP_BLOB`."""
+        if frame.kind == Kind.BLOB:
+            self._received[frame.number] = intern(frame.body)
+        else:
+            del self._received[frame.number]
+
+    def drop_blobs(self, *, only_unused: bool) -> None:
+        """Makes the other end drop all blobs, or those that this process no longer has."""
+        for digest in list(self._sent):
+            if not only_unused or digest not in _blobs:
+                self._send(Frame(Kind.DROP_BLOB, self._sent.pop(digest).number))
+
+    def _send_blobs(self, blobs: set[Blob]) -> None:
+        new = {blob for blob in blobs if blob.digest not in self._sent}
+        for blob in blobs - new:
+            self._sent.move_to_end(blob.digest)
+        if not new:
+            return
+        self.drop_blobs(only_unused=True)
+        for blob in new:
+            self._sent[blob.digest] = _SentBlob(next(self._numbers), len(blob.data))
+        total = sum(sent.size for sent in self._sent.values())
+        while total > CACHE_BYTES and len(self._sent) > len(blobs):
+            _, oldest = self._sent.popitem(last=False)
+            total -= oldest.size
+            self._send(Frame(Kind.DROP_BLOB, oldest.number))
+        for blob in new:
+            self._send(Frame(Kind.BLOB, self._sent[blob.digest].number, blob.data))
+
+    def _flatten(self, part: object) -> Any:
+        if not isinstance(part, Payload):
+            return self._export(part)
+        data = self._sent[part.data.digest].number if isinstance(part.data, Blob) else part.data
+        return data, tuple(map(self._flatten, part.references))
+
+    def _restore(self, flat: Any) -> Any:
+        if isinstance(flat, int):
+            return self._resolve(flat)
+        data, references = flat
+        content = self._received[data] if isinstance(data, int) else data
+        return Payload(content, tuple(map(self._restore, references)))

@@ -1,0 +1,394 @@
+"""Queues of calls with the workers that serve them. Only the scheduling thread uses them."""
+
+import functools
+import logging
+import math
+import time
+from abc import ABC, abstractmethod
+from collections import OrderedDict, deque
+from concurrent.futures import CancelledError
+from typing import TYPE_CHECKING
+
+from meseta._actor import NO_PAYLOAD, Spawn
+from meseta._call import Call, when_resolved
+from meseta._future import Outcome
+from meseta._slot import Slot, Stage
+from meseta._worker import Loss, LossCause
+from meseta.errors import ActorDiedError, CallAbortedError, CallError, WorkerLostError, WorkerStartError
+from meseta.models import JobSpec
+
+if TYPE_CHECKING:
+    from meseta._scheduler import Scheduler
+
+logger = logging.getLogger("meseta.executor")
+
+# After a failed start, the remaining workers serve the queue alone for this long.
+START_BACKOFF_SECS = 30.0
+# Even without retries, this many starts in a row are repeated after the loss of their hosts.
+MIN_RETRIES_FOR_HOSTS = 2
+CANCELLED = Outcome.of_error(CancelledError("a call that this one depends on was cancelled"))
+
+
+class Pool(ABC):
+    """The behavior that functions and actors have in common."""
+
+    def __init__(self, scheduler: "Scheduler", spec: JobSpec, retries: int) -> None:
+        self.scheduler = scheduler
+        self.spec = spec
+        self.slots: list[Slot] = []
+        self.unfinished: dict[Call, None] = {}
+        self._queue: OrderedDict[Call, None] = OrderedDict()
+        self._retries = retries
+        self._failed_starts = 0
+        self._has_started = False
+        self._has_reported_delay = False
+        self._is_woken = False
+        self._end: tuple[type[CallError], str] | None = None
+
+    def add(self, call: Call) -> None:
+        """Accepts a new call."""
+        self.unfinished[call] = None
+        if self._end is not None:
+            self._fail(call, *self._end)
+        else:
+            when_resolved(Outcome(call.request), functools.partial(self._prepare, call))
+
+    def requeue(self, call: Call) -> None:
+        """Puts a call that a worker has had at the front of the queue."""
+        if call.outcome is not None:
+            return
+        self._queue[call] = None
+        self._queue.move_to_end(call, last=False)
+        if call.future is not None and not call.may_have_run:
+            call.future._unclaim()
+            if self.scheduler.cancels_waiting_calls:
+                self.abort(call)
+
+    def finish(self, call: Call, outcome: Outcome) -> None:
+        """Ends a call, unless it has ended."""
+        if call.outcome is not None:
+            return
+        call.outcome = outcome
+        del self.unfinished[call]
+        self._queue.pop(call, None)
+        if call.future is not None:
+            if outcome is CANCELLED and not call.future.running():
+                self.scheduler.notify(call.future.cancel)
+            else:
+                self.scheduler.notify(call.future._complete, outcome)
+        for listener in call.listeners:
+            self.scheduler.post(listener, outcome)
+        call.listeners.clear()
+        call.request = NO_PAYLOAD
+        call.address = call.caller = call.future = call.parent = call.children = call.deputy = None
+        self.wake()
+
+    def abort(self, call: Call) -> None:
+        """Cancels a waiting call, or aborts one that a worker has."""
+        if call.slot is not None:
+            call.may_have_run = True
+            call.slot.abort(call)
+        if call.may_have_run:
+            self._fail(call, CallAbortedError, "the call was aborted")
+        else:
+            self.finish(call, CANCELLED)
+
+    def end(self, error: type[CallError], reason: str) -> None:
+        """Ends the workers, and fails all present and future calls."""
+        self._end = self._end or (error, reason)
+        while self.slots:
+            self.slots.pop().close()
+        for call in list(self.unfinished):
+            self._fail(call, error, reason)
+
+    def wake(self) -> None:
+        """Distributes calls after the events that are waiting now."""
+        if not self._is_woken:
+            self._is_woken = True
+            self.scheduler.post(self._run)
+
+    def welcome(self, slot: Slot) -> None:
+        """Starts to use a worker."""
+        self._has_started = True
+        self._has_reported_delay = False
+        self._failed_starts = 0
+        slot.stage = Stage.SERVING
+
+    def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
+        """Handles the reply of a constructor."""
+        if outcome.has_failed:
+            self._give_up(ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}")
+        else:
+            slot.stage = Stage.SERVING
+
+    def review(self, slot: Slot, delay: str | None) -> None:
+        """Makes the decisions about a worker that depend on time."""
+        is_stuck = delay is not None and all(other.stage is Stage.STARTING for other in self.slots)
+        if is_stuck and not self._has_reported_delay:
+            self._has_reported_delay = True
+            logger.warning("%s", delay)
+        if self._queue:
+            self.wake()
+
+    def lose(self, slot: Slot, loss: Loss) -> None:
+        """Repeats or fails the calls of a lost worker."""
+        if slot not in self.slots:
+            return
+        self.slots.remove(slot)
+        charged = [] if loss.cause is LossCause.EVICTION else slot.started_calls()
+        for call in reversed(slot.close()):
+            if call.retries_used >= self._retries:
+                self._fail(call, WorkerLostError, loss.message)
+                continue
+            if call in charged and call.outcome is None:
+                call.retries_used += 1
+                logger.warning("repeating a call, because %s", loss.message)
+            self.requeue(call)
+        if slot.stage is not Stage.STARTING:
+            self._handle_loss(loss)
+        elif self._may_repeat_start(loss):
+            logger.warning("starting another worker, because %s", loss.message)
+        else:
+            self._handle_failed_start(f"cannot start a worker: {loss.message}")
+        self.wake()
+
+    def _may_repeat_start(self, loss: Loss) -> bool:
+        if loss.cause is LossCause.EVICTION:
+            return True
+        self._failed_starts += 1
+        allowed = self._start_retries()
+        if loss.cause is LossCause.LOST_HOST:
+            allowed = max(allowed, MIN_RETRIES_FOR_HOSTS)
+        return loss.cause is not LossCause.REJECTION and self._failed_starts <= allowed
+
+    def _prepare(self, call: Call, request: Outcome) -> None:
+        if request.has_failed:
+            self.finish(call, request)
+        elif call.outcome is None:
+            call.request = request.payload
+            call.is_ready = True
+            self._enqueue(call)
+            self.wake()
+
+    def _fail(self, call: Call, error: type[CallError], reason: str) -> None:
+        self.finish(call, Outcome.of_error(error(reason, call.may_have_run)))
+
+    def _give_up(self, error: type[CallError], reason: str) -> None:
+        if not self.unfinished and self._end is None:
+            logger.warning("%s", reason)
+        self.end(error, reason)
+
+    def _run(self) -> None:
+        self._is_woken = False
+        if self._end is None:
+            self._dispatch()
+        self.scheduler.close_if_done()
+
+    def _deal(self, *, is_concurrent: bool) -> None:
+        """Hands out the queued calls in rounds, the least busy worker first."""
+        slots = deque(sorted(filter(Slot.is_available, self.slots), key=lambda slot: len(slot.calls)))
+        while slots and self._queue:
+            slot = slots.popleft()
+            call = next(iter(self._queue))
+            if self._has_room(slot, call):
+                del self._queue[call]
+                slot.send(call, is_concurrent=is_concurrent)
+                slots.append(slot)
+
+    def _grow_to(self, size: int) -> None:
+        while len(self.slots) < size:
+            # If a worker has fitted before, its host may only be away for a while.
+            self.slots.append(self.scheduler.start_worker(self, require_fit=not self._has_started))
+
+    @abstractmethod
+    def _enqueue(self, call: Call) -> None: ...
+
+    @abstractmethod
+    def _dispatch(self) -> None: ...
+
+    @abstractmethod
+    def _has_room(self, slot: Slot, call: Call) -> bool: ...
+
+    @abstractmethod
+    def _start_retries(self) -> int: ...
+
+    @abstractmethod
+    def _handle_loss(self, loss: Loss) -> None: ...
+
+    @abstractmethod
+    def _handle_failed_start(self, reason: str) -> None: ...
+
+
+class FunctionPool(Pool):
+    """The workers for functions, which come and go with demand."""
+
+    def __init__(self, scheduler: "Scheduler") -> None:
+        super().__init__(scheduler, scheduler.template.for_functions(), scheduler.limits.retries)
+        self._limits = scheduler.limits
+        self._max_calls = self._limits.max_calls_per_worker or math.inf
+        self._grow_at = -math.inf
+        # The running calls that have submitted others.
+        self._parents: set[Call] = set()
+
+    def requeue(self, call: Call) -> None:
+        """Puts a call that a worker has had at the front of the queue."""
+        super().requeue(call)
+        self._offer_to_parent(call)
+
+    def review(self, slot: Slot, delay: str | None) -> None:
+        """Ends a worker that has been idle for too long, or whose resources an actor may need."""
+        super().review(slot, delay)
+        if slot.calls or self._queue:
+            return
+        if time.monotonic() - slot.active_at >= self._limits.idle_secs or self.scheduler.has_delayed_actor():
+            self._retire(slot)
+
+    def _retire(self, slot: Slot) -> None:
+        self.slots.remove(slot)
+        slot.close()
+
+    def _enqueue(self, call: Call) -> None:
+        self._queue[call] = None
+        self._offer_to_parent(call)
+
+    def _offer_to_parent(self, call: Call) -> None:
+        parent = call.parent
+        # A call that has returned the future of its child leaves that child to its own parent.
+        while parent is not None and parent.slot is None:
+            parent = parent.parent
+        call.parent = parent
+        if parent is not None:
+            parent.children = parent.children or deque()
+            parent.children.append(call)
+            self._parents.add(parent)
+
+    def _dispatch(self) -> None:
+        for slot in [slot for slot in self.slots if slot.replies >= self._max_calls and not slot.calls]:
+            self._retire(slot)
+        self._deal(is_concurrent=False)
+        self._start_deputies()
+        if self._queue and (not self.slots or time.monotonic() >= self._grow_at):
+            demand = len(self._queue) + sum(len(slot.calls) for slot in self.slots)
+            self._grow_to(min(demand, self._limits.max_workers))
+
+    def _start_deputies(self) -> None:
+        """Runs one child of each call in that call's worker, since all workers may await children."""
+        for parent in [parent for parent in self._parents if parent.slot is None]:
+            self._parents.remove(parent)
+            while parent.children:
+                self._offer_to_parent(parent.children.popleft())
+        for parent in self._parents:
+            if parent.slot is not None and parent.slot.is_available():
+                while parent.children and (parent.deputy is None or parent.deputy.slot is not parent.slot):
+                    child = parent.children.popleft()
+                    if child in self._queue:
+                        del self._queue[child]
+                        parent.deputy = child
+                        parent.slot.send(child, is_concurrent=True)
+
+    def _has_room(self, slot: Slot, call: Call) -> bool:
+        if slot.calls and call.parent is not None:
+            return False
+        return slot.replies + len(slot.calls) < self._max_calls and slot.can_start_soon(call)
+
+    def _start_retries(self) -> int:
+        return self._retries
+
+    def _handle_loss(self, loss: Loss) -> None:
+        logger.info("%s", loss.message)
+
+    def _handle_failed_start(self, reason: str) -> None:
+        if self.slots:
+            if time.monotonic() >= self._grow_at:
+                logger.warning("%s", reason)
+            self._grow_at = time.monotonic() + START_BACKOFF_SECS
+            return
+        self._failed_starts = 0
+        self._grow_at = -math.inf
+        for call in list(self._queue):
+            self._fail(call, WorkerStartError, reason)
+
+
+class ActorPool(Pool):
+    """The workers of one actor, and its supervisor."""
+
+    def __init__(self, scheduler: "Scheduler", number: int, options: Spawn) -> None:
+        spec = scheduler.template.for_actor(options.class_name, options.resources)
+        super().__init__(scheduler, spec, options.retries)
+        self.number = number
+        self.options = options
+        self._constructor = NO_PAYLOAD
+        self._restarts_left = options.restarts
+        # A call that waits for a future holds back the later calls of its own caller only.
+        self._held: dict[Slot | None, deque[Call]] = {}
+
+    def start(self, constructor: Outcome) -> None:
+        """Starts the workers, once the arguments of the constructor are known."""
+        if constructor.has_failed:
+            cause = constructor.traceback or repr(constructor.error())
+            self._give_up(ActorDiedError, f"an argument of the actor's constructor has failed\n{cause}")
+        elif self._end is None:
+            self._constructor = constructor.payload
+            self._dispatch()
+
+    def add(self, call: Call) -> None:
+        """Accepts a new call."""
+        self._held.setdefault(call.caller, deque()).append(call)
+        super().add(call)
+
+    def finish(self, call: Call, outcome: Outcome) -> None:
+        """Ends a call, unless it has ended."""
+        caller = call.caller
+        super().finish(call, outcome)
+        self._release_held(caller)
+
+    def end(self, error: type[CallError], reason: str) -> None:
+        """Ends the workers, and fails all present and future calls."""
+        super().end(error, reason)
+        self._constructor = NO_PAYLOAD
+        self.scheduler.remove_actor(self)
+
+    def welcome(self, slot: Slot) -> None:
+        """Creates the object in a new worker."""
+        super().welcome(slot)
+        slot.stage = Stage.CONSTRUCTING
+        is_exclusive = self.options.replicas == self.options.concurrency == 1
+        slot.construct(self._constructor, self.number if is_exclusive else None)
+
+    def _enqueue(self, call: Call) -> None:
+        self._release_held(call.caller)
+
+    def _release_held(self, caller: Slot | None) -> None:
+        held = self._held.get(caller)
+        while held and (held[0].is_ready or held[0].outcome is not None):
+            call = held.popleft()
+            if call.outcome is None:
+                self._queue[call] = None
+        if not held:
+            self._held.pop(caller, None)
+
+    def _dispatch(self) -> None:
+        self._deal(is_concurrent=self.options.concurrency > 1)
+        if self._constructor is not NO_PAYLOAD:
+            self._grow_to(self.options.replicas)
+
+    def _has_room(self, slot: Slot, call: Call) -> bool:
+        if self.options.concurrency > 1:
+            return len(slot.calls) < self.options.concurrency
+        return slot.can_start_soon(call)
+
+    def _start_retries(self) -> int:
+        return max(self._restarts_left, self.scheduler.limits.retries)
+
+    def _handle_loss(self, loss: Loss) -> None:
+        # Without `restarts`, callers rely on the state, so it must not start afresh for any reason.
+        if loss.cause is not LossCause.EVICTION or not self.options.restarts:
+            self._restarts_left -= 1
+        name = self.options.class_name
+        if self._restarts_left < 0:
+            self._give_up(ActorDiedError, f"the actor {name} has no restarts left, and its {loss.message}")
+        else:
+            logger.warning("restarting the actor %s, because %s", name, loss.message)
+
+    def _handle_failed_start(self, reason: str) -> None:
+        self._give_up(WorkerStartError, reason)

@@ -1,0 +1,278 @@
+"""The owner's side of an executor.
+
+One *scheduling thread* changes the pools of all executors in the process, so they need no locks, calls can
+depend on those of another executor, and Ctrl-C cannot interrupt a change. That thread never waits and runs
+none of the user's code. Each executor has a second thread, which unpickles results and runs callbacks.
+"""
+
+import atexit
+import functools
+import itertools
+import logging
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from queue import Empty, SimpleQueue
+from typing import Any, NamedTuple
+
+from meseta._actor import NO_PAYLOAD, Actor, Command, Find, Kill, Spawn
+from meseta._call import Call, when_resolved
+from meseta._future import Backlog, CallFuture, Outcome, is_completing
+from meseta._launch import WorkerTemplate
+from meseta._payload import Payload, pack
+from meseta._pool import ActorPool, FunctionPool, Pool
+from meseta._slot import Slot
+from meseta.errors import ActorDiedError, CallAbortedError
+
+logger = logging.getLogger("meseta.executor")
+
+EXIT_CHECK_SECS = 0.2
+SHUT_DOWN = "the executor was shut down"
+
+Events = SimpleQueue[Callable[[], object]]
+
+_actor_numbers = itertools.count(1)
+_start_lock = threading.Lock()
+
+
+@functools.cache
+def _scheduling_thread(pid: int) -> Events:
+    """Starts the thread of a process, and returns its queue."""
+    events = Events()
+
+    def run() -> None:
+        while True:
+            events.get()()
+
+    threading.Thread(target=run, name="meseta-scheduler", daemon=True).start()
+    return events
+
+
+class PoolLimits(NamedTuple):
+    """The numeric arguments of `ClusterExecutor`."""
+
+    max_workers: int
+    retries: int
+    max_pending: int
+    max_calls_per_worker: int | None
+    idle_secs: float
+
+
+class Address:
+    """The way from the user's threads to a pool. An actor ends when nothing refers to its address."""
+
+    def __init__(self, pool: Pool, workers: int) -> None:
+        self.pool = pool
+        self._scheduler = pool.scheduler
+        self._backlog = Backlog(self._scheduler.limits.max_pending, min_calls=workers + 1)
+
+    def call(self, request: Payload) -> CallFuture[Any]:
+        """Queues a call as soon as there is room."""
+        self._scheduler.check_process()
+        if self._scheduler.is_shut_down:
+            raise RuntimeError("cannot submit a call after the shutdown of the executor")
+        call = Call(self.pool, request, self)
+        future = call.future = CallFuture[Any](call)
+        self._backlog.admit(request, future)
+        future.add_done_callback(self._scheduler.withdraw_if_cancelled)
+        self._scheduler.post(self.pool.add, call)
+        return future
+
+    def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
+        """Returns the result of a command."""
+        self._scheduler.check_process()
+        response: SimpleQueue[Outcome] = SimpleQueue()
+        self._scheduler.post(lambda: response.put(self._scheduler.execute(self.pool, command, payload)))
+        outcome = response.get()
+        if outcome.has_failed:
+            raise outcome.error()
+        return outcome.payload.unpack()
+
+
+class Scheduler:
+    """The pools of one executor, and their shutdown."""
+
+    def __init__(self, template: WorkerTemplate, limits: PoolLimits) -> None:
+        self.template = template
+        self.limits = limits
+        self.is_shut_down = False
+        self.cancels_waiting_calls = False
+        self.functions = Address(FunctionPool(self), limits.max_workers)
+        self._actors: set[ActorPool] = set()
+        self._names: dict[str, Actor] = {}
+        # Includes the workers that have left their pools, until their jobs have ended.
+        self._slots: set[Slot] = set()
+        self._actor_submitted: threading.Event | None = None
+        self._is_draining = False
+        self._has_ended_pools = False
+        self._is_closed = False
+        self._finished = threading.Event()
+        self._notifications = Events()
+        self._pid = os.getpid()
+        with _start_lock:
+            self._events = _scheduling_thread(self._pid)
+        threading.Thread(target=self._notify_user, name="meseta-executor", daemon=False).start()
+        # Ctrl-C can interrupt the wait for that thread at the end of a script.
+        atexit.register(self.terminate)
+
+    # Any thread can call the following methods.
+
+    def post(self, function: Callable[..., object], *args: object) -> None:
+        """Runs a function in the scheduling thread."""
+        self._events.put(functools.partial(self._run_event, function, args))
+
+    def check_process(self) -> None:
+        """Raises in a forked process, which has none of the threads."""
+        if os.getpid() != self._pid:
+            raise RuntimeError("a forked process cannot use the actors or the executor of its parent")
+
+    def abort(self, future: Future[Any]) -> None:
+        """Ends the call of a future."""
+        if isinstance(future, CallFuture) and isinstance(future._call, Call):
+            self.post(future._call.pool.abort, future._call)
+
+    def withdraw_if_cancelled(self, future: Future[Any]) -> None:
+        """Removes the call of a cancelled future from its queue."""
+        if future.cancelled():
+            self.abort(future)
+
+    def shut_down(self, *, cancel_futures: bool) -> None:
+        """Ends the workers after the remaining calls, and after the calls that those make."""
+        self.is_shut_down = True
+        self.post(self._drain, cancel_futures)
+
+    def terminate(self) -> None:
+        """Aborts all calls, and waits for the end of the workers."""
+        self.shut_down(cancel_futures=True)
+        self.post(self._end_pools, SHUT_DOWN)
+        self.join()
+
+    def join(self) -> None:
+        """Waits for the end of a shutdown, except in a callback or a forked process, which would hang."""
+        if not is_completing.get() and os.getpid() == self._pid:
+            self._finished.wait()
+
+    def _notify_user(self) -> None:
+        is_completing.set(True)
+        has_script_ended = False
+        while not self._finished.is_set():
+            try:
+                self._notifications.get(timeout=EXIT_CHECK_SECS)()
+            except Empty:
+                pass
+            except BaseException:
+                logger.exception("a callback of a future has failed")
+            if not has_script_ended and not threading.main_thread().is_alive():
+                has_script_ended = True
+                if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+                    self.terminate()
+                else:
+                    self.shut_down(cancel_futures=False)
+        atexit.unregister(self.terminate)
+
+    # Only the scheduling thread calls the following methods.
+
+    def notify(self, function: Callable[..., object], *args: object) -> None:
+        """Completes a future in the thread that may run the user's code."""
+        if self._is_closed:
+            # The submission of this call has overlapped with the shutdown.
+            threading.Thread(target=function, args=args).start()
+        else:
+            self._notifications.put(functools.partial(function, *args))
+
+    def execute(self, target: Pool, command: Command, payload: Payload) -> Outcome:
+        """Carries out a command of the owner or of a worker."""
+        try:
+            match command:
+                case Spawn():
+                    return Outcome(pack(self._spawn(command, payload)))
+                case Find(name):
+                    if name not in self._names:
+                        raise LookupError(f"no living actor has the name '{name}'")
+                    return Outcome(pack(self._names[name]))
+                case Kill():
+                    target.end(ActorDiedError, "the actor was killed")
+                    return Outcome(pack(None))
+        except Exception as error:
+            return Outcome.of_error(error)
+
+    def start_worker(self, pool: Pool, *, require_fit: bool) -> Slot:
+        """Queues a job behind those of the earlier actors, which its calls may need."""
+        slot = Slot(pool)
+        slot.worker.start(after=self._actor_submitted, require_fit=require_fit)
+        self._slots.add(slot)
+        if pool in self._actors:
+            self._actor_submitted = slot.worker.submitted
+        return slot
+
+    def forget(self, slot: Slot) -> None:
+        """Records the end of a worker's job."""
+        self._slots.remove(slot)
+        self.close_if_done()
+
+    def remove_actor(self, pool: ActorPool) -> None:
+        """Frees the name of an actor that has ended."""
+        if pool in self._actors:
+            self._actors.remove(pool)
+            if pool.options.name is not None:
+                del self._names[pool.options.name]
+
+    def has_delayed_actor(self) -> bool:
+        """Reports whether an actor has no worker because the cluster has no room."""
+        return any(pool.slots and all(slot.is_delayed for slot in pool.slots) for pool in self._actors)
+
+    def close_if_done(self) -> None:
+        """Advances a shutdown."""
+        if not self._is_draining or self._is_closed or any(pool.unfinished for pool in self._pools()):
+            return
+        if not self._has_ended_pools:
+            self._end_pools(SHUT_DOWN)
+        elif not self._slots:
+            self.notify(self._finished.set)
+            self._is_closed = True
+
+    def _pools(self) -> list[Pool]:
+        return [self.functions.pool, *self._actors]
+
+    def _run_event(self, function: Callable[..., object], args: tuple[object, ...]) -> None:
+        try:
+            function(*args)
+        except Exception as error:
+            # The process may be out of threads or memory. No caller must be left waiting.
+            logger.exception("the executor has failed")
+            if not self._has_ended_pools:
+                self.post(self._end_pools, f"the executor has failed: {error!r}")
+
+    def _spawn(self, options: Spawn, constructor: Payload) -> Actor:
+        if self._has_ended_pools:
+            raise RuntimeError("cannot spawn an actor after the shutdown of the executor")
+        if options.name in self._names:
+            raise ValueError(f"another actor has the name '{options.name}'")
+        pool = ActorPool(self, next(_actor_numbers), options)
+        address = Address(pool, options.replicas)
+        weakref.finalize(address, self.post, pool.end, ActorDiedError, "the actor has no handles")
+        actor = Actor(address, pool.number, options.class_name, options.methods)
+        self._actors.add(pool)
+        if options.name is not None:
+            self._names[options.name] = actor
+        when_resolved(Outcome(constructor), pool.start)
+        return actor
+
+    def _drain(self, cancel_futures: bool) -> None:
+        self._is_draining = True
+        if cancel_futures:
+            self.cancels_waiting_calls = True
+            for pool in self._pools():
+                for call in list(pool.unfinished):
+                    if call.future is not None and not call.future.running():
+                        pool.abort(call)
+        self.close_if_done()
+
+    def _end_pools(self, reason: str) -> None:
+        self._has_ended_pools = True
+        for pool in self._pools():
+            pool.end(CallAbortedError, reason)
+        self.close_if_done()
