@@ -65,6 +65,15 @@ fn training_tutorial_works_as_written() {
     follow_after("docs/tutorials/training.md", preparation);
 }
 
+#[test]
+#[ignore = "system test: needs root, buildah and PostgreSQL for its sandbox, and Python"]
+fn python_actors_tutorial_works_as_written() {
+    let tools = installed_client("python").join("bin").canonicalize().unwrap();
+    let package = manual::root().join("python/src");
+    let variables = format!("PATH={}:$PATH PYTHONPATH={}", tools.display(), package.display());
+    follow_after("docs/tutorials/python-actors.md", format!("export {variables} PYTHONDONTWRITEBYTECODE=1"));
+}
+
 /// Runs the commands of a page after further ones, which replace the reader's downloads.
 #[expect(clippy::print_stdout, reason = "the transcript helps to update the page")]
 fn follow_after(path: &str, preparation: String) {
