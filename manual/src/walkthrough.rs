@@ -52,8 +52,8 @@ impl Walkthrough {
                 ("sh" | "console", [] | ["fails"] | ["output", "varies"] | ["as", "root"]) => {
                     steps.extend(commands(block, &position)?)
                 }
-                // The package of the examples runs these blocks as its documentation tests.
-                ("rust", []) if page.path == Path::new("README.md") => {}
+                // The package of the examples compiles these blocks as its documentation tests.
+                ("rust,no_run", []) if page.path == Path::new("README.md") => {}
                 _ => bail!("{position}: no test covers this block; see docs/internals/manual.md"),
             }
         }

@@ -94,6 +94,12 @@ fn framework_tutorial_works_as_written() {
 }
 
 #[test]
+#[ignore = "system test: needs root for its sandbox, and the built examples"]
+fn tutorial_for_rust_actors_works_as_written() {
+    follow("docs/tutorials/actors.md");
+}
+
+#[test]
 #[ignore = "system test: needs mdBook"]
 fn site_builds_without_warnings_or_broken_links() {
     let directory = tempfile::tempdir().unwrap();

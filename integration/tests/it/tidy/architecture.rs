@@ -3,7 +3,8 @@
 use super::{Source, assert_no_problems, root, sources};
 
 /// Documents with tables whose last column names tests, and the start of the header rows.
-const TABLES: [(&str, &str); 4] = [
+const TABLES: [(&str, &str); 5] = [
+    ("jobs/actors/SEMANTICS.md", "| rule |"),
     ("docs/internals/invariants.md", "| invariant |"),
     ("docs/known-vulnerabilities.md", "| class |"),
     ("docs/mesos-tests.md", "| Mesos |"),
