@@ -10,10 +10,10 @@
 use std::error::Error;
 
 use executor::ExecutorDriver;
-use executor::events::KillTask;
-use libactor::{actor, message};
+use executor::events::{KillTask, Shutdown};
+use libactor::{Context, actor, message};
 use scheduler_driver::protocol::{
-    ExecutorInfo, FrameworkInfo, Offer, Resources, TaskInfo, TaskState, TaskStatus,
+    ExecutorInfo, FrameworkInfo, Offer, Resources, TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::{ExecutorAddress, SchedulerDriver};
 
@@ -23,21 +23,44 @@ struct Square(u64);
 #[message]
 struct Squared(u64);
 
-/// The executor, which runs on the agent.
-struct Calculator(ExecutorDriver);
+#[message]
+struct Done;
+
+/// The executor, which runs one task on the agent.
+struct Calculator {
+    driver: ExecutorDriver,
+    task: Option<TaskId>,
+}
 
 #[actor]
 impl Calculator {
     fn launch(&mut self, task: TaskInfo) {
-        self.0.report(&task.task_id, TaskState::Running);
+        self.driver.report(&task.task_id, TaskState::Running);
+        self.task = Some(task.task_id);
     }
 
     fn square(&mut self, Square(number): Square) {
-        self.0.tell(Squared(number * number)).expect("a number must fit into a message");
+        self.driver.tell(Squared(number * number)).expect("a number must fit into a message");
     }
 
-    fn kill(&mut self, kill: KillTask) {
-        self.0.report(&kill.task_id, TaskState::Killed);
+    fn done(&mut self, _: Done) {
+        self.end_task(TaskState::Finished);
+    }
+
+    fn kill(&mut self, _: KillTask) {
+        self.end_task(TaskState::Killed);
+    }
+
+    fn shutdown(&mut self, _: Shutdown) {
+        self.end_task(TaskState::Killed);
+    }
+}
+
+impl Calculator {
+    fn end_task(&mut self, state: TaskState) {
+        if let Some(task) = self.task.take() {
+            self.driver.report(&task, state);
+        }
     }
 }
 
@@ -62,16 +85,19 @@ impl Talker {
         println!("{} {} {}", status.task_id, status.state, status.message.as_deref().unwrap_or(""));
         if let (TaskState::Running, Some(executor)) = (status.state, ExecutorAddress::of(&status)) {
             self.driver.tell(&executor, Square(2)).expect("a number must fit into a message");
+        } else if status.state == TaskState::Finished {
+            self.driver.stop(false);
         } else if status.state.is_terminal() {
             self.driver.abort();
         }
     }
 
-    fn squared(&mut self, Squared(number): Squared) {
+    fn squared(&mut self, Squared(number): Squared, ctx: &mut Context<Self>) {
         println!("received {number}");
+        let Some(executor) = ctx.sender().and_then(ExecutorAddress::from_sender) else { return };
         if number > 100 {
-            self.driver.stop(false);
-        } else if let Some(executor) = self.driver.sender() {
+            self.driver.tell(&executor, Done).expect("an empty message must fit");
+        } else {
             self.driver.tell(&executor, Square(number)).expect("a number must fit into a message");
         }
     }
@@ -80,7 +106,8 @@ impl Talker {
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments == ["executor"] {
-        return examples::run_executor(&ExecutorDriver::with_actor(Calculator)?);
+        let calculator = |driver| Calculator { driver, task: None };
+        return examples::run_executor(&ExecutorDriver::with_actor(calculator)?);
     }
     let master = examples::master(&arguments).ok_or("usage: custom_executor [--master=host:port]")?;
     let executor = examples::this_program_as_executor("calculator")?;

@@ -12,13 +12,13 @@ use scheduler_driver::{SchedulerDriver, Status};
 /// Runs a driver until its scheduler stops it.
 ///
 /// # Errors
-/// The scheduler or the master has aborted the driver.
+/// The scheduler or the master has aborted the driver, or the scheduler has failed.
 pub fn run(driver: &SchedulerDriver) -> Result<(), Box<dyn Error>> {
     // Shows why the driver cannot subscribe, for example without a token.
     libactor::log_to_stderr();
-    match driver.run() {
-        Status::Stopped => Ok(()),
-        status => Err(driver.error().unwrap_or_else(|| status.to_string()).into()),
+    match (driver.run(), driver.error()) {
+        (Status::Stopped, None) => Ok(()),
+        (status, error) => Err(error.unwrap_or_else(|| status.to_string()).into()),
     }
 }
 

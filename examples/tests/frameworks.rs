@@ -225,7 +225,7 @@ fn typed_messages_cross_a_cluster_with_logins_and_certificates() {
     let login = format!("MESETA_TOKEN={}", token.trim());
     let output =
         RunningProgram::start("env", &[&login, env!("CARGO_BIN_EXE_custom_executor"), &master]).exits_with(0);
-    assert!(output.contains("received 256\n"), "{output}");
+    assert!(output.contains("received 256\n") && output.contains("talk TASK_FINISHED"), "{output}");
     let audit = std::fs::read_to_string(cluster.directory.path().join("0/audit.log")).unwrap();
     assert!(audit.lines().any(|line| line.contains(r#""JOIN""#) && line.contains(r#""ada""#)), "{audit}");
 }
@@ -242,6 +242,64 @@ fn pi_framework_adds_all_parts() {
 fn hello_framework_runs_a_task() {
     let cluster = Cluster::start(ClusterConfig::default()).unwrap();
     let output =
-        RunningProgram::start(env!("CARGO_BIN_EXE_hello_framework"), &[&cluster.masters()]).exits_with(0);
+        RunningProgram::start(env!("CARGO_BIN_EXE_hello_framework"), &["--master", &cluster.masters()])
+            .exits_with(0);
     assert!(output.contains("TASK_FINISHED"), "{output}");
+}
+
+#[libactor::test]
+async fn hello_framework_skips_small_offers_and_fails_with_its_task() {
+    use libactor::detect::{LeaderAnnouncement, spawn_announcer};
+    use libactor::{Context, Node, NodeConfig};
+    use protocol::messages::{Call, Event, MASTERS, MasterInfo, SchedulerCall};
+    use protocol::{Attributes, Offer, Role, Source, TaskState, TaskStatus};
+
+    /// Makes two offers, and reports each task as failed.
+    struct FailingMaster;
+
+    #[libactor::actor]
+    impl FailingMaster {
+        fn call(&mut self, message: SchedulerCall, ctx: &mut Context<Self>) {
+            let send = |event: Event| ctx.me().tell(ctx.sender().unwrap(), event).unwrap();
+            if let Call::Subscribe { .. } = message.call {
+                let master = MasterInfo {
+                    domain: None,
+                    id: "m".into(),
+                    pid: ctx.pid().to_string(),
+                    hostname: "host".into(),
+                    version: "0".into(),
+                };
+                send(Event::Subscribed { framework_id: "f".into(), master, resubscribed: false });
+                send(Event::Offers(vec![offer("small", "cpus:1"), offer("large", "cpus:1;mem:64")]));
+            } else if let Call::Accept { offer_ids, .. } = message.call {
+                let task = offer_ids[0].as_str().into();
+                send(Event::Update(TaskStatus::new(task, TaskState::Failed, Source::Master)));
+            }
+        }
+    }
+
+    fn offer(id: &str, resources: &str) -> Offer {
+        Offer {
+            domain: None,
+            unavailability: None,
+            id: id.into(),
+            framework_id: "f".into(),
+            agent_id: "a".into(),
+            hostname: "host".into(),
+            address: "127.0.0.1:1".into(),
+            role: Role::default(),
+            resources: resources.parse().unwrap(),
+            attributes: Attributes::default(),
+            executor_ids: Vec::new(),
+        }
+    }
+
+    let node = Node::bind(NodeConfig::default()).await.unwrap();
+    let leader = Some(node.spawn("master", FailingMaster).unwrap());
+    let announcement = LeaderAnnouncement { epoch: 1, leader, members: Vec::new(), lineage: None };
+    let _announcer = spawn_announcer(&node, MASTERS, announcement).unwrap();
+    let master = format!("--master={}", node.address());
+    let hello = RunningProgram::start(env!("CARGO_BIN_EXE_hello_framework"), &[&master]);
+    let output = tokio::task::spawn_blocking(|| hello.exits_with(1)).await.unwrap();
+    assert!(output.contains("large TASK_FAILED") && !output.contains("small"), "{output}");
 }

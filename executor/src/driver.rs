@@ -114,6 +114,8 @@ impl ExecutorDriver {
     }
 
     /// Blocks until the driver has ended. Returns at once if a callback calls it.
+    ///
+    /// Do not call it on the thread of a node that was set with [`ExecutorSubscriber::named`]: use [`ended`](Self::ended).
     pub fn join(&self) -> Status {
         self.handle.join()
     }
@@ -126,7 +128,7 @@ impl ExecutorDriver {
         self.handle.ended().await
     }
 
-    /// Starts the driver and blocks until it has ended.
+    /// Starts the driver and blocks until it has ended. The restriction of [`join`](Self::join) applies.
     pub fn run(&self) -> Status {
         self.start();
         self.join()

@@ -115,9 +115,10 @@ pub(crate) async fn run_driver(
     with_node(node_config(&config), async move |node| {
         let handle = driver.handle().clone();
         match target.start("executor-callbacks", handle, driver, subscriber::deliver) {
-            Ok(callbacks) => {
+            Ok((callbacks, delivery)) => {
                 let session = Session::new(config);
-                run_session(node, session, Input::Start, callbacks, watchdog, &mut calls).await
+                let outcome = run_session(node, session, Input::Start, callbacks, watchdog, &mut calls).await;
+                delivery.finish(outcome).await
             }
             Err(error) => Outcome::aborted(format!("cannot start the callback thread: {error}")),
         }

@@ -58,7 +58,7 @@ pub(crate) async fn deliver(
         }
         Callback::Kill { task_id, kill_policy } => notify(actor, KillTask { task_id, kill_policy }).await,
         Callback::Message(data) => match TypedMessage::parse(&data) {
-            Some(message) => message.deliver(actor).await,
+            Some(message) => message.deliver(actor, None).await,
             None => actor.deliver(SchedulerData(data)).await,
         },
         Callback::Shutdown => notify(actor, Shutdown).await,

@@ -35,8 +35,6 @@ pub struct SchedulerDriver {
     handle: DriverHandle<Input>,
     /// Taken by the first call of [`SchedulerDriver::start`].
     startup: Arc<Mutex<Option<Startup>>>,
-    /// The executor whose typed message is being delivered.
-    sender: Arc<Mutex<Option<ExecutorAddress>>>,
 }
 
 /// Configures a [`SchedulerDriver`]. Made by [`SchedulerDriver::builder`].
@@ -127,7 +125,7 @@ impl Builder {
         let (handle, calls) = DriverHandle::new(MAX_CALLS);
         let Self { scheduler, listen, node, token, certificate, .. } = self;
         let startup = Startup { scheduler, config, masters, calls, listen, token, certificate, node };
-        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))), sender: Arc::default() })
+        Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))) })
     }
 }
 
@@ -344,18 +342,6 @@ impl SchedulerDriver {
     /// The type has no usable name, or the value is too large or cannot be encoded.
     pub fn tell<M: Message>(&self, to: &ExecutorAddress, message: M) -> Result<Status, TellError> {
         Ok(self.send_framework_message(&to.executor_id, &to.agent_id, TypedMessage::encode(&message)?))
-    }
-
-    /// Returns the executor whose typed message the driver is delivering. Call it in the handler of that message.
-    pub fn sender(&self) -> Option<ExecutorAddress> {
-        lock(&self.sender).clone()
-    }
-
-    pub(crate) async fn with_sender<F: Future>(&self, sender: ExecutorAddress, delivery: F) -> F::Output {
-        *lock(&self.sender) = Some(sender);
-        let result = delivery.await;
-        *lock(&self.sender) = None;
-        result
     }
 
     /// Sends bytes to an executor. They are delivered at most once.

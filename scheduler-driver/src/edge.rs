@@ -136,8 +136,9 @@ async fn run_session(
 ) -> Outcome {
     let Startup { scheduler: Subscriber(target), config, masters, mut calls, .. } = startup;
     let handle = driver.handle().clone();
-    let callbacks = match target.start("scheduler-callbacks", handle, driver, subscriber::deliver) {
-        Ok(callbacks) => callbacks,
+    let (callbacks, delivery) = match target.start("scheduler-callbacks", handle, driver, subscriber::deliver)
+    {
+        Ok(started) => started,
         Err(error) => return Outcome::aborted(format!("cannot start the callback thread: {error}")),
     };
     let seed = || u128::from(driver::seed());
@@ -147,11 +148,13 @@ async fn run_session(
         install.message::<Event>();
     });
     let leader = detect_leader(node, format!("detector-of-{name}"), masters);
-    let (session, mut leader) = match session.and_then(|session| Ok((session, leader?))) {
-        Ok(both) => both,
-        Err(error) => return Outcome::aborted(error),
+    let outcome = match session.and_then(|session| Ok((session, leader?))) {
+        Ok((session, mut leader)) => {
+            session.run(Input::Start, &mut calls, async || next_leader(&mut leader).await).await
+        }
+        Err(error) => Outcome::aborted(error),
     };
-    session.run(Input::Start, &mut calls, async || next_leader(&mut leader).await).await
+    delivery.finish(outcome).await
 }
 
 /// Waits until another master leads, or none.

@@ -65,7 +65,7 @@ pub(crate) async fn deliver(
             let Some(message) = TypedMessage::parse(&data) else {
                 return actor.deliver(ExecutorData { executor, data }).await;
             };
-            driver.with_sender(executor, message.deliver(actor)).await
+            message.deliver(actor, Some(executor.to_sender())).await
         }
         Callback::AgentLost(id) => notify(actor, AgentLost(id)).await,
         Callback::ExecutorLost { executor_id, agent_id, status } => {

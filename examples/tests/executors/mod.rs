@@ -14,6 +14,9 @@ struct Square(u64);
 #[message]
 struct Squared(u64);
 
+#[message]
+struct Done;
+
 /// Runs the scheduler of `custom_executor` with another executor, and returns its output.
 fn talk_to(executor: fn() -> ExecutorSubscriber, code: i32) -> String {
     let config = ClusterConfig { executors: Arc::new(move |_| Some(executor())), ..ClusterConfig::default() };
@@ -34,6 +37,10 @@ fn typed_messages_reach_an_executor_within_the_process() {
 
         fn square(&mut self, Square(number): Square) {
             self.0.tell(Squared(number * 10)).unwrap();
+        }
+
+        fn done(&mut self, _: Done) {
+            self.0.report(&"talk".into(), TaskState::Finished);
         }
     }
 

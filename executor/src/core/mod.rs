@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use driver::{DriverEvent, Outcome, Status};
+use driver::{DriverEvent, Outcome, Status, SubscriberEnd};
 use libactor::{Machine, Pid, Random, Time};
 use protocol::messages::{ExecutorCall, ExecutorCallKind};
 use protocol::{ContainerId, ExecutorId, FrameworkId, StatusUpdate, TaskId, TaskInfo, Uuid};
@@ -94,6 +94,8 @@ pub struct Session {
     callbacks: VecDeque<Callback>,
     running: Option<RunningCallback>,
     error: Option<String>,
+    /// Whether the watchdog starts when the session terminates. An earlier start would cut the drain short.
+    watchdog_deferred: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +156,7 @@ impl Session {
             callbacks: VecDeque::new(),
             running: None,
             error: None,
+            watchdog_deferred: false,
         }
     }
 
@@ -281,7 +284,26 @@ impl Session {
         if self.connection != Connection::NotStarted && self.connection != Connection::Lost {
             out.push(Output::Unlink { pid: self.config.agent.clone() });
         }
+        if self.watchdog_deferred {
+            out.push(Output::Watchdog { after: self.config.shutdown_grace });
+        }
         out.push(Output::Terminate(Outcome { status, error: self.error.clone() }));
+    }
+
+    fn subscriber_ended(&mut self, now: Time, end: &SubscriberEnd, out: &mut Vec<Output>) {
+        // An actor may stop once the driver is ending, but a failure is always an error.
+        if self.phase == Phase::Running || *end != SubscriberEnd::Stopped {
+            self.error.get_or_insert_with(|| end.to_string());
+        }
+        match self.phase {
+            Phase::Running => {
+                self.watchdog_deferred = true;
+                self.drain(now, Status::Aborted, out);
+            }
+            Phase::ShuttingDown => self.drain(now, Status::Aborted, out),
+            Phase::Failing => self.terminate(Status::Aborted, out),
+            Phase::Draining { .. } | Phase::Terminated { .. } => {}
+        }
     }
 
     fn driver_event(&mut self, now: Time, event: DriverEvent, out: &mut Vec<Output>) {
@@ -298,16 +320,7 @@ impl Session {
                 out.push(Output::Watchdog { after: self.config.shutdown_grace });
                 self.terminate(Status::Aborted, out);
             }
-            DriverEvent::SubscriberEnded { reason } => match self.phase {
-                Phase::Running => {
-                    self.error = Some(reason);
-                    out.push(Output::Watchdog { after: self.config.shutdown_grace });
-                    self.drain(now, Status::Aborted, out);
-                }
-                Phase::ShuttingDown => self.drain(now, Status::Aborted, out),
-                Phase::Failing => self.terminate(Status::Aborted, out),
-                Phase::Draining { .. } | Phase::Terminated { .. } => {}
-            },
+            DriverEvent::SubscriberEnded(end) => self.subscriber_ended(now, &end, out),
             DriverEvent::CallsOverflowed => {
                 self.fail("too many calls are queued: some were lost".to_owned(), out);
             }

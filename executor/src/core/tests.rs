@@ -117,6 +117,8 @@ impl ExecutorScript {
             "silent" => Input::Unresponsive { pid: agent() },
             "returned" => DriverEvent::CallbackReturned.into(),
             "panicked" => DriverEvent::CallbackPanicked { message: "boom".into() }.into(),
+            "actor-stopped" => DriverEvent::SubscriberEnded(SubscriberEnd::Stopped).into(),
+            "actor-failed" => DriverEvent::SubscriberEnded(SubscriberEnd::Failed("boom".into())).into(),
             "overflowed" => DriverEvent::CallsOverflowed.into(),
             "not-sent" => Input::NotSent,
             "update" => {
@@ -179,7 +181,7 @@ fn connection_name(connection: Connection) -> String {
 #[test]
 fn golden_scripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/core/golden");
-    golden::scripts(&folder, 5, |_| {
+    golden::scripts(&folder, 6, |_| {
         let mut script = ExecutorScript::default();
         move |input| script.step(input)
     });
@@ -205,7 +207,17 @@ fn invariants_hold_for_random_inputs() {
         "acknowledge",
         "tick",
     ];
-    const ENDS: [&str; 7] = ["stop", "abort", "shutdown", "shut-down", "error no", "overflowed", "panicked"];
+    const ENDS: [&str; 9] = [
+        "stop",
+        "abort",
+        "shutdown",
+        "shut-down",
+        "error no",
+        "overflowed",
+        "panicked",
+        "actor-stopped",
+        "actor-failed",
+    ];
     for seed in 0..200 {
         let mut random = Random::new(seed);
         let mut session = Session::new(config(seed % 2 == 0));
@@ -214,7 +226,7 @@ fn invariants_hold_for_random_inputs() {
         let mut ended = false;
         for _ in 0..500 {
             let line = match random.below(1_000) {
-                0..3 => ENDS[random.below(7) as usize],
+                0..3 => ENDS[random.below(9) as usize],
                 // Only a running callback can return.
                 3..300 if running => "returned",
                 _ => LINES[random.below(16) as usize],

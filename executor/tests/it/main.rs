@@ -1,6 +1,7 @@
 //! Tests of executors against an agent that the test plays.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
+mod actors;
 mod orphans;
 
 use std::fs::File;

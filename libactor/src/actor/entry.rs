@@ -2,14 +2,15 @@
 
 use std::any::TypeId;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use super::mailbox::{Mailbox, Permit, Rejected};
 use super::{Ending, Origin, RemoteReply};
 use crate::Pid;
 #[cfg(feature = "http")]
 use crate::http::Handler;
+use crate::sync::lock;
 
 /// Index of the handler for ends of links, which are [`LinkEnded`] messages. Every actor has it.
 pub(crate) const EXITED: usize = 0;
@@ -153,6 +154,8 @@ pub(crate) struct ActorEntry {
     has_name: AtomicBool,
     /// Index of the worker thread on which the actor runs.
     worker: AtomicU32,
+    /// Reason of the latest failure. Each failure has its own allocation, by which feeds distinguish them.
+    pub(super) last_failure: Mutex<Option<Arc<str>>>,
 }
 
 impl ActorEntry {
@@ -171,6 +174,7 @@ impl ActorEntry {
             accepted,
             handled: AtomicU64::new(0),
             stalled: AtomicBool::new(false),
+            last_failure: Mutex::new(None),
         })
     }
 
@@ -199,7 +203,10 @@ impl ActorEntry {
 
     pub(crate) fn ending(&self) -> Ending {
         match self.mailbox.take_failure() {
-            Some(reason) => Ending::Failed(reason),
+            Some(reason) => {
+                *lock(&self.last_failure) = Some(reason.as_str().into());
+                Ending::Failed(reason)
+            }
             None => Ending::Stopped,
         }
     }

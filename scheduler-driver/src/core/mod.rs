@@ -227,8 +227,8 @@ impl Session {
                 self.error = Some(format!("a callback of the scheduler panicked: {message}"));
                 self.terminate(Status::Aborted, out);
             }
-            DriverEvent::SubscriberEnded { reason } => {
-                self.error.get_or_insert(reason);
+            DriverEvent::SubscriberEnded(end) => {
+                self.error.get_or_insert_with(|| end.to_string());
                 self.terminate(Status::Aborted, out);
             }
             DriverEvent::CallsOverflowed => {

@@ -2,10 +2,10 @@
 
 use actix::AsyncContext;
 use driver::TypedMessage;
-use libactor::{Context, actor, codec, message};
-use scheduler_driver::Subscriber;
+use libactor::{AskError, Context, actor, codec, message};
 use scheduler_driver::events::{DriverFailed, ExecutorData, OfferBatch};
 use scheduler_driver::limits::MAX_CALLBACKS;
+use scheduler_driver::{ExecutorAddress, Subscriber};
 use tokio::sync::oneshot;
 
 use super::*;
@@ -15,6 +15,20 @@ struct Increment(u8);
 
 #[message]
 struct Unexpected;
+
+/// Panics when it is decoded.
+#[message]
+#[serde(from = "u8")]
+struct Fuse(u8);
+
+#[message]
+struct Explosive(Fuse);
+
+impl From<u8> for Fuse {
+    fn from(_: u8) -> Self {
+        panic!("requested by the test")
+    }
+}
 
 /// Reports its events to the test as calls, which shows their order relative to the driver's own calls.
 struct EventProbe {
@@ -37,12 +51,14 @@ impl EventProbe {
         }
     }
 
-    fn increment(&mut self, Increment(number): Increment) {
-        self.driver.tell(&self.driver.sender().unwrap(), Increment(number + 1)).unwrap();
+    fn increment(&mut self, Increment(number): Increment, ctx: &mut Context<Self>) {
+        let executor = ctx.sender().and_then(ExecutorAddress::from_sender).unwrap();
+        self.driver.tell(&executor, Increment(number + 1)).unwrap();
     }
 
+    fn explosive(&mut self, _: Explosive) {}
+
     fn data(&mut self, _: ExecutorData) {
-        assert_eq!(self.driver.sender(), None);
         self.driver.call(mark("data"));
     }
 
@@ -121,7 +137,7 @@ async fn update_is_acknowledged_after_its_handler_and_before_the_next_event() {
 async fn update_whose_handler_panics_is_not_acknowledged() {
     let mut test = SubscribedActor::start(probe(None)).await;
     test.send(Event::Update(update("t", TaskState::Failed, 1)));
-    assert_aborts(&test.driver, "has stopped or failed").await;
+    assert_aborts(&test.driver, "requested by the test").await;
     assert_eq!(test.call().await, mark("update"));
     test.master.node.finish("master").await;
     assert!(test.master.calls.try_recv().is_err());
@@ -175,7 +191,7 @@ async fn driver_aborts_when_its_idle_actor_ends() {
     test.send(Event::Update(update("t", TaskState::Running, 1)));
     test.call().await;
     node.stop("own");
-    assert_aborts(&test.driver, "has stopped or failed").await;
+    assert_aborts(&test.driver, "has stopped").await;
 }
 
 #[libactor::test]
@@ -229,6 +245,7 @@ async fn executors_can_neither_forge_events_nor_end_the_driver() {
     let valid = TypedMessage::encode(&Increment(1)).unwrap();
     test.send_data(TypedMessage::encode(&Unexpected).unwrap());
     test.send_data(valid[..valid.len() - 1].to_vec());
+    test.send_data(TypedMessage::encode(&Explosive(Fuse(1))).unwrap());
     test.send_data(valid);
     let data = TypedMessage::encode(&Increment(2)).unwrap().into();
     assert_eq!(test.call().await, Call::Message { agent_id: "a".into(), executor_id: "e".into(), data });
@@ -256,4 +273,78 @@ fn names_of_the_protocols_events_are_reserved() {
         let data = [&b"\xffmeseta1"[..], &[name.len() as u8], name.as_bytes()].concat();
         assert_eq!(TypedMessage::parse(&data), None);
     }
+}
+
+#[libactor::test]
+async fn hosted_actor_rejects_other_nodes_of_the_same_user() {
+    #[message(reply = bool)]
+    struct Intrude;
+
+    struct Exposed(mpsc::Sender<Pid>);
+
+    #[actor]
+    impl Exposed {
+        fn started(&mut self, ctx: &mut Context<Self>) {
+            self.0.try_send(ctx.pid().clone()).unwrap();
+        }
+
+        fn intrude(&mut self, _: Intrude) -> bool {
+            true
+        }
+    }
+
+    let (sender, mut pids) = mpsc::channel(1);
+    let _test = SubscribedActor::start(Subscriber::actor(|_| Exposed(sender))).await;
+    let pid: Pid = pids.recv().await.unwrap().to_string().parse().unwrap();
+    let response = node().await.ask(&pid, Intrude, Duration::from_secs(60)).await;
+    assert!(matches!(response, Err(AskError::Lost(_))), "{response:?}");
+}
+
+#[libactor::test]
+async fn only_messages_of_an_executor_name_it_as_their_sender() {
+    struct SenderProbe(SchedulerDriver);
+
+    #[actor]
+    impl SenderProbe {
+        fn increment(&mut self, _: Increment, ctx: &mut Context<Self>) {
+            let executor = ctx.sender().and_then(ExecutorAddress::from_sender);
+            self.0.call(mark(executor.as_ref().map_or("none", |executor| executor.executor_id.as_str())));
+            if executor.is_some() {
+                ctx.me().tell(ctx.pid(), Increment(0)).unwrap();
+            }
+        }
+    }
+
+    let mut test = SubscribedActor::start(Subscriber::actor(SenderProbe)).await;
+    test.send_data(TypedMessage::encode(&Increment(1)).unwrap());
+    assert_eq!([test.call().await, test.call().await], [mark("e"), mark("none")]);
+}
+
+/// Calls a function when it has stopped.
+struct StopHook(Box<dyn Fn()>);
+
+#[actor]
+impl StopHook {
+    fn stopped(&mut self) {
+        self.0();
+    }
+}
+
+#[libactor::test]
+async fn driver_waits_until_its_actor_has_stopped_and_reports_a_failure_there() {
+    let subscriber = Subscriber::actor(|_| StopHook(Box::new(|| panic!("cannot save"))));
+    let test = SubscribedActor::start(subscriber).await;
+    test.driver.stop(false);
+    assert_eq!(test.driver.ended().await, Status::Stopped);
+    assert!(test.driver.error().unwrap().contains("cannot save"));
+}
+
+#[libactor::test]
+async fn driver_ends_although_its_actor_hangs() {
+    let (open, gate) = std::sync::mpsc::sync_channel(1);
+    let subscriber = Subscriber::actor(|_| StopHook(Box::new(move || gate.recv().unwrap())));
+    let test = SubscribedActor::start(subscriber).await;
+    test.driver.stop(false);
+    assert_eq!(test.driver.ended().await, Status::Stopped);
+    open.send(()).unwrap();
 }

@@ -28,7 +28,7 @@ use std::fmt;
 pub use callbacks::{Callback, Callbacks};
 pub use handle::{Calls, DriverHandle};
 pub use session::{SessionActor, SessionEdge, spawn_session, spawn_thread, with_node};
-pub use target::{EventTarget, notify};
+pub use target::{DeliveryThread, EventTarget, notify};
 pub use typed::{MAX_MESSAGE_BYTES, TellError, TypedMessage};
 
 /// The state of a driver. Source: Mesos `Status`.
@@ -98,12 +98,20 @@ pub enum DriverEvent {
         message: String,
     },
     /// The actor that receives the events has ended, or could not start. No further event can be delivered.
-    SubscriberEnded {
-        /// The error that the driver reports.
-        reason: String,
-    },
+    SubscriberEnded(SubscriberEnd),
     /// The queue of calls was full: at least one call was lost.
     CallsOverflowed,
+}
+
+/// Reason why a driver has lost the actor that receives its events.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubscriberEnd {
+    /// The actor has stopped by itself or on request.
+    #[error("the actor that receives the driver's events has stopped")]
+    Stopped,
+    /// The actor, its start or the delivery has failed, with this error.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// Returns a random seed for a session.

@@ -1,20 +1,25 @@
 //! Delivers the events of a session to the user's code, one at a time.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{io, thread};
 
 use libactor::panics::{self, ContainedPanic};
 use libactor::security::{Policy, Security};
 use libactor::{ActorFeed, Behavior, BindError, Message, Node, NodeConfig, NotHandled, Pid, SpawnError};
 use tokio::runtime::Builder;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::LocalSet;
 
 use crate::callbacks::spawn_callback_thread;
-use crate::{Callback, Callbacks, DriverEvent, DriverHandle};
+use crate::{Callback, Callbacks, DriverEvent, DriverHandle, Outcome, SubscriberEnd};
 
 /// Name of an actor that its driver has spawned.
 const HOSTED_NAME: &str = "subscriber";
+
+/// Maximum time for which the end of a driver waits for the actor that it has spawned.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 type RunCallback<D, C> = Box<dyn FnMut(&D, C) + Send>;
 type SpawnSubscriber<D> = Box<dyn FnOnce(&Node, D) -> Result<Pid, SpawnError> + Send>;
@@ -45,22 +50,55 @@ enum SubscriberError {
     Panicked(#[from] ContainedPanic),
     #[error("there is no actor '{0}': spawn it before you start the driver")]
     Missing(String),
-    #[error("the actor that receives the driver's events has stopped or failed")]
-    Ended,
+    #[error("the actor that receives the driver's events has failed: {0}")]
+    Failed(String),
+    #[error("the delivery of the driver's events panicked: {0}")]
+    DeliveryPanicked(String),
 }
 
-impl From<SubscriberError> for DriverEvent {
-    fn from(error: SubscriberError) -> Self {
-        Self::SubscriberEnded { reason: error.to_string() }
+/// Reason why the delivery to an actor has ended, if nothing has failed.
+enum DeliveryEnd {
+    SessionOver,
+    ActorEnded,
+}
+
+/// The thread that delivers the events of a session. Dropping it ends the delivery to an actor.
+#[derive(Debug)]
+pub struct DeliveryThread(Option<ActorThread>);
+
+#[derive(Debug)]
+struct ActorThread {
+    /// Dropped when the session is over.
+    session: oneshot::Sender<()>,
+    /// Resolves when the delivery and a hosted actor have ended.
+    failure: oneshot::Receiver<Option<String>>,
+}
+
+impl DeliveryThread {
+    /// Ends the delivery, and waits for a limited time until a hosted actor has stopped. Adds a failure of the actor to the
+    /// outcome of the session.
+    pub async fn finish(self, outcome: Outcome) -> Outcome {
+        let Some(ActorThread { session, failure }) = self.0 else { return outcome };
+        drop(session);
+        let Ok(Ok(failure)) = tokio::time::timeout(STOP_TIMEOUT, failure).await else {
+            tracing::warn!("the driver's actor did not stop in time");
+            return outcome;
+        };
+        Outcome { status: outcome.status, error: outcome.error.or(failure) }
     }
 }
 
-/// Rejects the messages of other users, who could forge events otherwise.
+/// Rejects all other nodes, which could forge events otherwise.
 struct PrivateNode;
 
 impl Policy for PrivateNode {
     fn accepts(&self, _: &str, _: &str) -> bool {
         false
+    }
+
+    /// Without this, the node would trust the processes of root and of its own user, which may be tasks.
+    fn expects_certificate(&self) -> bool {
+        true
     }
 }
 
@@ -91,57 +129,77 @@ impl<D: Clone + Send + 'static, C: Callback> EventTarget<D, C> {
         handle: DriverHandle<I>,
         driver: D,
         deliver: impl AsyncFn(&ActorFeed, &D, C) -> Result<(), NotHandled> + Send + 'static,
-    ) -> io::Result<Callbacks<I, C>> {
+    ) -> io::Result<(Callbacks<I, C>, DeliveryThread)> {
         let place = match self.0 {
             TargetKind::Function(mut run) => {
-                return spawn_callback_thread(thread_name, handle, move |event| run(&driver, event));
+                let callbacks = spawn_callback_thread(thread_name, handle, move |event| run(&driver, event))?;
+                return Ok((callbacks, DeliveryThread(None)));
             }
             TargetKind::Actor(place) => place,
         };
         let (callbacks, mut events) = Callbacks::channel(handle.clone());
+        let (session, session_over) = oneshot::channel();
+        let (report_failure, failure) = oneshot::channel();
         thread::Builder::new().name(thread_name.to_owned()).spawn(move || {
-            handle.set_callback_thread(thread::current().id());
-            let serve = place.with_actor(driver.clone(), async |actor| {
+handle.set_callback_thread(thread::current().id());
+let result = run_contained(place.with_actor(driver.clone(), async |actor| {
                 tokio::select! {
                     biased;
-                    _ = handle.ended() => Ok(()),
-                    () = actor.ended() => Err(SubscriberError::Ended),
-                    result = forward(&mut events, &handle, async |event| deliver(&actor, &driver, event).await) => result,
+                    _ = session_over => DeliveryEnd::SessionOver,
+                    () = actor.ended() => DeliveryEnd::ActorEnded,
+                    end = forward(&mut events, &handle, async |event| deliver(actor, &driver, event).await) => end,
                 }
-            });
-            let runtime = Builder::new_current_thread().enable_all().build().map_err(SubscriberError::Runtime);
-            if let Err(error) = runtime.and_then(|runtime| LocalSet::new().block_on(&runtime, serve)) {
-                handle.report(error.into());
-                // A closed channel would give the session a less precise reason first.
-                while events.blocking_recv().is_some() {}
-            }
-        })?;
-        Ok(callbacks)
+}));
+// An error means that the driver no longer waits.
+let _ = report_failure.send(result.as_ref().err().map(ToString::to_string));
+handle.report(DriverEvent::SubscriberEnded(match result {
+Ok(DeliveryEnd::SessionOver) => return,
+Ok(DeliveryEnd::ActorEnded) => SubscriberEnd::Stopped,
+Err(error) => SubscriberEnd::Failed(error.to_string()),
+}));
+// A closed channel would give the session a less precise reason first.
+while events.blocking_recv().is_some() {}
+})?;
+        Ok((callbacks, DeliveryThread(Some(ActorThread { session, failure }))))
     }
+}
+
+/// Runs the delivery on a runtime of its own. Returns a panic as an error, because the session would wait forever otherwise.
+fn run_contained(
+    delivery: impl Future<Output = Result<DeliveryEnd, SubscriberError>>,
+) -> Result<DeliveryEnd, SubscriberError> {
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(SubscriberError::Runtime)?;
+    let result = catch_unwind(AssertUnwindSafe(|| LocalSet::new().block_on(&runtime, delivery)));
+    // Blocking work that the actor has started must not delay the report of its end.
+    runtime.shutdown_background();
+    result.map_err(|panic| SubscriberError::DeliveryPanicked(panics::message(&*panic)))?
 }
 
 impl<D> ActorPlace<D> {
     async fn with_actor(
         self,
         driver: D,
-        serve: impl AsyncFnOnce(ActorFeed) -> Result<(), SubscriberError>,
-    ) -> Result<(), SubscriberError> {
-        match self {
-            Self::Named { node, name } => {
-                serve(ActorFeed::of(&node, &name).ok_or(SubscriberError::Missing(name))?).await
-            }
+        serve: impl AsyncFnOnce(&ActorFeed) -> DeliveryEnd,
+    ) -> Result<DeliveryEnd, SubscriberError> {
+        let serve_named = async move |node: &Node, name: &str| {
+            let actor = ActorFeed::of(node, name).ok_or_else(|| SubscriberError::Missing(name.to_owned()))?;
+            Ok::<_, SubscriberError>((serve(&actor).await, actor))
+        };
+        let (end, actor) = match self {
+            Self::Named { node, name } => serve_named(&node, &name).await?,
             Self::Hosted(spawn) => {
                 let security = Security::closed(Arc::new(PrivateNode), None, None);
                 let node = Node::bind(NodeConfig { security, ..NodeConfig::default() }).await?;
                 let hosted = async {
                     panics::contain(|| spawn(&node, driver))??;
-                    serve(ActorFeed::of(&node, HOSTED_NAME).ok_or(SubscriberError::Ended)?).await
+                    serve_named(&node, HOSTED_NAME).await
                 };
                 let result = hosted.await;
                 node.shutdown().await;
-                result
+                result?
             }
-        }
+        };
+        actor.failure().map_or(Ok(end), |reason| Err(SubscriberError::Failed(reason)))
     }
 }
 
@@ -150,16 +208,16 @@ async fn forward<I: From<DriverEvent>, C>(
     events: &mut mpsc::Receiver<C>,
     handle: &DriverHandle<I>,
     deliver: impl AsyncFn(C) -> Result<(), NotHandled>,
-) -> Result<(), SubscriberError> {
+) -> DeliveryEnd {
     while let Some(event) = events.recv().await {
         match deliver(event).await {
             Ok(()) => {}
-            Err(NotHandled::Ended) => return Err(SubscriberError::Ended),
+            Err(NotHandled::Ended) => return DeliveryEnd::ActorEnded,
             Err(error) => tracing::warn!(reason = ?error.to_string(), "framework message dropped"),
         }
         handle.report_async(DriverEvent::CallbackReturned).await;
     }
-    Ok(())
+    DeliveryEnd::SessionOver
 }
 
 /// Delivers an event if the actor has a handler for it.
@@ -168,4 +226,59 @@ async fn forward<I: From<DriverEvent>, C>(
 /// The actor has ended.
 pub async fn notify<M: Message>(actor: &ActorFeed, event: M) -> Result<(), NotHandled> {
     if actor.accepts::<M>() { actor.deliver(event).await } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use libactor::{Identity, Stateless, actor, message};
+
+    use super::*;
+    use crate::TypedMessage;
+
+    #[message(reply = ())]
+    struct Ping;
+
+    impl Callback for Ping {
+        fn is_error(&self) -> bool {
+            false
+        }
+    }
+
+    struct Idle;
+
+    #[actor]
+    impl Idle {
+        fn ping(&mut self, _: Ping) {}
+    }
+
+    #[libactor::test]
+    async fn panic_of_the_delivery_is_reported_to_the_session() {
+        let (handle, mut calls) = DriverHandle::<DriverEvent>::new(1);
+        let target = EventTarget::hosted(|()| Idle);
+        let (callbacks, _thread) =
+            target.start("test", handle, (), async |_, (), _: Ping| panic!("boom")).unwrap();
+        callbacks.send(Ping).unwrap();
+        let end = SubscriberEnd::Failed("the delivery of the driver's events panicked: boom".into());
+        assert_eq!(calls.recv().await, Some(DriverEvent::SubscriberEnded(end)));
+    }
+
+    #[libactor::test]
+    async fn typed_messages_are_anonymous() {
+        let node = Node::bind(NodeConfig::default()).await.unwrap();
+        let (sender, mut identities) = mpsc::channel(1);
+        node.spawn_with(
+            "guard",
+            |_| Stateless,
+            |install| {
+                install.request_with::<Ping>(move |_, _, (_, identity), _, _| {
+                    sender.try_send(identity).unwrap()
+                });
+            },
+        )
+        .unwrap();
+        let actor = ActorFeed::of(&node, "guard").unwrap();
+        let data = TypedMessage::encode(&Ping).unwrap();
+        TypedMessage::parse(&data).unwrap().deliver(&actor, None).await.unwrap();
+        assert_eq!(identities.recv().await, Some(Identity::Anonymous));
+    }
 }

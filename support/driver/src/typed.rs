@@ -6,7 +6,7 @@
 use std::any::type_name;
 
 use libactor::codec::{self, EncodeFailure};
-use libactor::{ActorFeed, Message, NotHandled, message_name};
+use libactor::{ActorFeed, Message, NotHandled, Pid, message_name};
 
 /// Maximum size of an encoded message between a scheduler and an executor, in bytes. The master relays each one.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -82,8 +82,8 @@ impl<'a> TypedMessage<'a> {
     ///
     /// # Errors
     /// As [`ActorFeed::deliver_encoded`].
-    pub async fn deliver(&self, actor: &ActorFeed) -> Result<(), NotHandled> {
-        actor.deliver_encoded(self.name, self.body).await
+    pub async fn deliver(&self, actor: &ActorFeed, from: Option<Pid>) -> Result<(), NotHandled> {
+        actor.deliver_encoded(self.name, self.body, from).await
     }
 }
 
