@@ -32,7 +32,8 @@ const SEEDS: u64 = 5_000;
 const COMPARED_SEEDS: u64 = 10_000;
 
 /// Filters for the tests that read `MESETA_SIM_SEEDS`.
-const SIMULATIONS: &[&str] = &["simulation::", "replication::tests::random::", "core::chaos::"];
+const SIMULATIONS: &[&str] =
+    &["simulation::", "replication::tests::random::", "core::chaos::", "every_actor_runs_once"];
 
 /// Filters for the slow property tests, of which `cargo test` runs only a few cases.
 const PROPERTIES: &[&str] = &[

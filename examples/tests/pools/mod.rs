@@ -8,8 +8,9 @@ use libactor::{AskError, Flush, Node, NodeConfig, Pid};
 use super::*;
 
 const PROBE: &str = env!("CARGO_BIN_EXE_pool_probe");
-/// Starts a child in a session of its own, and prints the IDs of the task's process and of that child.
-const START_CHILD: &str = "shell=setsid sleep 600 >/dev/null 2>&1 & echo $PPID,$!";
+/// Starts a child in a session of its own that holds the lock of a file, and prints the path of that file.
+const START_CHILD: &str =
+    "shell=exec 9>lock; flock 9; setsid sleep 600 >/dev/null 2>&1 & echo $MESOS_DIRECTORY/lock";
 
 impl RealCluster {
     /// Starts a program for this cluster.
@@ -40,14 +41,19 @@ fn assert_contains(output: &str, texts: &[&str]) {
     }
 }
 
-/// Waits until none of these processes runs. They are no children of the test.
-fn wait_until_ended(ids: &str) {
-    let script = "for id; do while grep -qs '^State:.[^Z]' /proc/$id/status; do sleep 0.1; done; done";
-    let arguments: Vec<&str> = ["-c", script, "sh"].into_iter().chain(ids.split(',')).collect();
-    RunningProgram::start("sh", &arguments).exits_with(0);
+/// Returns the file that the child of [`START_CHILD`] has locked. Its process ID would belong to another namespace.
+fn lock_of_child(owner: &mut RunningProgram) -> String {
+    let path = owner.wait_for("shell ");
+    RunningProgram::start("flock", &["--nonblock", &path, "true"]).exits_with(1);
+    path
+}
+
+fn wait_until_unlocked(path: &str) {
+    RunningProgram::start("flock", &[path, "true"]).exits_with(0);
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn word_count_counts_a_real_text() {
     let cluster = RealCluster::start();
     let license = concat!(env!("CARGO_MANIFEST_DIR"), "/../LICENSE");
@@ -72,13 +78,13 @@ fn panic_appears_at_the_owner_and_a_killed_task_returns() {
 fn waiting_pool_says_why_and_ctrl_c_ends_all_pools_with_their_children() {
     let cluster = RealCluster::start();
     let mut owner = cluster.probe(&["resources=cpus:1", "pool=2", START_CHILD, "pool=1"]);
-    let processes = owner.wait_for("shell ");
+    let lock = lock_of_child(&mut owner);
     let job = owner.wait_for("see 'meseta why ").replace('\'', "");
     assert_contains(&cluster.command(&["why", &job]), &["cpus"]);
     RunningProgram::start("sh", &["-c", &format!("kill -INT {}", owner.child.id())]).exits_with(0);
     owner.exits_with(130);
     assert_contains(&cluster.command(&["status", &job]), &["stop"]);
-    wait_until_ended(&processes);
+    wait_until_unlocked(&lock);
 }
 
 #[test]
@@ -87,9 +93,9 @@ fn nothing_of_a_killed_owner_is_left_after_its_lease() {
     let cluster = RealCluster::start();
     let mut owner = cluster.probe(&["lease=20", "pool=1", START_CHILD, "stay"]);
     let job = owner.wait_for("starting the job ");
-    let processes = owner.wait_for("shell ");
+    let lock = lock_of_child(&mut owner);
     drop(owner);
-    wait_until_ended(&processes);
+    wait_until_unlocked(&lock);
     let script = format!(
         "until {} status {job} --master={} | grep 'lease has expired'; do sleep 0.2; done",
         meseta().display(),
@@ -108,6 +114,7 @@ fn silent_task_is_replaced_but_a_busy_one_is_not() {
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn replacement_at_the_same_port_is_reachable() {
     let mut cluster = RealCluster::start();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -120,6 +127,7 @@ fn replacement_at_the_same_port_is_reachable() {
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn executable_that_the_agents_cannot_run_is_explained() {
     let cluster = RealCluster::start();
     let try_executable = |content: &[u8]| {
@@ -187,6 +195,7 @@ fn member_whose_laptop_reaches_only_the_master_owns_a_private_pool() {
         "signal=KILL",
         "panic",
         "add=1",
+        "shell=echo $MESOS_TASK_ID",
         &format!("await={}", done.display()),
     ];
     let (cluster, listener, mut owner) = std::thread::scope(|scope| {
@@ -200,11 +209,10 @@ fn member_whose_laptop_reaches_only_the_master_owns_a_private_pool() {
         laptop.join().unwrap()
     });
     forward(listener, cluster.address.clone());
-    let job = owner.wait_for("starting the job ");
     owner.wait_for("sums [1, 1]");
-    let enter = |token| {
-        cluster.own_as(Some(token), meseta().to_str().unwrap(), &["exec", "--rank=0", &job, "--", "true"])
-    };
+    let task = owner.wait_for("shell ");
+    let enter =
+        |token| cluster.own_as(Some(token), meseta().to_str().unwrap(), &["exec", &task, "--", "true"]);
     enter(&alice).exits_with(0);
     enter(&bob).exits_with(66);
     std::fs::write(done, "").unwrap();

@@ -34,6 +34,9 @@ const TICK: Duration = Duration::from_millis(4);
 const HEARTBEAT_TICKS: usize = 1;
 const ELECTION_TICKS: usize = 5;
 
+/// Maximum wait before an agent repeats its first registration. A real agent waits for up to a second.
+const REGISTRATION_BACKOFF: Duration = Duration::from_millis(50);
+
 /// Maximum duration of an election on a loaded machine.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -327,7 +330,10 @@ impl ClusterThread {
         let start = agent::shell::AgentOptions {
             network: None,
             policy: agent::access::policy(access, master.clone()),
-            config: AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION),
+            config: AgentConfig {
+                registration_backoff_factor: REGISTRATION_BACKOFF,
+                ..AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION)
+            },
             seed: self.seed(),
             containerizer,
             events,

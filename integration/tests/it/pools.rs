@@ -169,16 +169,15 @@ impl PoolTest {
 }
 
 fn submit(cluster: &Cluster, file: &str) {
-    let request = SubmitRequest {
-        default_user: Some("tester".to_owned()),
-        ..SubmitRequest::new(JobFile::parse(file).unwrap())
-    };
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap().unwrap();
+    let request =
+        SubmitRequest { default_user: Some(user.name), ..SubmitRequest::new(JobFile::parse(file).unwrap()) };
     cluster.client().submit_job(request).unwrap();
 }
 
 fn wait_for_state(cluster: &Cluster, job: &str, state: JobState) {
     let mut query = WatchQuery { name: job.into(), after: None, timeout_ms: 1000, tasks: false };
-    for _ in 0..100 {
+    for _ in 0..60 {
         let update = cluster.client().watch_job(&query).unwrap();
         if update.summary.state == state {
             return;

@@ -55,13 +55,19 @@ impl RunKey {
 
 /// Everything that a task needs to start an actor.
 #[message]
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct ActorSpec {
     pub(crate) id: ActorId,
     /// The position of its type in the program's `ActorTypes`.
     pub(crate) kind: usize,
     pub(crate) name: Option<String>,
     pub(crate) state: Bytes,
+}
+
+impl std::fmt::Debug for ActorSpec {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} with {} bytes", self.id, self.state.len())
+    }
 }
 
 /// The place of an actor in its pool.

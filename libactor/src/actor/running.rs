@@ -23,6 +23,13 @@ thread_local! {
     static TURN: Cell<VecDeque<Batch>> = const { Cell::new(VecDeque::new()) };
 }
 
+/// Runs code of an actor. The standard library omits the frames below a function with this name from the backtrace of a panic.
+#[inline(never)]
+fn __rust_begin_short_backtrace<T>(run: impl FnOnce() -> T) -> T {
+    // A tail call would remove this frame.
+    std::hint::black_box(run())
+}
+
 /// Runs an actor until it stops. Dropping it ends the actor.
 pub(crate) struct RunningActor<A: Actor<Context = Context<A>>> {
     actor: A,
@@ -65,7 +72,7 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
     /// Runs code of the actor. Returns its panic as an error.
     fn catch<T>(&mut self, run: impl FnOnce(&mut A, &mut Context<A>, &Handlers<A>) -> T) -> Result<T, Panic> {
         let Self { actor, context, handlers, .. } = self;
-        catch_unwind(AssertUnwindSafe(|| run(actor, context, handlers)))
+        catch_unwind(AssertUnwindSafe(|| __rust_begin_short_backtrace(|| run(actor, context, handlers))))
             .map_err(|panic| Panic(crate::panics::message(&*panic)))
     }
 

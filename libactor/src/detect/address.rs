@@ -82,6 +82,7 @@ impl FromStr for Address {
             None => host,
         };
         let readable = (1..=MAX_HOST_BYTES).contains(&host.len())
+            && !host.starts_with('-')
             && !host.contains(|c: char| c.is_control() || c.is_whitespace() || c == '/' || c == '@');
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(reject)?;
         if !readable {

@@ -232,7 +232,7 @@ impl<W> PoolSupervisor<W> {
                 out.push(Output::Greet { run, task: id });
             }
             TaskStage::Starting | TaskStage::Running | TaskStage::Unreachable => {
-                drop(self.retired.insert(id, false))
+                self.retired.insert(id, false);
             }
         }
     }

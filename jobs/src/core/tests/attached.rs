@@ -176,6 +176,7 @@ fn pool_ends_at_the_maximum_time() {
     for result in [None, Some(Failed)] {
         cluster.run(7);
         cluster.jobs.at(cluster.now).renew(&id("pool")).unwrap();
+        cluster.run(1);
         assert_eq!(cluster.result("pool"), result);
     }
 }
