@@ -5,6 +5,7 @@
 //! cargo run -p meseta-examples --bin primes
 //! ```
 #![allow(clippy::print_stdout, reason = "an example shows its results")]
+#![allow(clippy::disallowed_methods, reason = "the tutorial needs work that takes as long on every computer")]
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,6 +27,7 @@ impl PrimeCounter {
     }
 
     fn count(&mut self, Count(numbers): Count) -> usize {
+        std::thread::sleep(Duration::from_millis(20)); // Gives you time to remove a host.
         numbers.filter(|n| *n > 1 && (2..=n.isqrt()).all(|d| n % d != 0)).count()
     }
 }

@@ -34,6 +34,12 @@ impl RealCluster {
     }
 }
 
+impl RunningProgram {
+    fn signal(&self, name: &str) {
+        Self::start("sh", &["-c", &format!("kill -{name} {}", self.child.id())]).exits_with(0);
+    }
+}
+
 #[track_caller]
 fn assert_contains(output: &str, texts: &[&str]) {
     for text in texts {
@@ -64,14 +70,19 @@ fn word_count_counts_a_real_text() {
 #[test]
 fn panic_appears_at_the_owner_and_a_killed_task_returns() {
     let cluster = RealCluster::start();
-    let mut owner = cluster.probe(&["pool=2", "add=5", "panic", "add=1", "signal=KILL", "add=1", "panic"]);
+    let mut owner =
+        cluster.probe(&["pool=2", "add=5", "panic", "add=1", "signal=KILL", "add=1", "panic", "stay"]);
     let job = owner.wait_for("starting the job ");
-    let output = owner.exits_with(0);
+    while owner.output.matches("listening at").count() < 2 || !owner.output.contains("restarting the actor") {
+        owner.next_line().unwrap();
+    }
+    owner.signal("TERM");
+    let output = owner.exits_with(143);
     assert_contains(&output, &["sums [1, 6]", "sums [1, 7]", "was lost with its task", "task 0 on "]);
     let remote: Vec<&str> = output.lines().filter(|line| line.starts_with("[probe 0 ")).collect();
     assert_contains(&remote.concat(), &["on request", "explode", "restarting the actor Probe"]);
     assert_eq!(remote.concat().matches("listening at").count(), 2, "{output}");
-    assert_contains(&cluster.command(&["status", &job]), &["stopped"]);
+    assert_contains(&cluster.command(&["status", &job]), &["stop"]);
 }
 
 #[test]
@@ -81,7 +92,7 @@ fn waiting_pool_says_why_and_ctrl_c_ends_all_pools_with_their_children() {
     let lock = lock_of_child(&mut owner);
     let job = owner.wait_for("see 'meseta why ").replace('\'', "");
     assert_contains(&cluster.command(&["why", &job]), &["cpus"]);
-    RunningProgram::start("sh", &["-c", &format!("kill -INT {}", owner.child.id())]).exits_with(0);
+    owner.signal("INT");
     owner.exits_with(130);
     assert_contains(&cluster.command(&["status", &job]), &["stop"]);
     wait_until_unlocked(&lock);
@@ -164,7 +175,7 @@ async fn other_programs_cannot_send_to_a_task() {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.write_all(b"GET /__processes__ HTTP/1.0\r\n\r\n").unwrap();
     assert_contains(&std::io::read_to_string(socket).unwrap(), &[" 403 "]);
-    RunningProgram::start("sh", &["-c", &format!("kill {}", owner.child.id())]).exits_with(0);
+    owner.signal("TERM");
     owner.exits_with(143);
 }
 

@@ -30,7 +30,6 @@ struct Explode;
 struct AddTo(Remote<Probe>);
 
 #[message]
-#[derive(Clone)]
 struct Probe(u64);
 
 fn shell(command: &str) -> String {
@@ -203,7 +202,7 @@ async fn main() -> Result<(), Error> {
                 let request = request.with(&fields).executable(&executable).lease(lease);
                 let pool = timed("start of the pool", 1, async || request.await).await?;
                 let actors = pool.supervise_each(|_| Probe(0)).await?;
-                probed = Some(ProbedPool { pool, actors, own: program.supervise(Probe(0))? });
+                probed = Some(ProbedPool { pool, actors, own: program.supervise(|| Probe(0))? });
             }
             _ => probed.as_ref().expect("this step needs a pool").step(name, value).await?,
         }

@@ -52,6 +52,9 @@ struct Find(String);
 #[message(reply = Remote<Tally>)]
 struct Breed(Pool);
 
+#[message(reply = Remote<Tally>)]
+struct Introduce;
+
 #[message(reply = Unwritable)]
 enum Unwritable {
     Fine,
@@ -76,12 +79,6 @@ struct Tally {
     held: Vec<Reply<()>>,
 }
 
-impl Clone for Tally {
-    fn clone(&self) -> Self {
-        tally(self.sum)
-    }
-}
-
 fn tally(sum: u64) -> Tally {
     Tally { sum, held: Vec::new() }
 }
@@ -98,6 +95,10 @@ impl Tally {
 
     fn run_number(&self, _: RunNumber) -> u64 {
         CurrentTask::get().unwrap().run
+    }
+
+    fn introduce(&self, _: Introduce, ctx: &mut Context<Self>) -> Remote<Self> {
+        Remote::of(ctx)
     }
 
     fn crash(&self, _: Crash) {
@@ -259,7 +260,7 @@ async fn sent_request_is_lost_and_unsent_ones_wait_for_the_restart() {
 async fn actors_keep_their_state_through_a_short_cut() {
     let test = PoolTest::start(1).await;
     let actor = test.actor().await;
-    let own = test.program.supervise(tally(0)).unwrap();
+    let own = test.program.supervise(Tally::default).unwrap();
     actor.tell(Add(7)).unwrap();
     let sent = actor.ask(Hold, LONG);
     assert_eq!(actor.ask(Forward(own.clone(), 1), LONG).await, Ok(Ok(1)));
@@ -316,6 +317,7 @@ async fn every_task_finds_an_actor_by_its_name() {
         assert_eq!(found.unwrap().ask(Add(0), LONG).await, Ok(9));
     }
     assert_fails(pool.supervise_named("board", tally(0)).await, "named 'board' already");
+    assert_eq!(pool.find_or_supervise("board", tally(0)).await.unwrap(), named);
     named.stop().await;
     assert_eq!(actors[0].ask(Find("board".into()), LONG).await, Ok(None));
 }
@@ -326,6 +328,7 @@ async fn actor_starts_and_calls_an_actor_in_another_pool() {
     let parent = test.actor().await;
     parent.tell(Add(4)).unwrap();
     let child = parent.ask(Breed(test.pool(1).await), LONG).await.unwrap();
+    let child = child.ask(Introduce, LONG).await.unwrap();
     assert_eq!(parent.ask(Forward(child, 1), LONG).await, Ok(Ok(5)));
 }
 
@@ -492,13 +495,14 @@ async fn request_fails_if_earlier_messages_may_be_lost() {
     let gate = block(&actor);
     // This returns when the actor has the first message, and cannot have confirmed it.
     gate.send(()).unwrap();
+    let repeated = actor.ask_retrying(Add(0), LONG);
     let sent = other.ask(Hold, LONG);
     other.ask(Add(0), LONG).await.unwrap();
     test.cluster.cut_link(ClusterHost::Owner, ClusterHost::Agent(0));
     sent.await.unwrap_err();
     drop(gate);
     test.cluster.restore_links();
-    assert!(matches!(actor.ask_retrying(Add(1), LONG).await, Err(CallError::Gap(_))));
+    assert!(matches!(repeated.await, Err(CallError::Gap(_))));
     assert_eq!(actor.ask(Add(1), LONG).await, Ok(1));
 }
 
@@ -531,8 +535,10 @@ async fn slow_actors_of_a_task_share_a_budget_of_bytes() {
     while sent() < 4 {
         pool.supervise(tally(0)).await.unwrap();
     }
-    pool.supervise(tally(0)).await.unwrap();
+    let late = pool.supervise(tally(0)).await.unwrap();
+    assert!(matches!(late.ask(Add(1), SHORT).await, Err(CallError::NotSent(..))));
     assert_eq!(sent(), 4);
     drop(gate);
     replies.await.unwrap();
+    assert_eq!(late.ask(Add(0), LONG).await, Ok(0));
 }

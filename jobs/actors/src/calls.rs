@@ -106,11 +106,31 @@ impl CallTarget {
     }
 }
 
-/// A fact about an actor in the run with this number, which later calls must report.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ActorMark {
-    Gap(u64),
-    Stopped(u64),
+/// Actors with the run in which something has happened to them that later calls must report.
+#[derive(Default)]
+struct MarkedActors(BTreeMap<ActorId, u64>);
+
+impl MarkedActors {
+    fn add(&mut self, id: ActorId, run: u64) {
+        if self.0.len() >= MAX_MARKED_ACTORS {
+            self.0.pop_first();
+        }
+        self.0.insert(id, run);
+    }
+}
+
+/// The bytes that this process may still send to one task.
+struct TaskBudget {
+    bytes: Arc<Semaphore>,
+    /// Asks the queues with open windows to return their bytes.
+    shortage: Notify,
+}
+
+/// The front of a queue.
+#[derive(Clone, Copy)]
+struct NextCall {
+    serial: u64,
+    bytes: u32,
 }
 
 /// A message that has not been sent.
@@ -152,9 +172,9 @@ impl CallQueue {
 struct QueueTable {
     /// Each queue has a [`QueueSender`].
     by_actor: BTreeMap<ActorId, CallQueue>,
-    marks: BTreeMap<ActorId, ActorMark>,
-    /// The bytes that may still be sent to the task at each address.
-    budgets: BTreeMap<SocketAddr, Arc<Semaphore>>,
+    gaps: MarkedActors,
+    stopped: MarkedActors,
+    budgets: BTreeMap<SocketAddr, Arc<TaskBudget>>,
     last_serial: u64,
     loss_noted_at: Option<Time>,
     is_closed: bool,
@@ -172,29 +192,26 @@ impl CallQueues {
 
     /// Reports whether earlier messages have found that an actor has stopped.
     pub(crate) fn has_stopped(&self, route: &ActorRoute) -> bool {
-        let mark = lock(&self.0).marks.get(&route.place.id).copied();
-        mark.is_some()
-            && mark == route.place.run_in(&route.view.borrow()).map(|run| ActorMark::Stopped(run.number))
-    }
-
-    fn mark(&self, id: ActorId, mark: ActorMark) {
-        let marks = &mut lock(&self.0).marks;
-        if marks.len() >= MAX_MARKED_ACTORS {
-            marks.pop_first();
-        }
-        marks.insert(id, mark);
+        let mark = lock(&self.0).stopped.0.get(&route.place.id).copied();
+        mark.is_some() && mark == route.place.run_in(&route.view.borrow()).map(|run| run.number)
     }
 
     fn take_gap(&self, id: ActorId, run: u64) -> bool {
-        lock(&self.0).marks.remove(&id) == Some(ActorMark::Gap(run))
+        lock(&self.0).gaps.0.remove(&id) == Some(run)
     }
 
-    fn budget(&self, task: SocketAddr) -> Arc<Semaphore> {
+    fn budget(&self, task: SocketAddr) -> Arc<TaskBudget> {
         let budgets = &mut lock(&self.0).budgets;
         if !budgets.contains_key(&task) {
             budgets.retain(|_, budget| Arc::strong_count(budget) > 1);
         }
-        budgets.entry(task).or_insert_with(|| Arc::new(Semaphore::new(TASK_BUDGET_BYTES))).clone()
+        let new = || {
+            Arc::new(TaskBudget {
+                bytes: Arc::new(Semaphore::new(TASK_BUDGET_BYTES)),
+                shortage: Notify::new(),
+            })
+        };
+        budgets.entry(task).or_insert_with(new).clone()
     }
 
     /// Drops all present and future messages, because nothing sends them any more.
@@ -206,11 +223,14 @@ impl CallQueues {
         drop(dropped);
     }
 
-    /// Removes the message with a serial number, or else the oldest one.
-    fn take(&self, id: ActorId, serial: Option<u64>) -> Option<Box<QueuedCall>> {
-        let mut table = lock(&self.0);
-        let queue = table.by_actor.get_mut(&id)?;
-        queue.remove(serial.or(queue.calls.keys().next().copied())?)
+    fn peek(&self, id: ActorId) -> Option<NextCall> {
+        let table = lock(&self.0);
+        let (serial, call) = table.by_actor.get(&id)?.calls.first_key_value()?;
+        Some(NextCall { serial: *serial, bytes: call.bytes as u32 })
+    }
+
+    fn take(&self, id: ActorId, serial: u64) -> Option<Box<QueuedCall>> {
+        lock(&self.0).by_actor.get_mut(&id)?.remove(serial)
     }
 
     fn remove_if_empty(&self, id: ActorId) -> bool {
@@ -258,7 +278,7 @@ impl CallTicket {
 
     /// Withdraws the message, and reports whether it was still unsent.
     pub(crate) fn withdraw(&mut self) -> bool {
-        self.serial.take().is_some_and(|serial| self.process.queues.take(self.id, Some(serial)).is_some())
+        self.serial.take().is_some_and(|serial| self.process.queues.take(self.id, serial).is_some())
     }
 
     /// Leaves the message in its queue.
@@ -277,7 +297,8 @@ impl Drop for CallTicket {
 struct SentWindow {
     /// The destination of the last message.
     target: CallTarget,
-    /// One permit of the task's budget for each byte.
+    budget: Arc<TaskBudget>,
+    /// One permit of that budget for each byte.
     bytes: OwnedSemaphorePermit,
     /// The position of the last message without a reply, or 0.
     last_one_way: usize,
@@ -292,7 +313,12 @@ impl SentWindow {
 
     fn has_room(&self, max_messages: usize, run: Option<RunRoute>) -> bool {
         let is_same_run = run.is_some_and(|run| run.number == self.target.run);
-        is_same_run && self.target.position < max_messages && self.bytes.num_permits() < WINDOW_BYTES
+        // A queue that waits for the budget has taken all free permits.
+        let has_budget = self.budget.bytes.available_permits() > 0;
+        is_same_run
+            && has_budget
+            && self.target.position < max_messages
+            && self.bytes.num_permits() < WINDOW_BYTES
     }
 }
 
@@ -314,13 +340,13 @@ impl QueueSender {
                 .is_some_and(|window| !window.has_room(max_messages, run) || !window.is_unbroken())
             {
                 Box::pin(self.confirm_window()).await;
-            } else if let Some(call) = self.process.queues.take(id, None) {
-                match run {
-                    Some(run) => Box::pin(self.transmit(run, *call)).await,
-                    None if call.is_one_way => self.note_loss(),
-                    None => {}
+            } else if let Some(next) = self.process.queues.peek(id) {
+                if let Some(run) = run {
+                    Box::pin(self.transmit(run, next)).await;
+                } else if self.process.queues.take(id, next.serial).is_some_and(|call| call.is_one_way) {
+                    self.note_loss();
                 }
-            } else if tokio::time::timeout(QUEUE_IDLE, filled.notified()).await.is_err() {
+            } else if tokio::time::timeout(QUEUE_IDLE, self.wait_for_work(&filled)).await.is_err() {
                 Box::pin(self.confirm_window()).await;
                 if self.process.queues.remove_if_empty(id) {
                     return;
@@ -329,14 +355,38 @@ impl QueueSender {
         }
     }
 
-    async fn transmit(&mut self, run: RunRoute, call: QueuedCall) {
+    async fn wait_for_work(&self, filled: &Notify) {
+        let Some(window) = &self.window else { return filled.notified().await };
+        tokio::select! {
+            () = filled.notified() => {}
+            () = window.budget.shortage.notified() => {}
+        }
+    }
+
+    /// Waits for bytes of a budget. Returns `None` if the run can no longer receive them.
+    async fn reserve(
+        &mut self,
+        run: RunRoute,
+        budget: &TaskBudget,
+        bytes: u32,
+    ) -> Option<OwnedSemaphorePermit> {
+        if let Ok(permit) = budget.bytes.clone().try_acquire_many_owned(bytes) {
+            return Some(permit);
+        }
+        // Queues that waited while they hold permits could wait for one another.
+        Box::pin(self.confirm_window()).await;
+        budget.shortage.notify_waiters();
+        let acquire = tokio::task::unconstrained(budget.bytes.clone().acquire_many_owned(bytes));
+        let permit = self.route.during_run(run.number, acquire).await?.expect("a budget must stay open");
+        (self.route.place.run_in(&self.route.view.borrow()) == Some(run)).then_some(permit)
+    }
+
+    /// Sends a message. It stays in its queue until there is room, so that its caller can still withdraw it.
+    async fn transmit(&mut self, run: RunRoute, next: NextCall) {
         let id = self.route.place.id;
         let budget = self.process.queues.budget(run.address);
-        if budget.available_permits() < call.bytes {
-            // Queues that waited while they hold permits could wait for one another.
-            Box::pin(self.confirm_window()).await;
-        }
-        let mut bytes = budget.acquire_many_owned(call.bytes as u32).await.expect("a budget must stay open");
+        let Some(mut bytes) = self.reserve(run, &budget, next.bytes).await else { return };
+        let Some(call) = self.process.queues.take(id, next.serial) else { return };
         let node = &self.process.node;
         let window = self.window.get_or_insert_with(|| SentWindow {
             target: CallTarget {
@@ -347,6 +397,7 @@ impl QueueSender {
                 position: 0,
                 confirmed: Arc::default(),
             },
+            budget,
             bytes: bytes.split(0).expect("an empty part must exist"),
             last_one_way: 0,
             losses: node.losses_to(run.address),
@@ -381,11 +432,12 @@ impl QueueSender {
         }
         match flushed {
             Some(Ok(())) if window.is_unbroken() => {}
-            Some(Err(_)) => self.process.queues.mark(self.route.place.id, ActorMark::Stopped(target.run)),
-            Some(Ok(())) | None => {
-                self.process.queues.mark(self.route.place.id, ActorMark::Gap(target.run));
+            Some(Ok(())) => {
+                lock(&self.process.queues.0).gaps.add(self.route.place.id, target.run);
                 self.note_loss();
             }
+            Some(Err(_)) => lock(&self.process.queues.0).stopped.add(self.route.place.id, target.run),
+            None => self.note_loss(),
         }
     }
 

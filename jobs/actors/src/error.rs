@@ -35,7 +35,7 @@ pub enum CallError {
     #[error("the message to {0} was not handled, because {1}")]
     InvalidMessage(String, String),
     /// A connection has broken, and the actor continues without some messages of `tell` or `send`.
-    #[error("the request to {0} was not sent, because earlier messages may have been lost with a connection")]
+    #[error("a broken connection may have lost earlier messages to {0}; the request may have been handled")]
     Gap(String),
     /// A call to a group has not reached one actor, but may have reached others.
     #[error("{0}; other actors of the group may have handled it")]
@@ -50,10 +50,9 @@ impl CallError {
             | Self::TimedOut(_)
             | Self::NoReply(_)
             | Self::InvalidReply(..)
+            | Self::Gap(_)
             | Self::Partial(_) => true,
-            Self::NotSent(..) | Self::Ended(..) | Self::Full(_) | Self::InvalidMessage(..) | Self::Gap(_) => {
-                false
-            }
+            Self::NotSent(..) | Self::Ended(..) | Self::Full(_) | Self::InvalidMessage(..) => false,
         }
     }
 }

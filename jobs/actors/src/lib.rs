@@ -68,8 +68,10 @@ mod types;
 
 pub use error::{CallError, Error};
 pub use futures_util::future::{join_all, try_join_all};
+pub use futures_util::stream::{FuturesUnordered, StreamExt};
 pub use pool::{CurrentTask, Pool};
 pub use program::Program;
 pub use remote::{Remote, RemoteGroup};
 pub use request::PoolRequest;
+pub use tokio::time::{sleep, timeout};
 pub use types::ActorTypes;

@@ -32,6 +32,11 @@ impl PoolId {
 pub(crate) struct ActorId(pub(crate) u64);
 
 impl ActorId {
+    /// Reverses [`Self::name_in`].
+    pub(crate) fn named(name: &str, run: u64) -> Option<Self> {
+        u64::from_str_radix(name.strip_suffix(&format!("-{run}"))?, 16).ok().map(Self)
+    }
+
     pub(crate) fn name_in(self, run: u64) -> String {
         format!("{:x}-{run}", self.0)
     }
@@ -205,6 +210,8 @@ pub(crate) struct UpdateRun {
 pub(crate) struct Welcome {
     pub(crate) pool: PoolId,
     pub(crate) run: RunKey,
+    /// A version of the view that has no earlier run of this task.
+    pub(crate) since: u64,
     pub(crate) host: String,
     /// The address of that host.
     pub(crate) ip: IpAddr,

@@ -31,7 +31,7 @@ pub struct CurrentTask {
     /// The index of the task in that pool, from 0.
     pub index: u32,
     /// A number that is higher after each restart of the task or of its owner.
-    /// With it, a database can reject the writes of an older run.
+    /// With it, a database can reject the writes of an older run with the same index.
     pub run: u64,
     /// The host name of the task's agent.
     pub host: String,
@@ -114,6 +114,25 @@ impl Pool {
         async move {
             let kind = pool.process.types.kind_of::<A>()?;
             pool.locate(ActorRequest::Find { name: checked_name(name)?, kind }).await
+        }
+    }
+
+    /// Returns the actor with a name, and starts it if there is none. Concurrent callers get the same actor.
+    ///
+    /// # Errors
+    /// As [`Self::find`] and [`Self::supervise`].
+    pub fn find_or_supervise<A: Behavior + Message>(
+        &self,
+        name: &str,
+        state: A,
+    ) -> impl Future<Output = Result<Remote<A>, Error>> + Send + use<A> {
+        let started = self.supervise_named(name, state);
+        let found = self.find(name);
+        async move {
+            match started.await {
+                Ok(actor) => Ok(actor),
+                Err(error) => found.await?.ok_or(error),
+            }
         }
     }
 

@@ -21,11 +21,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::calls::CallQueues;
 use crate::error::PROGRAM_ENDED;
-use crate::limits::{MAX_OPEN_CHANGES, MAX_REVOKED_RUNS, RETRY_INTERVAL, SILENCE, START_TIMEOUT};
-use crate::messages::{
-    ActorAnswer, ActorId, ActorRequest, OwnerRequest, PoolId, PoolView, RECEPTION, RunKey, RunRoute,
-    WatchPool, Welcome,
+use crate::limits::{
+    HEARTBEAT_INTERVAL, MAX_OPEN_CHANGES, MAX_REVOKED_RUNS, RETRY_INTERVAL, SILENCE, START_TIMEOUT,
 };
+use crate::messages::{
+    ActorAnswer, ActorId, ActorPlace, ActorRequest, OwnerRequest, PoolId, PoolView, RECEPTION, RunKey,
+    RunRoute, WatchPool, Welcome,
+};
+use crate::notes::note;
 use crate::{ActorTypes, Error};
 
 pub(crate) type ViewReceiver = watch::Receiver<Arc<PoolView>>;
@@ -121,6 +124,22 @@ pub(crate) async fn request<M: Request>(node: &Node, to: &Pid, message: M) -> Re
     node.send_request(to, message).await?.await
 }
 
+/// Reports messages that this process cannot decode. Those of `tell` and `send` have no caller who would get an error.
+async fn note_undecodable(node: Node) {
+    let dropped = node.metrics().counter("libactor/dropped_undecodable");
+    let mut noted = 0;
+    loop {
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        let count = dropped.value() - noted;
+        if count > 0 {
+            note(format_args!(
+                "dropped {count} messages that cannot be deserialized; avoid serde's `untagged`, `flatten` and `skip_serializing_if`"
+            ));
+        }
+        noted += count;
+    }
+}
+
 /// Requests that wait for one another. Starts in a pool without tasks must not delay anything else.
 #[derive(PartialEq, Eq, Hash)]
 struct RequestLane {
@@ -134,6 +153,8 @@ pub(crate) struct ActorProcess {
     pub(crate) types: ActorTypes,
     pub(crate) pool: PoolId,
     pub(crate) run: RunKey,
+    /// A version of the view that has no earlier run of this task.
+    pub(crate) since: u64,
     /// The name of a task's agent.
     pub(crate) host: Option<String>,
     pub(crate) queues: CallQueues,
@@ -162,6 +183,7 @@ impl ActorProcess {
         let process = Arc::new(Self {
             pool: welcome.map_or(PoolId::OWNER, |welcome| welcome.pool),
             run: welcome.map_or(RunKey { index: 0, number: 0 }, |welcome| welcome.run),
+            since: welcome.map_or(1, |welcome| welcome.since),
             host: welcome.map(|welcome| welcome.host.clone()),
             owner,
             queues: CallQueues::default(),
@@ -174,6 +196,7 @@ impl ActorProcess {
             types,
         });
         process.adopt_thread();
+        process.spawn(note_undecodable(process.node.clone()));
         Ok(process)
     }
 
@@ -207,6 +230,11 @@ impl ActorProcess {
 
     pub(crate) fn new_actor_id(&self) -> ActorId {
         ActorId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns the place of an actor of this process.
+    pub(crate) fn place_of(&self, id: ActorId) -> ActorPlace {
+        ActorPlace { id, index: self.run.index, since: self.since }
     }
 
     /// Returns the sender through which the owner publishes the view of a new pool.

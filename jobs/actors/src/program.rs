@@ -7,7 +7,7 @@ use client::Cluster;
 use libactor::Behavior;
 
 use crate::in_process::TestHosts;
-use crate::messages::{ActorPlace, PoolId, TASK_ARGUMENT};
+use crate::messages::{PoolId, TASK_ARGUMENT};
 use crate::owner::{LOCAL_WORKER, PoolOwner, ignore_signals, select_cluster};
 use crate::process::NodeThread;
 use crate::types::start_here;
@@ -56,16 +56,19 @@ impl Program {
     }
 
     /// Starts an actor in this process, for example to collect the results of others. After a panic, it continues with
-    /// another clone of `state`. Its type needs neither `#[message]` nor a place in the [`ActorTypes`].
+    /// another result of `state`. Its type needs neither `#[message]` nor a place in the [`ActorTypes`].
     ///
     /// # Errors
     /// The program is ending.
-    pub fn supervise<A: Behavior + Clone + Send>(&self, state: A) -> Result<Remote<A>, Error> {
+    pub fn supervise<A: Behavior>(
+        &self,
+        mut state: impl FnMut() -> A + Send + 'static,
+    ) -> Result<Remote<A>, Error> {
         let process = &self.owner.process;
         let id = process.new_actor_id();
-        start_here(process, id, None, LOCAL_WORKER, move || Some(state.clone()))
+        start_here(process, id, None, LOCAL_WORKER, move || Some(state()))
             .map_err(|_| Error::program_ended())?;
-        Ok(Remote::new(process.clone(), PoolId::OWNER, ActorPlace { id, index: 0, since: 1 }))
+        Ok(Remote::new(process.clone(), PoolId::OWNER, process.place_of(id)))
     }
 
     /// Leaves Ctrl-C and SIGTERM to your own handlers. By default, these signals stop the pools and exit the process.

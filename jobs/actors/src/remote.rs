@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use libactor::{AskError, Behavior, Handles, Message, Rejection, Request, SendError};
+use libactor::{AskError, Behavior, Context, Handles, Message, Rejection, Request, SendError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::oneshot;
 
@@ -19,7 +19,7 @@ use crate::error::STOPPED;
 use crate::limits::{
     MAX_MESSAGE_BYTES, MAX_UNSENT_BYTES, MAX_UNSENT_MESSAGES, RETRY_INTERVAL, WINDOW_BYTES, WINDOW_MESSAGES,
 };
-use crate::messages::{ActorPlace, ActorRequest, OwnerRequest, PoolId};
+use crate::messages::{ActorId, ActorPlace, ActorRequest, OwnerRequest, PoolId};
 use crate::notes::note;
 use crate::process::ActorProcess;
 use crate::types::{checked_size, short_name};
@@ -123,6 +123,18 @@ impl<A> Remote<A> {
 }
 
 impl<A: Behavior> Remote<A> {
+    /// Returns the handle of the calling actor, which it can pass to others.
+    ///
+    /// # Panics
+    /// If neither a [`Pool`] nor the [`Program`](crate::Program) has started the actor, as for a child of `ctx.supervise`.
+    pub fn of(ctx: &Context<A>) -> Self {
+        let own = ActorProcess::current().and_then(|process| {
+            let id = ActorId::named(ctx.pid().name(), process.run.number)?;
+            Some(Self::new(process.clone(), process.pool, process.place_of(id)))
+        });
+        own.expect("only the actors of a pool or of the program have handles")
+    }
+
     /// Sends a request, and returns the future of its reply. While the actor restarts, the request waits in this process.
     ///
     /// The request starts at once, so several can be awaited later. Inside an actor, use `ctx.run(other.ask(..), ..)`.
@@ -487,5 +499,20 @@ impl<'a, A> IntoIterator for &'a RemoteGroup<A> {
 
     fn into_iter(self) -> Self::IntoIter {
         self.iter()
+    }
+}
+
+impl<A> IntoIterator for RemoteGroup<A> {
+    type Item = Remote<A>;
+    type IntoIter = std::vec::IntoIter<Remote<A>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<A> FromIterator<Remote<A>> for RemoteGroup<A> {
+    fn from_iter<I: IntoIterator<Item = Remote<A>>>(actors: I) -> Self {
+        Self(Vec::from_iter(actors))
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::security::NodeCertificate;
-use libactor::{BindError, Dialer, Node, NodeConfig, actor, codec};
+use libactor::{BindError, Dialer, Node, NodeConfig, SpawnError, actor, codec};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
@@ -24,6 +24,7 @@ use crate::limits::{HEARTBEAT_INTERVAL, LEASE, MAX_GREETING_BYTES, SILENCE};
 use crate::messages::{ActorChange, SOCKET_DIRECTORY, SOCKET_NAME, UpdateRun, Welcome};
 use crate::notes::{flush_notes, note};
 use crate::process::{ActorProcess, NodeThread, RevokedRuns, node_config};
+use crate::types::start_here;
 
 /// The first part of the name of each run's [`ActorHost`].
 pub(crate) const ROLE: &str = "host";
@@ -31,8 +32,6 @@ const OTHER_BUILD: &str = "the executable has other actors than its owner; build
 
 /// Serves as the task of a pool, until the process is killed or loses its owner.
 pub(crate) async fn serve(types: ActorTypes) -> io::Result<Infallible> {
-    // Shows the messages that the task cannot decode.
-    libactor::log_to_stderr();
     let listener = listen()?;
     let greeted = timeout(LEASE, receive_welcome(&listener)).await;
     let (mut stream, bytes) = greeted.map_err(|_| io::Error::other("its owner has not contacted it"))??;
@@ -96,6 +95,7 @@ pub(crate) async fn start(
         let process = ActorProcess::new(node.clone(), types, Some(&welcome))?;
         let pid = |role| welcome.run.pid(role, welcome.pool, node.address());
         dialer.spawn_backchannel(&node, pid(backchannel::ROLE).name()).map_err(io::Error::other)?;
+        adopt_workers(&process, welcome.workers).map_err(io::Error::other)?;
         let host = ActorHost { process, revoked: RevokedRuns::default(), applied_serial: 0, started: 0 };
         node.spawn_local(pid(ROLE).name(), host).map_err(io::Error::other)?;
         Ok(node)
@@ -114,6 +114,13 @@ pub(crate) async fn start(
     };
     let (thread, node) = NodeThread::start(start, serve).await?;
     Ok(TaskNode { address: node.address(), _thread: thread })
+}
+
+/// Lets the children of actors find their process too, on whichever thread they run.
+fn adopt_workers(process: &Arc<ActorProcess>, workers: usize) -> Result<(), SpawnError> {
+    (0..workers).try_for_each(|worker| {
+        start_here(process, process.new_actor_id(), None, worker, || None::<ActorHost>)
+    })
 }
 
 async fn bind(welcome: &Welcome, dialer: Arc<TaskDialer>) -> io::Result<Node> {

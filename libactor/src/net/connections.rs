@@ -45,6 +45,10 @@ struct ConnectionRecord {
 }
 
 impl ConnectionRecord {
+    fn is_certified_node(&self) -> bool {
+        self.is_certified.load(Ordering::Relaxed) && self.listener.get().is_some()
+    }
+
     fn is_http(&self) -> bool {
         self.activity.get().is_some()
     }
@@ -127,18 +131,15 @@ fn evict(
     which: impl Fn(&ConnectionRecord) -> bool,
 ) -> usize {
     let mut clients: HashMap<IpAddr, Vec<(bool, u64, u64)>> = HashMap::new();
-    for (id, entry) in open.iter().filter(|(_, entry)| which(entry) && entry.may_close()) {
+    let closable = || open.iter().filter(|(_, entry)| which(entry) && entry.may_close());
+    // Otherwise a stranger with many addresses would displace the nodes of a host. Shares limit the nodes of each user.
+    let spares_nodes = closable().any(|(_, entry)| !entry.is_certified_node());
+    for (id, entry) in closable().filter(|(_, entry)| !(spares_nodes && entry.is_certified_node())) {
         clients.entry(entry.address).or_default().push((
             entry.is_certified.load(Ordering::Relaxed),
             entry.last.load(Ordering::Relaxed),
             *id,
         ));
-    }
-    // Otherwise a stranger with many addresses would displace the nodes of a host.
-    if clients.values().flatten().any(|(is_certified, ..)| !is_certified) {
-        for silent in clients.values_mut() {
-            silent.retain(|(is_certified, ..)| !is_certified);
-        }
     }
     let most = clients.into_iter().max_by_key(|(address, silent)| (silent.len(), *address));
     let Some((_, mut silent)) = most else { return 0 };
@@ -254,5 +255,23 @@ mod tests {
         assert!(!second.becomes_http(Arc::default()));
         drop(request);
         assert!(second.becomes_http(Arc::default()) && closed(&first));
+    }
+
+    #[test]
+    fn strangers_with_many_addresses_displace_certified_clients_but_no_nodes() {
+        for is_node in [false, true] {
+            let all = Connections::new(3, 3);
+            let host = IpAddr::from([127, 0, 0, 1]);
+            let certified = [all.accept(host).unwrap(), all.accept(host).unwrap()];
+            for connection in &certified {
+                connection.certified();
+                if is_node {
+                    connection.identified(SocketAddr::new(host, 1));
+                }
+            }
+            let strangers = [2, 3].map(|last| all.accept([127, 0, 0, last].into()).unwrap());
+            assert_eq!(strangers[0].closed().is_cancelled(), is_node);
+            assert_eq!(certified[0].closed().is_cancelled(), !is_node);
+        }
     }
 }

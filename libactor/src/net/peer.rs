@@ -27,7 +27,7 @@ use crate::node::RemoteResponse;
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     pub(crate) outbox: Outbox,
-    /// Number of lost connections and failed attempts.
+    /// Gets a new number of the node at each lost connection and failed attempt.
     pub(crate) losses: AtomicU64,
     /// Cancelled when nothing more is written.
     ended: CancellationToken,
@@ -39,7 +39,7 @@ impl Peer {
         let peer = Arc::new(Self {
             address,
             outbox: Outbox::default(),
-            losses: AtomicU64::new(0),
+            losses: AtomicU64::new(node.next_number()),
             ended: CancellationToken::new(),
         });
         let outbound =
@@ -194,7 +194,7 @@ impl Outbound {
     fn lost(&mut self, end: LinkEnd) {
         self.buffer.clear();
         let dropped = self.peer.outbox.clear();
-        self.peer.losses.fetch_add(1, Ordering::Relaxed);
+        self.peer.losses.store(self.node.next_number(), Ordering::Relaxed);
         // Leader detection retries as long as a node is away, so only the first failure is logged.
         if dropped > 0 && !std::mem::replace(&mut self.logged, true) {
             let about = format_args!("cannot reach {}", self.peer.address);

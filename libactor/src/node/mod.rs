@@ -318,7 +318,8 @@ impl Node {
 
     /// Returns a number that changes whenever messages to the node at an address may have been lost.
     pub fn losses_to(&self, address: SocketAddr) -> u64 {
-        lock(&self.0.peers).get(&address).map_or(0, |peer| peer.losses.load(Ordering::Relaxed))
+        let peer = (address != self.address()).then(|| self.peer(address)).flatten();
+        peer.map_or(0, |peer| peer.losses.load(Ordering::Relaxed))
     }
 
     /// Returns the time since bytes have arrived from the node at an address, if it has a connection to this one.

@@ -9,6 +9,10 @@ use crate::login::Fingerprint;
 /// Domain of the names that only authorities assign.
 pub(super) const RESERVED_DOMAIN: &str = ".libactor.internal";
 
+#[allow(
+    deprecated,
+    reason = "newer versions of rustls prefer another provider, and would warn in the builds of users"
+)]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()

@@ -346,5 +346,6 @@ async fn driver_ends_although_its_actor_hangs() {
     let test = SubscribedActor::start(subscriber).await;
     test.driver.stop(false);
     assert_eq!(test.driver.ended().await, Status::Stopped);
+    assert!(test.driver.error().unwrap().contains("did not stop in time"));
     open.send(()).unwrap();
 }

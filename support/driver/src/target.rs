@@ -80,9 +80,9 @@ impl DeliveryThread {
     pub async fn finish(self, outcome: Outcome) -> Outcome {
         let Some(ActorThread { session, failure }) = self.0 else { return outcome };
         drop(session);
-        let Ok(Ok(failure)) = tokio::time::timeout(STOP_TIMEOUT, failure).await else {
-            tracing::warn!("the driver's actor did not stop in time");
-            return outcome;
+        let failure = match tokio::time::timeout(STOP_TIMEOUT, failure).await {
+            Ok(Ok(failure)) => failure,
+            Ok(Err(_)) | Err(_) => Some("the driver's actor did not stop in time".to_owned()),
         };
         Outcome { status: outcome.status, error: outcome.error.or(failure) }
     }
@@ -141,25 +141,27 @@ impl<D: Clone + Send + 'static, C: Callback> EventTarget<D, C> {
         let (session, session_over) = oneshot::channel();
         let (report_failure, failure) = oneshot::channel();
         thread::Builder::new().name(thread_name.to_owned()).spawn(move || {
-handle.set_callback_thread(thread::current().id());
-let result = run_contained(place.with_actor(driver.clone(), async |actor| {
+            handle.set_callback_thread(thread::current().id());
+            let result = run_contained(place.with_actor(driver.clone(), async |actor| {
+                let forwarding =
+                    forward(&mut events, &handle, async |event| deliver(actor, &driver, event).await);
                 tokio::select! {
                     biased;
                     _ = session_over => DeliveryEnd::SessionOver,
                     () = actor.ended() => DeliveryEnd::ActorEnded,
-                    end = forward(&mut events, &handle, async |event| deliver(actor, &driver, event).await) => end,
+                    end = forwarding => end,
                 }
-}));
-// An error means that the driver no longer waits.
-let _ = report_failure.send(result.as_ref().err().map(ToString::to_string));
-handle.report(DriverEvent::SubscriberEnded(match result {
-Ok(DeliveryEnd::SessionOver) => return,
-Ok(DeliveryEnd::ActorEnded) => SubscriberEnd::Stopped,
-Err(error) => SubscriberEnd::Failed(error.to_string()),
-}));
-// A closed channel would give the session a less precise reason first.
-while events.blocking_recv().is_some() {}
-})?;
+            }));
+            // An error means that the driver no longer waits.
+            let _ = report_failure.send(result.as_ref().err().map(ToString::to_string));
+            handle.report(DriverEvent::SubscriberEnded(match result {
+                Ok(DeliveryEnd::SessionOver) => return,
+                Ok(DeliveryEnd::ActorEnded) => SubscriberEnd::Stopped,
+                Err(error) => SubscriberEnd::Failed(error.to_string()),
+            }));
+            // A closed channel would give the session a less precise reason first.
+            while events.blocking_recv().is_some() {}
+        })?;
         Ok((callbacks, DeliveryThread(Some(ActorThread { session, failure }))))
     }
 }

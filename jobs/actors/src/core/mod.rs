@@ -91,6 +91,8 @@ pub(crate) enum Output<W> {
     /// Sends a new run its certificate, and gets its address.
     Greet {
         run: RunKey,
+        /// The present version of the view.
+        since: u64,
         task: TaskId,
     },
     /// Links to a run, and sends it a batch.
@@ -229,7 +231,7 @@ impl<W> PoolSupervisor<W> {
                 let run = RunKey { index, number: self.last_run };
                 let starts = self.roster.specs_in(index).map(ActorChange::Start).collect();
                 self.slots[index as usize].run = Some(TaskRun::new(now, run, id.clone(), starts));
-                out.push(Output::Greet { run, task: id });
+                out.push(Output::Greet { run, since: self.view.version, task: id });
             }
             TaskStage::Starting | TaskStage::Running | TaskStage::Unreachable => {
                 self.retired.insert(id, false);

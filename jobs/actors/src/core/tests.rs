@@ -172,7 +172,7 @@ impl ModelOwner {
     fn execute(&mut self, now: Time, out: Vec<Output<ActorId>>, cx: &mut Context<Packet>) {
         for output in out {
             match output {
-                Output::Greet { run, task } => {
+                Output::Greet { run, task, .. } => {
                     let serial: u64 = task.as_str().parse().unwrap();
                     assert!(
                         self.newest_tasks.insert(run.index, serial) < Some(serial),

@@ -96,7 +96,7 @@ impl SupervisorEdge {
         });
     }
 
-    fn greet(&mut self, run: RunKey, task: &TaskId) -> io::Result<()> {
+    fn greet(&mut self, run: RunKey, since: u64, task: &TaskId) -> io::Result<()> {
         // Without a report, the task has ended, and the supervisor is about to receive that.
         let Some(task) = lock(&self.facts.reports).get(task).cloned() else { return Ok(()) };
         let owner = self.owner.clone();
@@ -105,6 +105,7 @@ impl SupervisorEdge {
         let welcome = Welcome {
             pool: self.facts.id,
             run,
+            since,
             host: task.host.clone(),
             ip,
             port: task.ports.last().copied().unwrap_or(0),
@@ -186,8 +187,8 @@ impl Edge<PoolSupervisor<AnswerReply>> for SupervisorEdge {
 
     fn execute(&mut self, output: Output<AnswerReply>, me: &Me) {
         match output {
-            Output::Greet { run, task } => {
-                if let Err(error) = self.greet(run, &task) {
+            Output::Greet { run, since, task } => {
+                if let Err(error) = self.greet(run, since, &task) {
                     let shell = self.shell();
                     let failure = Input::Greeted { run, address: Err(error.to_string()) };
                     self.owner.process.spawn(async move { feed(&shell, failure).await });
