@@ -1,8 +1,10 @@
 //! Uploads the executable, and submits the job of a pool. All functions block.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Read, Seek};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use api::job_file::{CommandLine, FetchSpec, JobFile};
@@ -11,6 +13,7 @@ use api::uploads::UploadQuery;
 use client::{ChunkSender, Client, UploadTarget};
 use nix::unistd::{Uid, User};
 use protocol::upload::ChunkHash;
+use tempfile::TempDir;
 
 use super::PoolOwner;
 use crate::messages::TASK_ARGUMENT;
@@ -21,8 +24,8 @@ use crate::{Error, in_process};
 /// The name of the executable in a sandbox.
 const PROGRAM_FILE: &str = "meseta-actors";
 const ELF_MAGIC: &[u8] = b"\x7fELF";
-/// The running executable on Linux, also after a new build has replaced its file.
-const OWN_EXECUTABLE: &str = "/proc/self/exe";
+/// Size from which the own executable is sent without its debug information, in bytes.
+const LARGE_EXECUTABLE_BYTES: u64 = 32 << 20;
 /// Interval at which a long upload prints its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -47,6 +50,8 @@ impl PoolOwner {
             // A refusal should come before a long upload.
             client.plan_job(request.clone())?;
             let path = settings.executable.clone().map_or_else(own_executable, Ok)?;
+            let stripped = settings.executable.is_none().then(|| strip_if_large(&path)).flatten();
+            let path = stripped.as_ref().map_or(path, |directory| directory.path().join(PROGRAM_FILE));
             let hash = upload(&client, UploadQuery { team: request.job.team.clone() }, &path)?;
             request.job.fetch.push(FetchSpec {
                 uri: hash.to_uri(),
@@ -60,8 +65,23 @@ impl PoolOwner {
     }
 }
 
+/// Returns the running executable. On Linux, the path stays valid after a new build has replaced its file.
 fn own_executable() -> io::Result<PathBuf> {
-    if cfg!(target_os = "linux") { Ok(OWN_EXECUTABLE.into()) } else { std::env::current_exe() }
+    if cfg!(target_os = "linux") {
+        Ok(format!("/proc/{}/exe", std::process::id()).into())
+    } else {
+        std::env::current_exe()
+    }
+}
+
+/// Returns a directory with a copy that lacks the debug information, which is nine tenths of a debug build. Backtraces
+/// then name functions but no lines. Without the program `strip` or room for the copy, the whole file is sent.
+fn strip_if_large(path: &Path) -> Option<TempDir> {
+    path.metadata().ok().filter(|file| file.len() >= LARGE_EXECUTABLE_BYTES)?;
+    let directory = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().ok()?;
+    let copy = directory.path().join(PROGRAM_FILE);
+    let strip = Command::new("strip").arg("--strip-debug").arg("-o").arg(copy).arg(path).output().ok()?;
+    strip.status.success().then_some(directory)
 }
 
 fn upload(client: &Client, owner: UploadQuery, path: &Path) -> Result<ChunkHash, Error> {
