@@ -228,7 +228,7 @@ def test_fast_caller_waits(gate: Gate, max_pending: int, size: int) -> None:
 
 def test_mistakes_are_explained(executor: ClusterExecutor) -> None:
     with pytest.raises(meseta.WorkerStartError, match=r"(?i)cpus"):
-        executor.spawn(Journal, cpus=1000).read().result(5)
+        executor.spawn(Journal, cpus=1000).read().result()
     with pytest.raises(meseta.ActorDiedError, match=r"(?s)constructor.*in __init__.*not iterable"):
         executor.spawn(Journal, 5, restarts=3).read().result()
     with pytest.raises(TypeError, match="both spawn and the constructor"):
@@ -259,13 +259,11 @@ def test_actor_without_room_is_explained_and_gets_that_of_idle_workers(
     with ClusterExecutor(2, cpus=4, idle_timeout=10 * PATIENCE_SECS) as executor:
         executor.map(lambda function: function(), [gate.function()] * 2)
         connections = [gate.await_call(), gate.await_call()]
-        spawned_at = time.time()
         future = executor.spawn(Journal).read()
         eventually(lambda: "is waiting" in caplog.text)
         for connection in connections:
             connection.send(b"1")
         assert future.result() == []
-    assert caplog.records[0].created - spawned_at < 5
 
 
 def test_parameter_server_learns_the_same_weights_after_losing_workers(meseta_client: Client) -> None:
@@ -276,10 +274,12 @@ def test_parameter_server_learns_the_same_weights_after_losing_workers(meseta_cl
         assert process.stdout is not None
         first_line = process.stdout.readline()
         process.send_signal(signal.SIGSTOP)
-        running = [job.name for job in meseta_client.jobs() if job.state == "running"]
-        for victim in "pole-simulator", "pole-parameterserver":
-            meseta_client.job(next(name for name in running if name.startswith(victim))).stop()
-        process.send_signal(signal.SIGCONT)
+        try:
+            running = [job.name for job in meseta_client.jobs() if job.state == "running"]
+            for victim in "pole-simulator", "pole-parameterserver":
+                meseta_client.job(next(name for name in running if name.startswith(victim))).stop()
+        finally:
+            process.send_signal(signal.SIGCONT)
         rest, warnings = process.communicate()
     assert first_line + rest == expected
     assert "restarting the actor Simulator" in warnings

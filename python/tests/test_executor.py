@@ -180,6 +180,7 @@ def test_calls_that_were_sent_ahead_leave_a_worker_that_holds_the_gil(gate: Gate
         connection.send(b"1")
     assert not stranded
     assert not given_up
+    assert slow.result() is None
 
 
 def test_crash_and_abort_spare_the_calls_that_were_sent_ahead(gate: Gate) -> None:

@@ -10,15 +10,17 @@ from pathlib import Path
 
 import pytest
 from daemons import Daemons
-from support import Gate, Recorder, journal_class, running
+from support import Gate, Recorder, eventually, journal_class, running
 
 import meseta
 from meseta import Client, ClusterExecutor, JobSpec
 from meseta._login import find_program
-from meseta._session import Stream
+from meseta._session import INPUT_HEADERS, Stream, _input_record
+from meseta._transport import api_target
 from meseta._wire import PRIVATE_DIRECTORY
 from meseta._worker import MAX_SILENCE_SECS
 from meseta.framework import SchedulerDriver, Task
+from meseta.sandbox import sandbox_target
 
 
 @pytest.fixture
@@ -202,11 +204,53 @@ def test_other_users_cannot_reach_a_worker(daemons: Daemons, tmp_path: Path) -> 
         assert (private / "socket").is_socket()
         assert private.stat().st_mode & 0o077 == 0
 
-        job = client.job(next(client.jobs()).name)
-        stranger = Client(daemons.masters[0], environment={"MESETA_TOKEN": token})
+        job = client.job(next(job.name for job in client.jobs() if job.state == "running"))
+        stranger = Client(daemons.masters[0], environment={"MESETA_TOKEN": token})._transport
         [task] = job.status().tasks
-        stream = Stream(stranger._transport, print, print)
-        stream._container = Stream(client._transport, print, print)._find_container(task)
-        with pytest.raises(meseta.RequestError) as raised:
+        [pool] = executor._own_scheduler()._actors
+        own = pool.slots[0].worker.stream
+        stream = Stream(stranger, print, print)
+        stream._container = own._container
+        with pytest.raises(meseta.RequestError) as launch:
             stream._run_session(task)
-        assert raised.value.status in (403, 404)
+        target = api_target("/agents/containers", {"agent_id": task.agent_id})
+        record = _input_record({"type": "CONTAINER_ID", "container_id": own._session})
+        with (
+            pytest.raises(meseta.RequestError) as attach,
+            stranger.open(target, record, headers=INPUT_HEADERS),
+        ):
+            pass
+        assert (launch.value.status, attach.value.status) == (403, 403)
+        assert actor.read().result() == []
+
+
+def test_agent_that_refuses_connections_is_given_up(
+    daemons: Daemons, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    daemons.start_masters(1)
+    agent = daemons.start_agent()
+    monkeypatch.setattr("meseta._worker.MAX_SILENCE_SECS", 4)
+    monkeypatch.setattr("meseta._worker.MAX_AGENT_RESTART_SECS", 5)
+    with ClusterExecutor(client=Client(daemons.masters[0])) as executor:
+        actor = executor.spawn(journal_class())
+        actor.read().result()
+        daemons.kill(agent)
+        with pytest.raises(meseta.CallError, match=r"silent for 5 seconds.*refused"):
+            actor.read().result()
+
+
+def test_silent_agent_does_not_demote_the_leader(daemons: Daemons, monkeypatch: pytest.MonkeyPatch) -> None:
+    daemons.start_masters(1)
+    agent = daemons.start_agent()
+    client = Client(daemons.masters[0])
+    job = client.submit(JobSpec(name="probe", type="batch", command="true"))
+    job.wait()
+    target = sandbox_target("download", job.status().tasks[0], path="stdout")
+    demoted: list[str] = []
+    monkeypatch.setattr(client._transport, "_demote", demoted.append)
+    daemons.processes[agent].send_signal(signal.SIGSTOP)
+    with ThreadPoolExecutor() as threads:
+        read = threads.submit(client._transport.open(target, read_timeout=3).__enter__)
+        eventually(lambda: job.status() and read.done())
+    assert "Read timed out" in str(read.exception())
+    assert not demoted

@@ -8,9 +8,10 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from support import eventually, states
 
 import meseta
-from meseta import ClusterExecutor
+from meseta import Client, ClusterExecutor
 
 pytestmark = pytest.mark.usefixtures("meseta_client")
 
@@ -78,3 +79,29 @@ def test_only_the_minor_version_of_python_must_match(public_directory: Path) -> 
         error = executor.submit(int).exception()
     assert isinstance(error, meseta.WorkerStartError)
     assert f"has Python 3.8, but needs 3.{minor}" in str(error)
+
+
+def test_idle_executor_holds_its_upload_under_a_lease(meseta_client: Client, tmp_path: Path) -> None:
+    (tmp_path / "data").touch()
+    script = "import meseta; executor = meseta.ClusterExecutor(project='.', name='kept', lease=5); input()"
+    with subprocess.Popen([sys.executable, "-c", script], cwd=tmp_path, stdin=subprocess.PIPE) as process:
+        eventually(lambda: states(meseta_client, "kept") == ["pending", "stopped"])
+        assert meseta_client.job(next(meseta_client.jobs()).name).status().spec["project"]
+        process.kill()
+    eventually(lambda: states(meseta_client, "kept") == ["stopped"] * 2)
+
+
+def test_interrupted_upload_leaves_no_waiting_job(
+    meseta_client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "data").touch()
+    original = meseta_client._transport.run_program
+
+    def interrupted(arguments: list[str], directory: Path) -> None:
+        original(arguments, directory)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(meseta_client._transport, "run_program", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        ClusterExecutor(client=meseta_client, project=tmp_path, name="interrupted")
+    assert states(meseta_client, "interrupted") == ["stopped"]

@@ -50,8 +50,8 @@ def has_async_methods(constructor: Callable[..., object]) -> bool:
 class Target(Protocol):
     """An actor, or the workers that run the functions of an executor."""
 
-    def call(self, request: Payload) -> CallFuture[Any]:
-        """Queues a call as soon as there is room."""
+    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+        """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
 
     def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
         """Returns the result of a command to the owner."""

@@ -1,7 +1,7 @@
 """The owner's record of a call, and the dependencies between calls. Only the scheduling thread uses them."""
 
-from collections import deque
-from collections.abc import Callable
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 # The pickle of a value that is nothing but a future.
 _FUTURE_ALONE = pack(Packed(None)).data
+# Payloads are traversed and unpickled by recursion.
+MAX_DEPTH = 100
 
 
 @dataclass(eq=False, slots=True)
@@ -24,12 +26,15 @@ class Call:
     request: Payload
     address: object
     """Keeps an actor alive that has no handles left."""
-    caller: "Slot | None" = None
+    caller: Hashable = None
+    """An actor runs the calls with the same value in their order."""
     future: CallFuture[Any] | None = None
     """Absent if the caller is a worker."""
+    submitter: "Call | None" = None
+    """The call that has made this one."""
     parent: "Call | None" = None
-    """The function that has submitted this one."""
-    children: "deque[Call] | None" = None
+    """The submitter, or the nearest call above it whose worker can run this one."""
+    children: "OrderedDict[Call, None] | None" = None
     deputy: "Call | None" = None
     """The latest child that was started in this call's own worker."""
     slot: "Slot | None" = None
@@ -56,15 +61,24 @@ def when_resolved(value: Outcome, listener: Callable[[Outcome], None]) -> None:
         if missing:
             missing = 0 if outcome.has_failed else missing - 1
             if not missing:
-                listener(
-                    outcome if outcome.has_failed else value._replace(payload=_substitute(value.payload))
-                )
+                listener(outcome if outcome.has_failed else _resolve(value))
 
     for call in calls:
         if call.outcome is None:
             call.listeners.append(count)
         else:
             count(call.outcome)
+
+
+def _resolve(value: Outcome) -> Outcome:
+    payload = _substitute(value.payload)
+    level = [payload]
+    for _ in range(MAX_DEPTH + 1):
+        level = [part for outer in level for part in outer.references if isinstance(part, Payload)]
+        if not level:
+            return value._replace(payload=payload)
+    problem = f"the results of futures are nested more than {MAX_DEPTH} deep; return a flat list of futures"
+    return Outcome.of_error(RecursionError(problem))
 
 
 def _substitute(part: Any) -> Any:

@@ -3,14 +3,16 @@
 import linecache
 import re
 import threading
+import time
 from collections import Counter
 from collections.abc import Generator
 from concurrent.futures import Future
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, NamedTuple, TypeVar
 
 from meseta._payload import Blob, Packed, Payload, pack
-from meseta.errors import RemoteError
+from meseta.errors import CallError, RemoteError
 
 T = TypeVar("T")
 
@@ -51,13 +53,17 @@ class Outcome(NamedTuple):
         remote = RemoteError(FRAME_WITHOUT_SOURCE.sub(_add_source, self.traceback or ""))
         try:
             error = self.payload.unpack()
-        except Exception as problem:
+        except BaseException as problem:
             remote.__cause__ = problem
             return remote
         if not isinstance(error, BaseException):
             return remote
         if self.traceback is not None:
-            error.__cause__ = remote
+            # A frozen dataclass rejects an assignment.
+            BaseException.__setattr__(error, "__cause__", remote)
+            if isinstance(error, CallError):
+                # Its verdict was about an inner call.
+                vars(error)["may_have_run"] = True
         return error
 
 
@@ -65,6 +71,10 @@ def _add_source(frame: re.Match[str]) -> str:
     """Completes a frame of a script or a notebook that the worker does not have."""
     line = linecache.getline(frame[1], int(frame[2])).strip()
     return f"{frame[0]}    {line}\n" if line else frame[0]
+
+
+def _identity(value: T) -> T:
+    return value
 
 
 class CallFuture(Future[T]):
@@ -100,7 +110,8 @@ class CallFuture(Future[T]):
         return self._is_claimed and not self.done()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Packed(self._call).__reduce__()
+        call = self._call
+        return (_identity, (super().result(),)) if call is None else Packed(call).__reduce__()
 
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
@@ -124,9 +135,13 @@ class CallFuture(Future[T]):
         try:
             result = outcome.payload.unpack()
         except BaseException as error:
-            error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
+            # A frozen dataclass accepts no note.
+            with suppress(AttributeError):
+                error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
             self.set_exception(error)
         else:
+            # The call retains the pickle, which is a second copy of the result.
+            self._call = None
             self.set_result(result)
 
 
@@ -142,8 +157,8 @@ class Backlog:
         self._blob_bytes = 0
         self._blob_uses: Counter[bytes] = Counter()
 
-    def admit(self, request: Payload, future: Future[Any]) -> None:
-        """Waits for room, and occupies it until the future is done."""
+    def admit(self, request: Payload, future: Future[Any], deadline: float | None) -> None:
+        """Waits for room, and occupies it until the future is done. Raises `TimeoutError` at the deadline."""
         small_bytes = 0
         blobs: dict[bytes, int] = {}
         for part in request.parts():
@@ -152,8 +167,9 @@ class Backlog:
             elif isinstance(part, Blob):
                 blobs[part.digest] = len(part.data)
         with self._changed:
-            while not self._has_room(blobs) and not is_completing.get():
-                self._changed.wait()
+            timeout = None if deadline is None else deadline - time.monotonic()
+            if not self._changed.wait_for(lambda: self._has_room(blobs) or is_completing.get(), timeout):
+                raise TimeoutError
             self._calls += 1
             self._small_bytes += small_bytes
             for digest, size in blobs.items():

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import zipfile
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from importlib import resources
 from pathlib import Path
 from types import ModuleType
@@ -20,7 +21,7 @@ import cloudpickle
 
 import meseta
 from meseta.client import Client
-from meseta.errors import MesetaError
+from meseta.errors import MesetaError, NotFoundError
 from meseta.models import FetchSpec, JobSpec
 
 PROGRAM_FILE = ".meseta-worker.pyz"
@@ -75,6 +76,7 @@ class WorkerTemplate:
         if directory is not None:
             spec.workplace = "upload"
             spec.project = upload_project(self.client, directory, spec)
+        self.has_project = directory is not None
         self._spec = spec
 
     def for_functions(self) -> JobSpec:
@@ -84,7 +86,14 @@ class WorkerTemplate:
     def for_actor(self, class_name: str, size: Mapping[str, Any]) -> JobSpec:
         """Returns the job of an actor."""
         label = re.sub("[^a-z0-9]", "", class_name.lower())[:MAX_CLASS_NAME_CHARS] or "actor"
-        return self._sized(f"{self._spec.name}-{label}", ACTOR_CPUS, size)
+        spec = self._sized(f"{self._spec.name}-{label}", ACTOR_CPUS, size)
+        # Functions that wait for an actor must not occupy its room.
+        spec.priority = (spec.priority or 0) + 1
+        return spec
+
+    def for_project(self) -> JobSpec:
+        """Returns a job that only refers to the upload."""
+        return self._sized(f"{self._spec.name}-project", ACTOR_CPUS, {"gpus": 0})
 
     def _sized(self, name: str, default_cpus: float, own: Mapping[str, Any]) -> JobSpec:
         fields = self._spec.to_dict()
@@ -137,9 +146,10 @@ def import_paths(project: Path) -> list[str]:
 
 
 def upload_project(client: Client, project: Path, worker: JobSpec) -> str:
-    """Returns the hash of the upload. The program uploads only for a job, so it submits a held one."""
+    """Returns the hash of the upload. The program uploads only for a job, so it submits a deferred one."""
     name = f"{worker.name}-upload-{secrets.token_hex(4)}"
-    arguments = ["submit", f"--name={name}", "--workplace=upload", "--hold", "--cpus=0.1", "--mem=32MB"]
+    # The job has no lease. If this process is killed, a held job would stay forever.
+    arguments = ["submit", f"--name={name}", "--workplace=upload", "--begin=10m", "--cpus=0.1", "--mem=32MB"]
     if team := worker.team or client.team:
         arguments.append(f"--team={team}")
         name = f"{name}@{team}"
@@ -150,9 +160,10 @@ def upload_project(client: Client, project: Path, worker: JobSpec) -> str:
         client._transport.run_program([*arguments, "--command=true"], project)
     except subprocess.CalledProcessError as error:
         raise MesetaError(f"cannot upload the project {project}: {error.stderr.strip()}") from None
-    job = client.job(name)
-    job.change("stop")
-    return str(job.status().spec["project"])
+    finally:
+        with suppress(NotFoundError):
+            client.job(name).change("stop")
+    return str(client.job(name).status().spec["project"])
 
 
 def program_uri() -> str:

@@ -5,7 +5,7 @@ import sys
 import threading
 
 from meseta._transport import Transport
-from meseta.errors import MesetaError
+from meseta.errors import IncompleteOutputWarning, MesetaError
 from meseta.models import TaskReport
 from meseta.sandbox import BOTH_STREAMS, OutputReader, Stream
 
@@ -61,7 +61,7 @@ class OutputForwarder:
                 if chunk.stream == "stderr":
                     self.stderr_tail = (self.stderr_tail + chunk.text)[-STDERR_TAIL_CHARS:]
                 self._print(chunk.stream, chunk.text)
-        except MesetaError as error:
+        except (MesetaError, IncompleteOutputWarning) as error:
             # The next read continues at the same offsets.
             logger.info("cannot read the output of %s: %s", self._origin, error)
         return has_output
@@ -76,4 +76,12 @@ class OutputForwarder:
         is_unfinished = not text.endswith(("\n", "\r")) and len(lines[-1]) < MAX_LINE_CHARS
         self._unfinished[stream] = lines.pop() if is_unfinished else ""
         labeled = "".join(f"[{self._origin}] {line}" for line in lines)
-        print(labeled, end="", file=getattr(sys, stream), flush=True)
+        file = getattr(sys, stream)
+        try:
+            encoding = getattr(file, "encoding", None) or "utf-8"
+            print(
+                labeled.encode(encoding, "backslashreplace").decode(encoding), end="", file=file, flush=True
+            )
+        except Exception as error:
+            # The task would block if this thread stopped reading.
+            logger.info("cannot print the output of %s: %s", self._origin, error)

@@ -4,12 +4,15 @@ import functools
 import hashlib
 import io
 import itertools
+import operator
 import pickle
+import sys
 import weakref
 from collections import ChainMap, OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
-from types import CodeType
+from enum import Enum
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar, cast
 
 import cloudpickle
@@ -23,6 +26,8 @@ LARGE_BYTES = 64 << 10
 MAX_MESSAGE_BYTES = 1 << 30
 # Beyond this total, a worker drops the blobs that it has not used for the longest time.
 CACHE_BYTES = 128 << 20
+# Two pickles can each have a copy of these. Their mutable contents are separate entries in a pickler's memo.
+COPYABLE = (str, bytes, tuple, frozenset, type, Enum, CodeType, FunctionType, BuiltinFunctionType, ModuleType)
 
 # The references of the payload that this thread is packing or unpacking.
 _packing: ContextVar[list[Any]] = ContextVar("packing")
@@ -153,41 +158,91 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 def pack(value: object, limit: int = MAX_MESSAGE_BYTES) -> Payload:
     """Pickles a value, or raises `MessageTooLargeError` or the error of `pickle`."""
+    return _dump(value, limit)[0]
+
+
+def _dump(value: object, limit: int) -> tuple[Payload, _Pickler]:
     file = _BoundedFile(limit)
+    pickler = _Pickler(file)
     references: list[Any] = []
     token = _packing.set(references)
     try:
-        _Pickler(file).dump(value)
+        pickler.dump(value)
     finally:
         _packing.reset(token)
     data = file.content.getvalue()
-    return Payload(intern(data) if len(data) > LARGE_BYTES else data, tuple(references))
+    return Payload(intern(data) if len(data) > LARGE_BYTES else data, tuple(references)), pickler
+
+
+class Piece:
+    """A part of a call, pickled by itself."""
+
+    def __init__(
+        self, value: object, label: str = "the function or class with the variables that it uses"
+    ) -> None:
+        self.value = value
+        try:
+            self.payload, pickler = _dump(value, MAX_MESSAGE_BYTES)
+        except Exception as error:
+            error.add_note(f"Meseta cannot send {label}, which has the type {type(value).__name__}.")
+            raise
+        # Unrelated arrays have the same `dtype` object.
+        copyable = (*COPYABLE, getattr(sys.modules.get("numpy"), "dtype", type))
+        # Retains the objects, since a temporary one would pass its ID on.
+        self._mutable = {
+            key: one for key, (_, one) in pickler.memo.copy().items() if not isinstance(one, copyable)
+        }
+
+    def overlaps(self, other: "Piece") -> bool:
+        """Reports whether separate pickles would turn one object into two."""
+        return self.value is other.value or not self._mutable.keys().isdisjoint(other._mutable.keys())
+
+
+class _Member(NamedTuple):
+    """Stands in for an item of a pickled list."""
+
+    group: Packed
+    position: int
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return operator.getitem, tuple(self)
 
 
 def pack_call(function: object, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Payload:
-    """Pickles a call. Each large argument becomes a blob of its own, which other calls can have too."""
+    """Pickles a call. Each large argument becomes a blob, together with the arguments that it overlaps."""
     try:
         return pack((function, args, kwargs), LARGE_BYTES)
     except (MessageTooLargeError, TypeError, pickle.PicklingError):
         # The second attempt finds the part that is responsible.
         pass
-    # An object that is passed twice must arrive as one object.
-    parts: dict[int, object] = {}
+    pieces = [
+        Piece(function),
+        *(Piece(value, f"argument {position}") for position, value in enumerate(args, 1)),
+        *(Piece(value, f"the argument '{name}'") for name, value in kwargs.items()),
+    ]
+    rest = dict.fromkeys(pieces)
+    stand_ins: dict[Piece, object] = {}
+    for piece in pieces:
+        if piece in rest and isinstance(piece.payload.data, Blob):
+            group = _remove_group(piece, rest)
+            if len(group) == 1:
+                stand_ins[piece] = Packed(piece.payload)
+            else:
+                packed = Packed(pack([member.value for member in group]))
+                stand_ins |= {member: _Member(packed, position) for position, member in enumerate(group)}
+    function, *values = (stand_ins.get(piece, piece.value) for piece in pieces)
+    return pack((function, values[: len(args)], dict(zip(kwargs, values[len(args) :], strict=True))))
 
-    def separate(label: str, value: object) -> object:
-        if id(value) not in parts:
-            try:
-                payload = pack(value)
-            except Exception as error:
-                error.add_note(f"Meseta cannot send {label}, which has the type {type(value).__name__}.")
-                raise
-            parts[id(value)] = Packed(payload) if isinstance(payload.data, Blob) else value
-        return parts[id(value)]
 
-    function = separate("the function or class with the variables that it uses", function)
-    args = [separate(f"argument {position}", value) for position, value in enumerate(args, 1)]
-    kwargs = {name: separate(f"the argument '{name}'", value) for name, value in kwargs.items()}
-    return pack((function, args, kwargs))
+def _remove_group(first: Piece, rest: dict[Piece, None]) -> list[Piece]:
+    """Removes and returns a piece with all that overlap it, directly or through others."""
+    del rest[first]
+    group = [first]
+    for member in group:
+        for other in list(filter(member.overlaps, rest)):
+            del rest[other]
+            group.append(other)
+    return group
 
 
 class _SentBlob(NamedTuple):

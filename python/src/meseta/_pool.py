@@ -6,6 +6,7 @@ import math
 import time
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
+from collections.abc import Hashable
 from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING
 
@@ -80,7 +81,13 @@ class Pool(ABC):
             self.scheduler.post(listener, outcome)
         call.listeners.clear()
         call.request = NO_PAYLOAD
-        call.address = call.caller = call.future = call.parent = call.children = call.deputy = None
+        if (parent := call.parent) is not None:
+            if parent.children:
+                parent.children.pop(call, None)
+            if parent.deputy is call:
+                parent.deputy = None
+        call.address = call.caller = call.future = None
+        call.submitter = call.parent = call.children = call.deputy = None
         self.wake()
 
     def abort(self, call: Call) -> None:
@@ -89,6 +96,7 @@ class Pool(ABC):
             call.may_have_run = True
             call.slot.abort(call)
         if call.may_have_run:
+            self.scheduler.functions.cancel_descendants([call])
             self._fail(call, CallAbortedError, "the call was aborted")
         else:
             self.finish(call, CANCELLED)
@@ -98,8 +106,10 @@ class Pool(ABC):
         self._end = self._end or (error, reason)
         while self.slots:
             self.slots.pop().close()
-        for call in list(self.unfinished):
-            self._fail(call, error, reason)
+        if calls := list(self.unfinished):
+            for call in calls:
+                self._fail(call, error, reason)
+            self.scheduler.functions.cancel_descendants(calls)
 
     def wake(self) -> None:
         """Distributes calls after the events that are waiting now."""
@@ -117,7 +127,10 @@ class Pool(ABC):
     def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
         """Handles the reply of a constructor."""
         if outcome.has_failed:
-            self._give_up(ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}")
+            self._retire(slot)
+            self._abandon(
+                slot, ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}"
+            )
         else:
             slot.stage = Stage.SERVING
 
@@ -136,7 +149,10 @@ class Pool(ABC):
             return
         self.slots.remove(slot)
         charged = [] if loss.cause is LossCause.EVICTION else slot.started_calls()
-        for call in reversed(slot.close()):
+        slot.is_lost = True
+        calls = slot.close()
+        self.scheduler.functions.cancel_descendants(calls)
+        for call in reversed(calls):
             if call.retries_used >= self._retries:
                 self._fail(call, WorkerLostError, loss.message)
                 continue
@@ -145,11 +161,11 @@ class Pool(ABC):
                 logger.warning("repeating a call, because %s", loss.message)
             self.requeue(call)
         if slot.stage is not Stage.STARTING:
-            self._handle_loss(loss)
+            self._handle_loss(slot, loss)
         elif self._may_repeat_start(loss):
             logger.warning("starting another worker, because %s", loss.message)
         else:
-            self._handle_failed_start(f"cannot start a worker: {loss.message}")
+            self._abandon(slot, WorkerStartError, f"cannot start a worker: {loss.message}")
         self.wake()
 
     def _may_repeat_start(self, loss: Loss) -> bool:
@@ -195,10 +211,15 @@ class Pool(ABC):
                 slot.send(call, is_concurrent=is_concurrent)
                 slots.append(slot)
 
-    def _grow_to(self, size: int) -> None:
-        while len(self.slots) < size:
-            # If a worker has fitted before, its host may only be away for a while.
-            self.slots.append(self.scheduler.start_worker(self, require_fit=not self._has_started))
+    def _retire(self, slot: Slot) -> None:
+        self.slots.remove(slot)
+        slot.close()
+
+    def _add_worker(self) -> Slot:
+        # If a worker has fitted before, its host may only be away for a while.
+        slot = self.scheduler.start_worker(self, require_fit=not self._has_started)
+        self.slots.append(slot)
+        return slot
 
     @abstractmethod
     def _enqueue(self, call: Call) -> None: ...
@@ -213,10 +234,11 @@ class Pool(ABC):
     def _start_retries(self) -> int: ...
 
     @abstractmethod
-    def _handle_loss(self, loss: Loss) -> None: ...
+    def _handle_loss(self, slot: Slot, loss: Loss) -> None: ...
 
     @abstractmethod
-    def _handle_failed_start(self, reason: str) -> None: ...
+    def _abandon(self, slot: Slot, error: type[CallError], reason: str) -> None:
+        """Continues without a worker that has ended, or fails the calls if it was the last one."""
 
 
 class FunctionPool(Pool):
@@ -240,12 +262,30 @@ class FunctionPool(Pool):
         super().review(slot, delay)
         if slot.calls or self._queue:
             return
-        if time.monotonic() - slot.active_at >= self._limits.idle_secs or self.scheduler.has_delayed_actor():
+        if time.monotonic() - slot.active_at >= self._limits.idle_secs or self.scheduler.may_delay_actor(
+            slot
+        ):
             self._retire(slot)
 
-    def _retire(self, slot: Slot) -> None:
-        self.slots.remove(slot)
-        slot.close()
+    def welcome(self, slot: Slot) -> None:
+        """Starts to use a worker."""
+        super().welcome(slot)
+        self._grow_at = min(self._grow_at, time.monotonic() + START_BACKOFF_SECS)
+
+    def withdraw_unused(self) -> None:
+        """Ends the workers that have had no call. Their successors queue behind the actors."""
+        for slot in list(filter(Slot.is_unused, self.slots)):
+            self._retire(slot)
+        self.wake()
+
+    def cancel_descendants(self, calls: list[Call]) -> None:
+        """Cancels the waiting functions that these calls have submitted, directly or through functions."""
+        ancestors = set(calls)
+        for call in list(self.unfinished):
+            if call.submitter in ancestors:
+                ancestors.add(call)
+                if call.slot is None:
+                    self.finish(call, CANCELLED)
 
     def _enqueue(self, call: Call) -> None:
         self._queue[call] = None
@@ -253,74 +293,87 @@ class FunctionPool(Pool):
 
     def _offer_to_parent(self, call: Call) -> None:
         parent = call.parent
-        # A call that has returned the future of its child leaves that child to its own parent.
-        while parent is not None and parent.slot is None:
+        # An actor, or a call that has returned the future of its child, leaves that child to its own parent.
+        while parent is not None and (parent.slot is None or parent.pool is not self):
             parent = parent.parent
         call.parent = parent
         if parent is not None:
-            parent.children = parent.children or deque()
-            parent.children.append(call)
+            parent.children = parent.children or OrderedDict()
+            parent.children[call] = None
             self._parents.add(parent)
 
     def _dispatch(self) -> None:
         for slot in [slot for slot in self.slots if slot.replies >= self._max_calls and not slot.calls]:
             self._retire(slot)
         self._deal(is_concurrent=False)
-        self._start_deputies()
+        self._start_deputies(self._max_calls)
         if self._queue and (not self.slots or time.monotonic() >= self._grow_at):
             demand = len(self._queue) + sum(len(slot.calls) for slot in self.slots)
-            self._grow_to(min(demand, self._limits.max_workers))
+            while len(self.slots) < min(demand, self._limits.max_workers):
+                self._add_worker()
+        waiting = {parent.slot for parent in self._parents}
+        if waiting and all(slot in waiting or slot.is_delayed for slot in self.slots):
+            # No fresh worker can come, so the limit would cause a deadlock.
+            self._start_deputies(math.inf)
 
-    def _start_deputies(self) -> None:
+    def _start_deputies(self, max_calls: float) -> None:
         """Runs one child of each call in that call's worker, since all workers may await children."""
         for parent in [parent for parent in self._parents if parent.slot is None]:
             self._parents.remove(parent)
             while parent.children:
-                self._offer_to_parent(parent.children.popleft())
+                self._offer_to_parent(parent.children.popitem(last=False)[0])
         for parent in self._parents:
-            if parent.slot is not None and parent.slot.is_available():
-                while parent.children and (parent.deputy is None or parent.deputy.slot is not parent.slot):
-                    child = parent.children.popleft()
+            slot = parent.slot
+            if slot is not None and slot.is_available() and slot.replies + len(slot.calls) < max_calls:
+                while parent.children and (parent.deputy is None or parent.deputy.slot is not slot):
+                    child = parent.children.popitem(last=False)[0]
                     if child in self._queue:
                         del self._queue[child]
                         parent.deputy = child
-                        parent.slot.send(child, is_concurrent=True)
+                        slot.send(child, is_concurrent=True)
 
     def _has_room(self, slot: Slot, call: Call) -> bool:
         if slot.calls and call.parent is not None:
+            return False
+        if slot.is_unused() and self.scheduler.may_restart_actor():
+            # This worker may have received the actor's room, and its call may then wait for that actor.
             return False
         return slot.replies + len(slot.calls) < self._max_calls and slot.can_start_soon(call)
 
     def _start_retries(self) -> int:
         return self._retries
 
-    def _handle_loss(self, loss: Loss) -> None:
+    def _handle_loss(self, slot: Slot, loss: Loss) -> None:
         logger.info("%s", loss.message)
 
-    def _handle_failed_start(self, reason: str) -> None:
+    def _abandon(self, slot: Slot, error: type[CallError], reason: str) -> None:
         if self.slots:
             if time.monotonic() >= self._grow_at:
                 logger.warning("%s", reason)
-            self._grow_at = time.monotonic() + START_BACKOFF_SECS
+            # Until a start succeeds, the pool must shrink, or slow failures would overlap forever.
+            is_served = any(other.stage is Stage.SERVING for other in self.slots)
+            self._grow_at = time.monotonic() + START_BACKOFF_SECS if is_served else math.inf
             return
         self._failed_starts = 0
         self._grow_at = -math.inf
         for call in list(self._queue):
-            self._fail(call, WorkerStartError, reason)
+            self._fail(call, error, reason)
 
 
 class ActorPool(Pool):
     """The workers of one actor, and its supervisor."""
 
-    def __init__(self, scheduler: "Scheduler", number: int, options: Spawn) -> None:
+    def __init__(self, scheduler: "Scheduler", number: int, options: Spawn, spawner: Slot | None) -> None:
         spec = scheduler.template.for_actor(options.class_name, options.resources)
         super().__init__(scheduler, spec, options.retries)
         self.number = number
         self.options = options
+        self._spawner = spawner
         self._constructor = NO_PAYLOAD
-        self._restarts_left = options.restarts
+        # By the latest worker of each living replica.
+        self._restarts_left: dict[Slot, int] = {}
         # A call that waits for a future holds back the later calls of its own caller only.
-        self._held: dict[Slot | None, deque[Call]] = {}
+        self._held: dict[Hashable, deque[Call]] = {}
 
     def start(self, constructor: Outcome) -> None:
         """Starts the workers, once the arguments of the constructor are known."""
@@ -329,7 +382,14 @@ class ActorPool(Pool):
             self._give_up(ActorDiedError, f"an argument of the actor's constructor has failed\n{cause}")
         elif self._end is None:
             self._constructor = constructor.payload
-            self._dispatch()
+            for _ in range(self.options.replicas):
+                self._restarts_left[self._add_worker()] = self.options.restarts
+
+    def is_repeated_by(self, options: Spawn, spawner: Slot | None) -> bool:
+        """Reports whether the successor of a lost worker spawns this actor again."""
+        if spawner is None or self._spawner is None:
+            return False
+        return self._spawner.is_lost and self._spawner.pool is spawner.pool and options == self.options
 
     def add(self, call: Call) -> None:
         """Accepts a new call."""
@@ -358,7 +418,7 @@ class ActorPool(Pool):
     def _enqueue(self, call: Call) -> None:
         self._release_held(call.caller)
 
-    def _release_held(self, caller: Slot | None) -> None:
+    def _release_held(self, caller: Hashable) -> None:
         held = self._held.get(caller)
         while held and (held[0].is_ready or held[0].outcome is not None):
             call = held.popleft()
@@ -369,8 +429,8 @@ class ActorPool(Pool):
 
     def _dispatch(self) -> None:
         self._deal(is_concurrent=self.options.concurrency > 1)
-        if self._constructor is not NO_PAYLOAD:
-            self._grow_to(self.options.replicas)
+        for lost in [slot for slot in self._restarts_left if slot.is_lost]:
+            self._restarts_left[self._add_worker()] = self._restarts_left.pop(lost)
 
     def _has_room(self, slot: Slot, call: Call) -> bool:
         if self.options.concurrency > 1:
@@ -378,17 +438,25 @@ class ActorPool(Pool):
         return slot.can_start_soon(call)
 
     def _start_retries(self) -> int:
-        return max(self._restarts_left, self.scheduler.limits.retries)
+        return max(sum(self._restarts_left.values()), self.scheduler.limits.retries)
 
-    def _handle_loss(self, loss: Loss) -> None:
+    def _handle_loss(self, slot: Slot, loss: Loss) -> None:
         # Without `restarts`, callers rely on the state, so it must not start afresh for any reason.
         if loss.cause is not LossCause.EVICTION or not self.options.restarts:
-            self._restarts_left -= 1
+            self._restarts_left[slot] -= 1
         name = self.options.class_name
-        if self._restarts_left < 0:
-            self._give_up(ActorDiedError, f"the actor {name} has no restarts left, and its {loss.message}")
+        if self._restarts_left[slot] < 0:
+            self._abandon(
+                slot, ActorDiedError, f"the actor {name} has no restarts left, and its {loss.message}"
+            )
         else:
             logger.warning("restarting the actor %s, because %s", name, loss.message)
+            self._dispatch()
+            self.scheduler.functions.withdraw_unused()
 
-    def _handle_failed_start(self, reason: str) -> None:
-        self._give_up(WorkerStartError, reason)
+    def _abandon(self, slot: Slot, error: type[CallError], reason: str) -> None:
+        del self._restarts_left[slot]
+        if self._restarts_left:
+            logger.warning("continuing with one replica fewer: %s", reason)
+        else:
+            self._give_up(error, reason)

@@ -8,7 +8,6 @@ import contextlib
 import math
 import os
 import select
-import shlex
 import signal
 import socket
 import sys
@@ -18,11 +17,11 @@ from collections.abc import Callable
 
 import meseta
 from meseta._wire import (
-    CONNECT_SCRIPT,
     HEARTBEAT_SECS,
     MAX_WAIT_AHEAD_SECS,
     PRIVATE_DIRECTORY,
     SEGMENT_BYTES,
+    SOCKET_PATH,
     ByteQueue,
     Channel,
     Frame,
@@ -32,36 +31,32 @@ from meseta._wire import (
 
 # While further calls wait, replies are collected for this long, so that they share a segment.
 COLLECT_SECS = 0.002
+# After SIGTERM and the end of the runner, the owner has this long to fetch the last frames.
 EXIT_TIMEOUT_SECS = 3.0
 # The scheduler stops a worker whose lease has expired. A worker that is cut off exits this much later.
 LEASE_MARGIN_SECS = 15.0
 # The agent sends these to all processes of a task. The runner decides whether they end the worker.
 TASK_SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGXCPU")
-# The program of a session. It hands its input and output to the relay, and lasts until the relay drops them.
-BRIDGE = (
-    "import _socket as s, _struct; c = s.socket(s.AF_UNIX); c.connect('socket'); "
-    "c.sendmsg([b'1'], [(s.SOL_SOCKET, s.SCM_RIGHTS, _struct.pack('ii', 0, 1))]); c.recv(1)"
-)
+# Without input for this long, the relay sends nothing, so its heartbeats prove that both directions work.
+MUTE_AFTER_SECS = 5.0
 
 
-class Pipes:
-    """Both directions to another process. They never block."""
+class Connection:
+    """A socket to another process. It never blocks."""
 
-    def __init__(self, peer: socket.socket, reading: int, writing: int) -> None:
+    def __init__(self, peer: socket.socket) -> None:
         self._peer = peer
-        self.reading = reading
-        self.writing = writing
+        self.descriptor = peer.fileno()
         self.unwritten = b""
         self.is_open = True
-        os.set_blocking(reading, False)
-        os.set_blocking(writing, False)
+        peer.setblocking(False)
 
     def read(self) -> bytes:
-        """Returns the available bytes, and closes the pipes at their end."""
+        """Returns the available bytes, and closes the socket at its end."""
         if not self.is_open:
             return b""
         try:
-            data = os.read(self.reading, SEGMENT_BYTES)
+            data = os.read(self.descriptor, SEGMENT_BYTES)
         except BlockingIOError:
             return b""
         except ConnectionError:
@@ -71,43 +66,41 @@ class Pipes:
         return data
 
     def write(self, produce: Callable[[], bytes]) -> None:
-        """Writes until the pipe is full, or `produce` returns nothing."""
+        """Writes until the socket is full, or `produce` returns nothing."""
         while self.is_open:
             self.unwritten = self.unwritten or produce()
             if not self.unwritten:
                 return
             try:
-                self.unwritten = self.unwritten[os.write(self.writing, self.unwritten) :]
+                self.unwritten = self.unwritten[os.write(self.descriptor, self.unwritten) :]
             except BlockingIOError:
                 return
             except ConnectionError:
-                # The other direction may still have data. Its end closes the pipes.
+                # The other direction may still have data. Its end closes the socket.
                 self.unwritten = b""
                 return
 
     def close(self) -> None:
         """Closes both directions."""
-        if self.is_open:
-            self.is_open = False
-            os.close(self.reading)
-            os.close(self.writing)
-            self._peer.close()
+        self.is_open = False
+        self._peer.close()
 
 
 class Relay:
     """The event loop between the owner's current session and the runner."""
 
-    def __init__(self, directory: str, runner_pid: int, runner: socket.socket, lease_secs: float) -> None:
+    def __init__(self, sandbox: str, runner_pid: int, runner: socket.socket, lease_secs: float) -> None:
         self._runner_pid = runner_pid
-        self._runner = Pipes(runner, os.dup(runner.fileno()), os.dup(runner.fileno()))
+        self._runner = Connection(runner)
         self._to_runner = ByteQueue()
         self._from_runner = FrameDecoder()
         self._runner_status: int | None = None
-        self._session: Pipes | None = None
+        self._session: Connection | None = None
         self._channel = Channel()
         self._patience_secs = lease_secs + LEASE_MARGIN_SECS
         self._received_at = time.monotonic()
         self._sent_at = -math.inf
+        self._mute_at = -math.inf
         self._exit_at = math.inf
         # Frames with the times of their arrival.
         self._waiting: deque[tuple[float, Frame]] = deque()
@@ -122,7 +115,7 @@ class Relay:
         signal.set_wakeup_fd(wakeup)
         for name in "SIGCHLD", *TASK_SIGNALS:
             signal.signal(signal.Signals[name], lambda *_: None)
-        self._listener = listen(directory)
+        self._listener = listen(sandbox)
 
     def run(self) -> int:
         """Returns the exit status of the worker."""
@@ -141,14 +134,13 @@ class Relay:
             if self._session is not None:
                 self._session.write(self._next_segment)
             self._runner.write(self._to_runner.pop)
-        self._kill_runner()
         return self._runner_status or 0
 
     def _read(self) -> None:
-        pipes = [one for one in (self._runner, self._session) if one is not None and one.is_open]
+        connections = [one for one in (self._runner, self._session) if one is not None and one.is_open]
         readable, _, _ = select.select(
-            [self._signals, self._listener.fileno(), *(one.reading for one in pipes)],
-            [one.writing for one in pipes if one.unwritten],
+            [self._signals, self._listener.fileno(), *(one.descriptor for one in connections)],
+            [one.descriptor for one in connections if one.unwritten],
             [],
             COLLECT_SECS if self._waiting else HEARTBEAT_SECS / 2,
         )
@@ -156,24 +148,26 @@ class Relay:
             if signal.SIGTERM in os.read(self._signals, SEGMENT_BYTES):
                 self._is_terminated = True
             self._reap()
-        if self._runner.reading in readable:
+        if self._runner.descriptor in readable:
             self._read_runner()
-        if self._session is not None and self._session.reading in readable:
+        if (
+            self._session is not None
+            and self._session.descriptor in readable
+            and (data := self._session.read())
+        ):
             self._received_at = time.monotonic()
-            for frame in self._channel.receive(self._session.read()):
+            self._mute_at = self._received_at + MUTE_AFTER_SECS
+            for frame in self._channel.receive(data):
                 self._handle(frame)
         if self._listener.fileno() in readable:
             self._accept()
 
     def _accept(self) -> None:
         peer, _ = self._listener.accept()
-        _, descriptors, _, _ = socket.recv_fds(peer, 1, 2)
-        if not descriptors:
-            peer.close()
-            return
         if self._session is not None:
             self._session.close()
-        self._session = Pipes(peer, *descriptors)
+        self._session = Connection(peer)
+        self._mute_at = -math.inf
         self._channel.reconnect()
         self._sent_at = -math.inf
 
@@ -182,7 +176,7 @@ class Relay:
         if self._channel.has_output():
             pause = COLLECT_SECS if self._waiting else 0
         now = time.monotonic()
-        if now - self._sent_at < pause:
+        if now - self._sent_at < pause or now >= self._mute_at:
             return b""
         segment = self._channel.next_segment()
         if not self._channel.has_output():
@@ -208,7 +202,6 @@ class Relay:
                 self._return_calls()
             case Kind.EXIT:
                 self._is_dismissed = True
-                self._exit_at = time.monotonic() + EXIT_TIMEOUT_SECS
                 self._to_runner.add(frame)
             case _:
                 self._to_runner.add(frame)
@@ -262,16 +255,13 @@ class Relay:
             self._exit_at = min(self._exit_at, time.monotonic() + EXIT_TIMEOUT_SECS)
 
 
-def listen(directory: str) -> socket.socket:
-    """Opens the socket, and then publishes the script with which a session connects."""
+def listen(sandbox: str) -> socket.socket:
+    """Opens the socket to which sessions connect."""
     listener = socket.socket(socket.AF_UNIX)
     # The whole path is too long for the address of a socket.
-    with contextlib.chdir(directory):
-        listener.bind("socket")
+    with contextlib.chdir(sandbox):
+        listener.bind(SOCKET_PATH)
         listener.listen()
-        with open("partial", "w") as script:
-            script.write(shlex.join(["exec", sys.executable, "-S", "-c", BRIDGE]))
-        os.rename("partial", CONNECT_SCRIPT)
     return listener
 
 
@@ -301,7 +291,7 @@ def main(lease_secs: float, project_paths: list[str]) -> None:
     to_runner, to_relay = socket.socketpair()
     if pid := os.fork():
         to_relay.close()
-        os._exit(Relay(directory, pid, to_runner, lease_secs).run())
+        os._exit(Relay(sandbox, pid, to_runner, lease_secs).run())
     to_runner.close()
     sys.path[:0] = [os.path.normpath(os.path.join(sandbox, path)) for path in project_paths]
     install_modules(to_relay, os.path.join(directory, "modules"))

@@ -39,9 +39,9 @@ class Remote:
     def __del__(self) -> None:
         self._runner.released.append(self.number)
 
-    def call(self, request: Payload) -> CallFuture[Any]:
-        """Queues a call as soon as there is room."""
-        return self._runner.request(self, None, request)
+    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+        """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
+        return self._runner.request(self, None, request, deadline)
 
     def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
         """Returns the result of a command to the owner."""
@@ -86,14 +86,16 @@ class Runner:
             pass
         self._actor = None
 
-    def request(self, target: Remote, command: Command | None, payload: Payload) -> CallFuture[Any]:
+    def request(
+        self, target: Remote, command: Command | None, payload: Payload, deadline: float | None = None
+    ) -> CallFuture[Any]:
         """Sends a command to the owner, or else a call."""
         if os.getpid() != self._pid:
             raise RuntimeError("a forked process cannot use the actors or the executor of its parent")
         number = next(self._request_numbers)
         future: CallFuture[Any] = CallFuture(Remote(self, number))
         future._claim()
-        self._caller.backlog.admit(payload, future)
+        self._caller.backlog.admit(payload, future, deadline)
         self._requests[number] = future
         turn = current_turn.get()
         parent = self._main_call if turn is None else turn.call_number

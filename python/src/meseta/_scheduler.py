@@ -24,12 +24,16 @@ from meseta._future import Backlog, CallFuture, Outcome, is_completing
 from meseta._launch import WorkerTemplate
 from meseta._payload import Payload, pack
 from meseta._pool import ActorPool, FunctionPool, Pool
-from meseta._slot import Slot
+from meseta._slot import Slot, Stage
+from meseta._wire import Frame
+from meseta._worker import Loss, Worker
 from meseta.errors import ActorDiedError, CallAbortedError
 
 logger = logging.getLogger("meseta.executor")
 
 EXIT_CHECK_SECS = 0.2
+# Each worker occupies two of the 512 requests that a master allows one user, and polls with further ones.
+MAX_WORKERS = 200
 SHUT_DOWN = "the executor was shut down"
 
 Events = SimpleQueue[Callable[[], object]]
@@ -69,14 +73,14 @@ class Address:
         self._scheduler = pool.scheduler
         self._backlog = Backlog(self._scheduler.limits.max_pending, min_calls=workers + 1)
 
-    def call(self, request: Payload) -> CallFuture[Any]:
-        """Queues a call as soon as there is room."""
+    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+        """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
         self._scheduler.check_process()
         if self._scheduler.is_shut_down:
             raise RuntimeError("cannot submit a call after the shutdown of the executor")
         call = Call(self.pool, request, self)
         future = call.future = CallFuture[Any](call)
-        self._backlog.admit(request, future)
+        self._backlog.admit(request, future, deadline)
         future.add_done_callback(self._scheduler.withdraw_if_cancelled)
         self._scheduler.post(self.pool.add, call)
         return future
@@ -92,6 +96,37 @@ class Address:
         return outcome.payload.unpack()
 
 
+class ProjectHolder:
+    """A held job with a lease. The masters may remove an upload to which only ended jobs refer."""
+
+    def __init__(self, scheduler: "Scheduler") -> None:
+        self._scheduler = scheduler
+        self.worker = Worker(scheduler.template, scheduler.template.for_project(), self)
+
+    def on_frames(self, frames: list[Frame]) -> None:
+        """Ignores the event."""
+
+    def on_check(self, delay: str | None) -> None:
+        """Ignores the event."""
+
+    def on_loss(self, loss: Loss) -> None:
+        """Warns the user."""
+        logger.warning("the masters may remove the uploaded project, because %s", loss.message)
+
+    def on_close(self) -> None:
+        """Passes the event to the scheduling thread."""
+        self._scheduler.post(self._scheduler.forget, self)
+
+
+def check_size(workers: int) -> None:
+    """Raises `ValueError` if an executor could use up the requests of its user."""
+    if workers > MAX_WORKERS:
+        raise ValueError(
+            f"max_workers and the actors add up to {workers} workers, but the master's limit on requests "
+            f"allows only {MAX_WORKERS}; use fewer and larger workers, or an array job"
+        )
+
+
 class Scheduler:
     """The pools of one executor, and their shutdown."""
 
@@ -100,13 +135,14 @@ class Scheduler:
         self.limits = limits
         self.is_shut_down = False
         self.cancels_waiting_calls = False
-        self.functions = Address(FunctionPool(self), limits.max_workers)
+        self.functions = FunctionPool(self)
         self._actors: set[ActorPool] = set()
         self._names: dict[str, Actor] = {}
         # Includes the workers that have left their pools, until their jobs have ended.
-        self._slots: set[Slot] = set()
+        self._slots: set[Slot | ProjectHolder] = set()
         self._actor_submitted: threading.Event | None = None
         self._is_draining = False
+        self._is_dropped = False
         self._has_ended_pools = False
         self._is_closed = False
         self._finished = threading.Event()
@@ -124,6 +160,14 @@ class Scheduler:
         """Runs a function in the scheduling thread."""
         self._events.put(functools.partial(self._run_event, function, args))
 
+    def open(self) -> Address:
+        """Returns the address of the functions. The executor ends when that and all actors are unused."""
+        address = Address(self.functions, self.limits.max_workers)
+        weakref.finalize(address, self.post, self._drop)
+        if self.template.has_project:
+            self.post(self._hold_project)
+        return address
+
     def check_process(self) -> None:
         """Raises in a forked process, which has none of the threads."""
         if os.getpid() != self._pid:
@@ -131,8 +175,10 @@ class Scheduler:
 
     def abort(self, future: Future[Any]) -> None:
         """Ends the call of a future."""
-        if isinstance(future, CallFuture) and isinstance(future._call, Call):
-            self.post(future._call.pool.abort, future._call)
+        if isinstance(future, CallFuture) and isinstance(call := future._call, Call):
+            if isinstance(call.pool, ActorPool) and future.running():
+                raise ValueError("cannot abort a call that an actor has received; use kill to end the actor")
+            self.post(call.pool.abort, call)
 
     def withdraw_if_cancelled(self, future: Future[Any]) -> None:
         """Removes the call of a cancelled future from its queue."""
@@ -183,12 +229,14 @@ class Scheduler:
         else:
             self._notifications.put(functools.partial(function, *args))
 
-    def execute(self, target: Pool, command: Command, payload: Payload) -> Outcome:
+    def execute(
+        self, target: Pool, command: Command, payload: Payload, sender: Slot | None = None
+    ) -> Outcome:
         """Carries out a command of the owner or of a worker."""
         try:
             match command:
                 case Spawn():
-                    return Outcome(pack(self._spawn(command, payload)))
+                    return Outcome(pack(self._spawn(command, payload, sender)))
                 case Find(name):
                     if name not in self._names:
                         raise LookupError(f"no living actor has the name '{name}'")
@@ -208,7 +256,7 @@ class Scheduler:
             self._actor_submitted = slot.worker.submitted
         return slot
 
-    def forget(self, slot: Slot) -> None:
+    def forget(self, slot: Slot | ProjectHolder) -> None:
         """Records the end of a worker's job."""
         self._slots.remove(slot)
         self.close_if_done()
@@ -218,15 +266,25 @@ class Scheduler:
         if pool in self._actors:
             self._actors.remove(pool)
             if pool.options.name is not None:
-                del self._names[pool.options.name]
+                self._names.pop(pool.options.name, None)
+            self.post(self.close_if_done)
 
-    def has_delayed_actor(self) -> bool:
-        """Reports whether an actor has no worker because the cluster has no room."""
-        return any(pool.slots and all(slot.is_delayed for slot in pool.slots) for pool in self._actors)
+    def may_delay_actor(self, worker: Slot) -> bool:
+        """Reports whether an actor waits for room, and has not had the first choice of this worker's."""
+        return any(
+            pool.slots and all(slot.is_delayed and slot.created_at > worker.created_at for slot in pool.slots)
+            for pool in self._actors
+        )
+
+    def may_restart_actor(self) -> bool:
+        """Reports whether an actor with restarts has lost its stream, so its task may have ended."""
+        slots = (slot for pool in self._actors if pool.options.restarts for slot in pool.slots)
+        return any(slot.stage is not Stage.STARTING and not slot.worker.stream.is_connected for slot in slots)
 
     def close_if_done(self) -> None:
         """Advances a shutdown."""
-        if not self._is_draining or self._is_closed or any(pool.unfinished for pool in self._pools()):
+        is_ending = self._is_draining or (self._is_dropped and not self._actors)
+        if not is_ending or self._is_closed or any(pool.unfinished for pool in self._pools()):
             return
         if not self._has_ended_pools:
             self._end_pools(SHUT_DOWN)
@@ -235,7 +293,7 @@ class Scheduler:
             self._is_closed = True
 
     def _pools(self) -> list[Pool]:
-        return [self.functions.pool, *self._actors]
+        return [self.functions, *self._actors]
 
     def _run_event(self, function: Callable[..., object], args: tuple[object, ...]) -> None:
         try:
@@ -246,12 +304,19 @@ class Scheduler:
             if not self._has_ended_pools:
                 self.post(self._end_pools, f"the executor has failed: {error!r}")
 
-    def _spawn(self, options: Spawn, constructor: Payload) -> Actor:
+    def _spawn(self, options: Spawn, constructor: Payload, spawner: Slot | None) -> Actor:
         if self._has_ended_pools:
             raise RuntimeError("cannot spawn an actor after the shutdown of the executor")
         if options.name in self._names:
-            raise ValueError(f"another actor has the name '{options.name}'")
-        pool = ActorPool(self, next(_actor_numbers), options)
+            namesake = next(pool for pool in self._actors if pool.options.name == options.name)
+            if not namesake.is_repeated_by(options, spawner):
+                raise ValueError(f"another actor has the name '{options.name}'")
+            namesake.end(
+                ActorDiedError, "the actor was replaced after the loss of the worker that spawned it"
+            )
+        replicas = sum(pool.options.replicas for pool in self._actors)
+        check_size(self.limits.max_workers + replicas + options.replicas)
+        pool = ActorPool(self, next(_actor_numbers), options, spawner)
         address = Address(pool, options.replicas)
         weakref.finalize(address, self.post, pool.end, ActorDiedError, "the actor has no handles")
         actor = Actor(address, pool.number, options.class_name, options.methods)
@@ -260,6 +325,17 @@ class Scheduler:
             self._names[options.name] = actor
         when_resolved(Outcome(constructor), pool.start)
         return actor
+
+    def _hold_project(self) -> None:
+        holder = ProjectHolder(self)
+        holder.worker.start(after=None, require_fit=False, hold=True)
+        self._slots.add(holder)
+
+    def _drop(self) -> None:
+        self._is_dropped = True
+        # Nobody can look a name up without the executor.
+        self._names.clear()
+        self.close_if_done()
 
     def _drain(self, cancel_futures: bool) -> None:
         self._is_draining = True
@@ -275,4 +351,7 @@ class Scheduler:
         self._has_ended_pools = True
         for pool in self._pools():
             pool.end(CallAbortedError, reason)
+        for slot in self._slots:
+            if isinstance(slot, ProjectHolder):
+                slot.worker.close(is_idle=False)
         self.close_if_done()

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from typing import Any
 
-from meseta._transport import Transport, api_target, encode_record, read_records
-from meseta._wire import CONNECT_SCRIPT, HEARTBEAT_SECS, PRIVATE_DIRECTORY, Channel, Frame
+from meseta._transport import Transport, api_target, encode_record, read_records, split_records
+from meseta._wire import HEARTBEAT_SECS, SOCKET_PATH, Bytes, Channel, Frame
 from meseta.errors import MesetaError, NotFoundError, RequestError, UnavailableError
 from meseta.models import TaskContainer, TaskList, TaskReport
 
@@ -25,11 +25,9 @@ INPUT_HEADERS = {
     # A server that responds before the end of the body closes the connection.
     "Connection": "close",
 }
-# Waits a few seconds for a worker that is starting.
-CONNECT = (
-    f'd="$MESOS_SANDBOX/{PRIVATE_DIRECTORY}"; for pause in .02 .02 .02 .04 .05 .05 .1 .2 .5 1 1 1 0; do '
-    f'[ -e "$d/{CONNECT_SCRIPT}" ] && cd "$d" && . ./{CONNECT_SCRIPT}; sleep $pause; done'
-)
+# A tool of the agent. Its output is RecordIO, with an empty record at each end of the connection.
+CONNECT = {"shell": False, "value": "meseta:connect", "arguments": ["meseta:connect", SOCKET_PATH]}
+MAX_STDERR_BYTES = 4096
 
 
 class Stream:
@@ -37,8 +35,10 @@ class Stream:
 
     Attributes:
         is_connected: Whether the current session has reached the worker.
-        signs_of_life: Grows while the worker responds, or its host does during a start or a restart.
+        has_listened: Whether any session has found the socket of the worker.
+        signs_of_life: Grows while the worker responds, or its agent does during the start.
         error: The reason why the latest session has failed.
+        input_error: The latest failure of a request for input since the worker has responded.
     """
 
     def __init__(
@@ -47,10 +47,11 @@ class Stream:
         self.is_connected = False
         self.signs_of_life = 0
         self.error: Exception | None = None
+        self.input_error: MesetaError | None = None
+        self.has_listened = False
         self._transport = transport
         self._on_frames = on_frames
         self._on_break = on_break
-        self._has_connected = False
         self._container: TaskContainer | None = None
         self._closed = threading.Event()
         # Guards the fields below.
@@ -84,9 +85,7 @@ class Stream:
             except Exception as error:
                 logger.info("the session with %s has failed: %s", task.id, error)
                 self.error = error
-                if is_agent_restarting(error):
-                    self.signs_of_life += 1
-            pause = min(pause * 2 + FIRST_PAUSE_SECS, MAX_PAUSE_SECS)
+            pause = min(pause * 1.2 + FIRST_PAUSE_SECS, MAX_PAUSE_SECS)
             if self.is_connected:
                 self.is_connected = False
                 pause = FIRST_PAUSE_SECS
@@ -96,14 +95,20 @@ class Stream:
         target = api_target("/agents/containers", {"agent_id": task.agent_id})
         name = f"stream-{secrets.token_hex(8)}"
         session = TaskContainer(value=name, parent=self._find_container(task)).to_dict()
-        command = {"shell": False, "value": "/bin/sh", "arguments": ["sh", "-c", CONNECT]}
         launch = {
             "type": "LAUNCH_NESTED_CONTAINER_SESSION",
-            "launch_nested_container_session": {"container_id": session, "command": command},
+            "launch_nested_container_session": {"container_id": session, "command": CONNECT},
         }
         with self._transport.open(
             target, json.dumps(launch).encode(), read_timeout=READ_TIMEOUT_SECS
         ) as output:
+            records = split_records(self._stdout(read_records(output)))
+            if next(records, None) is None:
+                if not self.has_listened:
+                    # The worker may be installing its project.
+                    self.signs_of_life += 1
+                return
+            self.has_listened = True
             self.error = None
             with self._changed:
                 if self._closed.is_set():
@@ -111,16 +116,29 @@ class Stream:
                 self._session = session
                 self._channel.reconnect()
             try:
-                for message in read_records(output):
-                    if self._session is not session:
+                threading.Thread(
+                    target=self._send, args=[target, session], name="meseta-sender", daemon=True
+                ).start()
+                for record in records:
+                    if not record or self._session is not session:
                         return
-                    if message["type"] == "DATA":
-                        self._receive(target, session, message["data"])
+                    self._receive(session, record)
             finally:
                 self._end(session)
-        if not self._has_connected and self.error is None:
-            # The worker may be installing its project.
-            self.signs_of_life += 1
+
+    def _stdout(self, messages: Iterator[Any]) -> Iterator[bytes]:
+        stderr = b""
+        for message in messages:
+            if message["type"] == "DATA":
+                data = base64.b64decode(message["data"]["data"])
+                if message["data"]["type"] == "STDOUT":
+                    yield data
+                else:
+                    stderr = (stderr + data)[-MAX_STDERR_BYTES:]
+        if stderr:
+            self.error = MesetaError(
+                f"cannot connect to {SOCKET_PATH}: {stderr.decode(errors='replace').strip()}"
+            )
 
     def _find_container(self, task: TaskReport) -> TaskContainer:
         if self._container is None:
@@ -130,11 +148,8 @@ class Stream:
             raise NotFoundError(f"the master lists no container of {task.id}", HTTPStatus.NOT_FOUND, None)
         return self._container
 
-    def _receive(self, target: str, session: dict[str, Any], output: dict[str, str]) -> None:
-        data = base64.b64decode(output["data"])
-        if output["type"] != "STDOUT":
-            self.error = MesetaError(data.decode(errors="replace").strip())
-            return
+    def _receive(self, session: dict[str, Any], data: Bytes) -> None:
+        self.input_error = None
         self.signs_of_life += 1
         with self._changed:
             if self._session is not session:
@@ -142,11 +157,7 @@ class Stream:
             frames = self._channel.receive(data)
             if self._channel.has_output():
                 self._changed.notify_all()
-        if not self.is_connected:
-            self.is_connected = self._has_connected = True
-            threading.Thread(
-                target=self._send, args=[target, session], name="meseta-sender", daemon=True
-            ).start()
+        self.is_connected = True
         if frames:
             self._on_frames(frames)
 
@@ -156,19 +167,23 @@ class Stream:
                 response.drain_conn()
         except MesetaError as error:
             logger.info("the input of the session %s has failed: %s", session["value"], error)
+            self.input_error = error
         finally:
             self._end(session)
 
     def _input(self, session: dict[str, Any]) -> Iterator[bytes]:
         yield _input_record({"type": "CONTAINER_ID", "container_id": session})
+        # The worker waits for the first segment.
+        pause = 0.0
         while True:
             with self._changed:
                 self._changed.wait_for(
-                    lambda: self._session is not session or self._channel.has_output(), HEARTBEAT_SECS
+                    lambda: self._session is not session or self._channel.has_output(), pause
                 )
                 if self._session is not session:
                     return
                 segment = self._channel.next_segment()
+            pause = HEARTBEAT_SECS
             data = {"type": "STDIN", "data": base64.b64encode(segment).decode()}
             yield _input_record({"type": "PROCESS_IO", "process_io": {"type": "DATA", "data": data}})
 

@@ -34,15 +34,17 @@ class Slot:
     """A worker as a member of a pool."""
 
     def __init__(self, pool: "Pool") -> None:
-        self._pool = pool
+        self.pool = pool
         self._scheduler = pool.scheduler
         self.worker = Worker(self._scheduler.template, pool.spec, self)
         self.stage = Stage.STARTING
         # The unanswered calls by their numbers, in the order of sending.
         self.calls: dict[int, Call] = {}
         self.replies = 0
-        self.active_at = time.monotonic()
+        self.created_at = self.active_at = time.monotonic()
         self.is_delayed = False
+        self.is_lost = False
+        self._is_actor = False
         self.is_ending = False
         self._is_closed = False
         self._concurrent: set[int] = set()
@@ -62,7 +64,7 @@ class Slot:
 
     def on_loss(self, loss: Loss) -> None:
         """Passes the event to the scheduling thread."""
-        self._scheduler.post(self._pool.lose, self, loss)
+        self._scheduler.post(self.pool.lose, self, loss)
 
     def on_close(self) -> None:
         """Passes the event to the scheduling thread."""
@@ -71,6 +73,10 @@ class Slot:
     def is_available(self) -> bool:
         """Reports whether a call would reach the worker now."""
         return self.stage is Stage.SERVING and not self.is_ending and self.worker.stream.is_connected
+
+    def is_unused(self) -> bool:
+        """Reports whether the worker still awaits its first call."""
+        return not self.replies and not self.calls
 
     def can_start_soon(self, call: Call) -> bool:
         """Reports whether the worker is free, or the call is small and the calls before it seem short."""
@@ -88,6 +94,7 @@ class Slot:
 
     def construct(self, request: Payload, exclusive_actor: int | None) -> None:
         """Creates the actor. `exclusive_actor` is its number, if it runs only one call at a time."""
+        self._is_actor = True
         self._codec.send(Kind.CONSTRUCT, CONSTRUCTOR_NUMBER, request, exclusive_actor)
 
     def send(self, call: Call, *, is_concurrent: bool) -> None:
@@ -136,7 +143,7 @@ class Slot:
         if not self._is_closed:
             self.is_delayed = delay is not None
             self._codec.drop_blobs(only_unused=True)
-            self._pool.review(self, delay)
+            self.pool.review(self, delay)
 
     def _handle(self, frames: list[Frame]) -> None:
         for frame in frames:
@@ -144,7 +151,7 @@ class Slot:
                 self.worker.stream.send(Frame(Kind.EXIT))
             if not self._is_closed:
                 self._handle_frame(frame)
-        self._pool.wake()
+        self.pool.wake()
 
     def _handle_frame(self, frame: Frame) -> None:
         match frame.kind:
@@ -160,7 +167,7 @@ class Slot:
                     self._exports.pop(number, None)
             case Kind.READY:
                 self.active_at = time.monotonic()
-                self._pool.welcome(self)
+                self.pool.welcome(self)
             case Kind.RETURNED:
                 self._window = 1
                 self._recall_after(frame.number)
@@ -178,7 +185,7 @@ class Slot:
                 call.slot = None
                 for export in call.exports:
                     del self._exports[export]
-                self._pool.requeue(call)
+                self.pool.requeue(call)
 
     def _handle_reply(self, frame: Frame) -> None:
         payload, (traceback, seconds) = self._codec.decode(frame)
@@ -190,7 +197,7 @@ class Slot:
         self.replies += 1
         self.active_at = time.monotonic()
         if frame.number == CONSTRUCTOR_NUMBER:
-            self._pool.confirm_construction(self, outcome)
+            self.pool.confirm_construction(self, outcome)
             return
         if seconds * self._window < WORK_AHEAD_SECS:
             self._window = min(self._window + 1, MAX_CALLS_AHEAD)
@@ -200,18 +207,24 @@ class Slot:
         call = self.calls.pop(frame.number)
         call.slot = None
         call.may_have_run = True
-        when_resolved(outcome, functools.partial(self._pool.finish, call))
+        when_resolved(outcome, functools.partial(self._finish, call))
+
+    def _finish(self, call: Call, outcome: Outcome) -> None:
+        if outcome.has_failed and outcome.traceback is None:
+            origin = f"a call in worker {self.worker.origin} has returned a future with this failure"
+            outcome = outcome._replace(traceback=origin)
+        self.pool.finish(call, outcome)
 
     def _handle_request(self, frame: Frame) -> None:
         payload, (target, command, parent) = self._codec.decode(frame)
         address = self._exports[target]
         pool: Pool = address.pool
         if command is not None:
-            self._respond(frame.number, pool.scheduler.execute(pool, command, payload))
+            self._respond(frame.number, pool.scheduler.execute(pool, command, payload, self))
             return
-        call = Call(pool, payload, address, caller=self)
-        if pool is self._pool:
-            call.parent = self.calls.get(parent)
+        is_one_caller = self._is_actor and parent not in self._concurrent
+        call = Call(pool, payload, address, caller=self if is_one_caller else (self, parent))
+        call.submitter = call.parent = self.calls.get(parent)
         call.listeners.append(functools.partial(self._respond, frame.number))
         self._exports[frame.number] = call
         pool.add(call)

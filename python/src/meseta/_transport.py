@@ -2,6 +2,7 @@
 
 import io
 import json
+import math
 import subprocess
 import threading
 import time
@@ -14,7 +15,7 @@ from urllib.parse import urlencode, urlsplit
 
 import urllib3
 from pydantic import ValidationError
-from urllib3.exceptions import HTTPError, SSLError
+from urllib3.exceptions import HTTPError, ReadTimeoutError, SSLError
 
 from meseta._login import Login, export_login, find_program
 from meseta._model import Model
@@ -53,8 +54,13 @@ def encode_record(message: Mapping[str, Any]) -> bytes:
 
 def read_records(response: urllib3.BaseHTTPResponse) -> Iterator[Any]:
     """Yields each JSON message of a RecordIO stream as soon as it is complete."""
+    return map(json.loads, split_records(response.stream(io.DEFAULT_BUFFER_SIZE)))
+
+
+def split_records(chunks: Iterable[bytes]) -> Iterator[bytearray]:
+    """Yields each record of a RecordIO stream as soon as it is complete."""
     buffer = bytearray()
-    for chunk in response.stream(io.DEFAULT_BUFFER_SIZE):
+    for chunk in chunks:
         buffer += chunk
         while buffer:
             length, newline, _ = buffer[: MAX_LENGTH_DIGITS + 1].partition(b"\n")
@@ -64,7 +70,7 @@ def read_records(response: urllib3.BaseHTTPResponse) -> Iterator[Any]:
             end = start + int(length)
             if not newline or len(buffer) < end:
                 break
-            yield json.loads(buffer[start:end])
+            yield buffer[start:end]
             del buffer[:end]
 
 
@@ -105,6 +111,7 @@ class Transport:
         self._leader_timeout = leader_timeout
         self._lock = threading.Lock()
         self._connections = _Connections(login)
+        self._served_at = -math.inf
         # The first master is the presumed leader.
         self._masters = login.masters
         self._prefer(login.leader)
@@ -181,13 +188,17 @@ class Transport:
             )
             try:
                 self._check(response, address, connections)
+                self._served_at = time.monotonic()
                 yield response
             finally:
                 # The connection of a response that was read to its end is back in the pool already.
                 response.close()
                 response.release_conn()
         except HTTPError as error:
-            self._demote(address)
+            # If the leader serves other requests, the silence is that of an agent behind it.
+            is_serving = time.monotonic() - self._served_at < read_timeout / 2
+            if not (is_serving and isinstance(error, ReadTimeoutError)):
+                self._demote(address)
             if isinstance(error, SSLError):
                 self._log_in_again(connections)
             raise UnavailableError(f"the request to the master {address} has failed: {error}") from error

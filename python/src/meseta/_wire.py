@@ -13,7 +13,7 @@ SEGMENT_BYTES = 64 << 10
 ACKNOWLEDGE_BYTES = 1 << 20
 # In the sandbox. Only the user of the task can enter it.
 PRIVATE_DIRECTORY = ".meseta-worker"
-CONNECT_SCRIPT = "connect"
+SOCKET_PATH = f"{PRIVATE_DIRECTORY}/socket"
 
 # Kind, number, length.
 FRAME_HEAD = struct.Struct("<BqQ")
@@ -161,7 +161,7 @@ class Channel:
         self._confirmed = self._received
         return SEGMENT_HEAD.pack(offset, self._received, len(data)) + data
 
-    def receive(self, data: bytes) -> list[Frame]:
+    def receive(self, data: Bytes) -> list[Frame]:
         """Returns the new frames that these bytes of the connection complete."""
         frames = []
         self._input += data

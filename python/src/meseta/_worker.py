@@ -1,6 +1,7 @@
 """The job of one worker: its submission, its lease, the detection of its loss, and its end."""
 
 import logging
+import math
 import secrets
 import threading
 import time
@@ -11,7 +12,7 @@ from typing import NamedTuple, Protocol, TypeVar
 
 from meseta._launch import WorkerTemplate
 from meseta._output import OutputForwarder
-from meseta._session import Stream
+from meseta._session import Stream, is_agent_restarting
 from meseta._wire import Frame, Kind
 from meseta.errors import MesetaError, NotFoundError, RequestError, UnavailableError
 from meseta.job import ENDED_STATES, Job
@@ -25,7 +26,12 @@ MAX_PAUSE_SECS = 1.0
 RENEWALS_PER_LEASE = 5
 EXPLAIN_AFTER_SECS = 3.0
 EXIT_TIMEOUT_SECS = 10.0
+# The time for the exit handlers and the remaining threads of the user's code.
+CLEANUP_SECS = 30.0
+SLOW_START_SECS = 30.0
 MAX_SILENCE_SECS = 15.0
+# Tasks survive a restart of their agent.
+MAX_AGENT_RESTART_SECS = 30.0
 # An agent may itself need 15 seconds to notice that the previous leader is silent.
 MAX_SILENCE_AFTER_FAILOVER_SECS = 40.0
 # After a longer time between two checks, the masters or this process were away, so silence proves nothing.
@@ -82,15 +88,17 @@ class Worker:
         self._output: OutputForwarder | None = None
         self._signs_of_life = 0
         self._max_silence_secs = MAX_SILENCE_SECS
-        self._renewed_at = self._checked_at = self._alive_at = self._reached_at = time.monotonic()
+        self._renewed_at = self._checked_at = self._alive_at = time.monotonic()
+        self._report_start_at = math.inf
         self.origin = self._name
         self.submitted = threading.Event()
         self.stream = Stream(self._transport, observer.on_frames, self._woken.set)
         self.stream.send(Frame(Kind.MODULES, body=template.modules))
 
-    def start(self, *, after: threading.Event | None, require_fit: bool) -> None:
+    def start(self, *, after: threading.Event | None, require_fit: bool, hold: bool = False) -> None:
         """Submits the job after an event, which gives another job an earlier place in the queue."""
         self._request.require_fit = require_fit
+        self._request.hold = hold
         threading.Thread(target=self._run, args=[after], name="meseta-worker", daemon=True).start()
 
     def close(self, *, is_idle: bool) -> None:
@@ -106,7 +114,7 @@ class Worker:
         try:
             try:
                 job = self._submit(after)
-                loss = self._watch(job)
+                loss = None if job is None else self._watch(job)
             except Exception as error:
                 loss = self._loss(LossCause.REJECTION, f"has failed: {error}")
             if loss is not None:
@@ -119,10 +127,12 @@ class Worker:
                 self._output.close()
             self._observer.on_close()
 
-    def _submit(self, after: threading.Event | None) -> Job:
+    def _submit(self, after: threading.Event | None) -> Job | None:
         try:
             if after is not None:
                 after.wait()
+            if self._is_closing:
+                return None
             receipt = self._retry(lambda: self._transport.post("/jobs/submit", self._request, JobReceipt))
         finally:
             self.submitted.set()
@@ -186,6 +196,7 @@ class Worker:
                 self.origin = f"{self._name} on {task.host}"
                 self._output = OutputForwarder(self._transport, task, self.origin)
                 self.stream.open(task)
+                self._report_start_at = time.monotonic() + SLOW_START_SECS
             if task.ended_at is not None:
                 has_ended = True
                 # A job fails shortly after its task. A stop in between would hide the failure.
@@ -208,18 +219,22 @@ class Worker:
             self._max_silence_secs = MAX_SILENCE_SECS
         if isinstance(error, NotFoundError):
             self._max_silence_secs = MAX_SILENCE_AFTER_FAILOVER_SECS
-        if error is None or self.stream.is_connected:
-            self._reached_at = now
+        elif error is not None and is_agent_restarting(error):
+            self._max_silence_secs = max(self._max_silence_secs, MAX_AGENT_RESTART_SECS)
         self._checked_at = now
         self._signs_of_life = self.stream.signs_of_life
-        if isinstance(error, RequestError) and error.status == HTTPStatus.FORBIDDEN:
-            return self._loss(LossCause.REJECTION, f"accepts no session: {error}")
+        errors = [one for one in (error, self.stream.input_error) if one is not None]
+        detail = f": {'; '.join(map(str, errors))}" if errors else ""
+        if any(isinstance(one, RequestError) and one.status == HTTPStatus.FORBIDDEN for one in errors):
+            return self._loss(LossCause.REJECTION, f"accepts no session{detail}")
         limit = self._max_silence_secs
-        detail = "" if error is None else f": {error}"
         if now - self._alive_at >= limit:
             return self._loss(LossCause.LOST_HOST, f"has been silent for {limit:g} seconds{detail}")
-        if now - self._reached_at >= self._lease_secs + limit:
-            return self._loss(LossCause.LOST_HOST, f"has been unreachable for longer than its lease{detail}")
+        if now >= self._report_start_at and not self.stream.has_listened:
+            self._report_start_at = math.inf
+            logger.warning(
+                "worker %s is still starting after %g seconds%s", self.origin, SLOW_START_SECS, detail
+            )
         return None
 
     def _loss(self, cause: LossCause, event: str) -> Loss:
@@ -227,16 +242,27 @@ class Worker:
 
     def _end(self, job: Job, *, is_reachable: bool) -> None:
         try:
-            if not (self._is_exiting and self._await_end(job)):
+            if not (self._is_exiting and self._await_cleanup(job)):
                 job.change("stop")
                 if is_reachable:
-                    self._await_end(job)
+                    self._await_end(job, EXIT_TIMEOUT_SECS)
         except MesetaError as error:
             logger.warning("cannot stop worker %s, which ends with its lease: %s", self._name, error)
 
-    def _await_end(self, job: Job) -> bool:
+    def _await_cleanup(self, job: Job) -> bool:
+        deadline = time.monotonic() + CLEANUP_SECS
+        while not self._await_end(job, MAX_PAUSE_SECS):
+            if time.monotonic() >= deadline:
+                logger.warning(
+                    "stopping worker %s, which has not exited in %g seconds", self.origin, CLEANUP_SECS
+                )
+                return False
+            self._renew_and_inspect(job)
+        return True
+
+    def _await_end(self, job: Job, timeout: float) -> bool:
         try:
-            job.wait(EXIT_TIMEOUT_SECS, check=False)
+            job.wait(timeout, check=False)
         except TimeoutError as error:
             logger.info("worker %s has not ended yet: %s", self._name, error)
             return False

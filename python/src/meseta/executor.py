@@ -4,6 +4,7 @@ import functools
 import inspect
 import itertools
 import os
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Executor, Future
 from types import ModuleType, TracebackType
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from meseta._actor import Actor, Find, Kill, Spawn, Target, class_of, has_async_methods
 from meseta._future import MAX_PENDING_CALLS, CallFuture
-from meseta._payload import Blob, Packed, Reference, Shared, intern, pack, pack_call
+from meseta._payload import Blob, Packed, Piece, Reference, Shared, intern, pack, pack_call
 
 if TYPE_CHECKING:
     from meseta._scheduler import Scheduler
@@ -75,10 +76,11 @@ class ClusterExecutor(Executor):
     ) -> None:
         # Workers import this module too, and may lack the libraries that these two need.
         from meseta._launch import WorkerTemplate
-        from meseta._scheduler import PoolLimits, Scheduler
+        from meseta._scheduler import PoolLimits, Scheduler, check_size
 
         if min(max_workers, max_pending) < 1 or (max_tasks_per_child is not None and max_tasks_per_child < 1):
             raise ValueError("max_workers, max_pending and max_tasks_per_child must be at least 1")
+        check_size(max_workers)
         if lease < _MIN_LEASE_SECS:
             raise ValueError(f"the lease must last at least {_MIN_LEASE_SECS:g} seconds")
         fields: dict[str, Any] = {"image": image, **(job_fields or {})}
@@ -96,7 +98,7 @@ class ClusterExecutor(Executor):
         limits = PoolLimits(max_workers, retries, max_pending, max_tasks_per_child, idle_timeout)
         scheduler = Scheduler(template, limits)
         self._scheduler: Scheduler | None = scheduler
-        self._target: Target = scheduler.functions
+        self._target: Target = scheduler.open()
 
     def __getstate__(self) -> dict[str, object]:
         return {"_scheduler": None, "_target": Reference(self._target)}
@@ -120,10 +122,11 @@ class ClusterExecutor(Executor):
         """Works like `Executor.map`, and sends `chunksize` items in each call to a worker."""
         if chunksize < 1:
             raise ValueError("chunksize must be at least 1")
-        if chunksize == 1:
-            packed = cast(Callable[..., T], Packed(pack(fn)))
-            return super().map(packed, *iterables, timeout=timeout, **options)
         items = zip(*iterables, strict=False)
+        if chunksize == 1:
+            mapper = _Mapper(self._target, fn, timeout)
+            timely = itertools.takewhile(lambda _: not mapper.is_late, items)
+            return mapper.map(fn, timely, timeout=timeout, **options)
         chunks = iter(lambda: list(itertools.islice(items, chunksize)), [])
         results = self.map(functools.partial(_run_chunk, fn), chunks, timeout=timeout, **options)
         return itertools.chain.from_iterable(results)
@@ -158,8 +161,8 @@ class ClusterExecutor(Executor):
             cls: A class, or a function that returns the object.
             *args: The arguments of the constructor.
             name: A name for `ClusterExecutor.actor`.
-            restarts: How often the actor is created anew after losing its worker. Default: never. Preemptions
-                and drains do not count.
+            restarts: How often each replica is created anew after losing its worker. Default: never.
+                Preemptions and drains do not count.
             retries: How often a call that may have run is repeated after a restart. Default: never.
             replicas: Number of objects, each in its own worker. A call goes to any free one. Default: 1.
             concurrency: Number of simultaneous calls of an object. Default: 1, or 1000 with `async` methods.
@@ -202,7 +205,8 @@ class ClusterExecutor(Executor):
     def abort(self, future: Future[Any]) -> None:
         """Cancels a call, and stops its worker if the call is running already.
 
-        A running call fails with `CallAbortedError`, unless its result arrives first.
+        A running call fails with `CallAbortedError`, unless its result arrives first. For a call that an
+        actor has received, this method raises `ValueError`, because only `kill` can stop an actor.
         """
         if not future.cancel():
             self._own_scheduler().abort(future)
@@ -236,6 +240,27 @@ class ClusterExecutor(Executor):
                 "only the program that has created an executor can abort calls or shut it down"
             )
         return self._scheduler
+
+
+class _Mapper(Executor):
+    """Submits the calls of one `map`, and pickles their function once."""
+
+    def __init__(self, target: Target, function: object, timeout: float | None) -> None:
+        self.is_late = False
+        self._target = target
+        self._function = Piece(function)
+        self._deadline = None if timeout is None else time.monotonic() + timeout
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        [item] = args
+        overlaps = self._function.overlaps(Piece(item, "the list of arguments"))
+        request = pack_call(fn if overlaps else Packed(self._function.payload), item, kwargs)
+        try:
+            return self._target.call(request, self._deadline)
+        except TimeoutError:
+            self.is_late = True
+            # The iterator raises the error when it reaches an unfinished future, and cancels the rest.
+            return Future()
 
 
 def _given(**values: Any) -> dict[str, Any]:
