@@ -32,7 +32,7 @@ impl PoolId {
 pub(crate) struct ActorId(pub(crate) u64);
 
 impl ActorId {
-    /// Reverses [`Self::name_in`].
+    /// Returns the actor whose name [`Self::name_in`] has made, or `None` for any other name.
     pub(crate) fn named(name: &str, run: u64) -> Option<Self> {
         u64::from_str_radix(name.strip_suffix(&format!("-{run}"))?, 16).ok().map(Self)
     }

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 /// A running example. Dropping it kills the process.
-struct Program {
+struct ExampleProcess {
     process: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
 }
 
-impl Program {
+impl ExampleProcess {
     fn start(name: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new(path(name));
         command.args(arguments).env("LIBPROCESS_NUM_WORKER_THREADS", "1");
@@ -43,7 +43,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ExampleProcess {
     fn drop(&mut self) {
         // Errors mean that the process has ended.
         let _ = self.process.kill();
@@ -72,11 +72,11 @@ fn path(name: &str) -> PathBuf {
 
 #[test]
 fn chat_connects_three_processes() {
-    let mut room = Program::start("chat", &[]);
+    let mut room = ExampleProcess::start("chat", &[]);
     let address = room.line();
-    let mut ada = Program::start("chat", &[&address, "Ada"]);
+    let mut ada = ExampleProcess::start("chat", &[&address, "Ada"]);
     assert_eq!(ada.line(), "Ada has entered");
-    let mut grace = Program::start("chat", &[&address, "Grace"]);
+    let mut grace = ExampleProcess::start("chat", &[&address, "Grace"]);
     assert_eq!([ada.line(), grace.line()], ["Grace has entered"; 2]);
     grace.type_line("hello");
     assert_eq!([ada.line(), grace.line()], ["Grace: hello"; 2]);
@@ -89,15 +89,15 @@ fn chat_connects_three_processes() {
 
 #[test]
 fn store_survives_the_loss_of_nodes() {
-    let output = Program::start("store", &[]).end();
+    let output = ExampleProcess::start("store", &[]).end();
     assert!(output.contains("answer = Some(1)") && output.contains("answer = Some(2)"), "{output}");
 }
 
 #[test]
 fn jobs_of_failed_workers_are_repeated() {
-    let mut queue = Program::start("jobs", &[]);
+    let mut queue = ExampleProcess::start("jobs", &[]);
     let address = queue.line();
-    let helpers = Program::start("jobs", &[&address]);
+    let helpers = ExampleProcess::start("jobs", &[&address]);
     let output = queue.end();
     assert!(output.contains("has failed: repeating job") && output.contains("the sum is 40425"), "{output}");
     helpers.end();
@@ -105,7 +105,7 @@ fn jobs_of_failed_workers_are_repeated() {
 
 #[test]
 fn web_counter_counts_visits() {
-    let mut counter = Program::start("web_counter", &[]);
+    let mut counter = ExampleProcess::start("web_counter", &[]);
     let url = counter.line();
     let address = url.trim_start_matches("http://").trim_end_matches("/counter");
     let get = |request: &str| {

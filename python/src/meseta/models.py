@@ -3288,6 +3288,10 @@ class RenewRequest(ClosedModel):
     """A request to renew the lease of a job that was submitted with `lease_ms`. If the job has already
     finished, the request has no effect."""
 
+    lost_tasks: Sequence[str] | None = None
+    """Up to 1,000 tasks that the client has given up. They are killed, and not awaited if their agent is
+    away. Repeat a task until it has ended."""
+
     name: JobId
     """The name of the job."""
 
@@ -3624,9 +3628,9 @@ class SubmitRequest(ClosedModel):
     """The job file. `docs/job.schema.json` describes its fields."""
 
     lease_ms: int | None = None
-    """Lease duration in milliseconds. Setting it attaches a new batch job to the client that reads its
-    output, and the job is stopped unless the client renews the lease in time. Attached tasks wait for a slow
-    reader rather than drop output. Once a task has started, any rerun counts as a retry."""
+    """Lease duration in milliseconds. Setting it attaches a new batch job or service to the client that reads
+    its output, and the job is stopped unless the client renews the lease in time. Attached tasks wait for a
+    slow reader rather than drop output. Once a batch task has started, any rerun counts as a retry."""
 
     require_fit: bool | None = None
     """Refuse the job if it could not start even on idle agents. By default, it waits for further agents."""
