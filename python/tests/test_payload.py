@@ -1,6 +1,14 @@
 """The division of calls into blobs."""
 
-from meseta._payload import LARGE_BYTES, pack_call
+import tracemalloc
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from meseta._payload import LARGE_BYTES, Shared, pack, pack_call
 
 
 def test_large_arguments_keep_their_shared_objects() -> None:
@@ -18,3 +26,41 @@ def test_calls_with_the_same_overlapping_arguments_share_a_blob() -> None:
     weights = bytearray(2 * LARGE_BYTES)
     first, second = (pack_call(print, [{"a": weights}, [weights], {"a": seed}], {}) for seed in range(2))
     assert len(first.blobs() | second.blobs()) == 1
+
+
+@pytest.mark.parametrize("size", [1, LARGE_BYTES])
+def test_class_definitions_do_not_join_arguments(size: int) -> None:
+    @dataclass
+    class Model:
+        weights: bytes
+
+    @dataclass
+    class Params:
+        seed: bytes
+
+    model = Model(bytes(2 * LARGE_BYTES))
+    first, second = (pack_call(print, [model, Params(seed * size)], {}) for seed in (b"a", b"b"))
+    assert first.blobs() & second.blobs()
+
+
+@pytest.mark.parametrize("common", [UTC, datetime(2000, 1, 1, tzinfo=UTC), Path("data"), Shared(pack(1))])
+def test_immutable_values_and_handles_do_not_join_arguments(common: object) -> None:
+    large = [bytes(2 * LARGE_BYTES), common]
+    first, second = (pack_call(print, [large, [common, seed]], {}) for seed in range(2))
+    assert len(first.blobs() | second.blobs()) == 1
+
+
+def test_argument_with_many_objects_costs_no_more_than_its_pickle() -> None:
+    def count(words: list[str], start: int) -> int:
+        return start + len(words)
+
+    def peak_bytes(action: Callable[[], object]) -> int:
+        tracemalloc.start()
+        try:
+            action()
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    words = list(map(str, range(50_000)))
+    assert peak_bytes(lambda: pack_call(count, [words, 1], {})) < 1.2 * peak_bytes(lambda: pack(words))

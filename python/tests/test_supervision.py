@@ -4,6 +4,7 @@ import atexit
 import dataclasses
 import io
 import os
+import queue
 import sys
 import threading
 import time
@@ -46,6 +47,20 @@ def script(directory: Path, commands: str) -> str:
 def test_function_of_a_map_shares_objects_with_its_items(executor: ClusterExecutor) -> None:
     weights = [0]
     assert list(executor.map(lambda item: item is weights, [weights, [0]])) == [True, False]
+
+
+def test_map_pickles_each_item_once(executor: ClusterExecutor) -> None:
+    pickled = []
+    offsets = [1]
+
+    class Item:
+        def __reduce__(self) -> tuple[Any, ...]:
+            pickled.append(self)
+            return int, ()
+
+    items = [Item(), Item()]
+    assert list(executor.map(lambda item: item + offsets[0], items)) == [1, 1]
+    assert pickled == items
 
 
 def test_verdict_of_an_inner_call_is_not_that_of_the_outer_one(executor: ClusterExecutor) -> None:
@@ -227,12 +242,52 @@ def test_each_replica_has_its_own_restarts(executor: ClusterExecutor) -> None:
     assert errors == [*[meseta.WorkerLostError] * 4, meseta.ActorDiedError]
 
 
-def test_restarted_supervisor_replaces_its_named_child(executor: ClusterExecutor) -> None:
+def test_restarted_supervisor_gets_its_living_named_child(executor: ClusterExecutor) -> None:
     supervisor = executor.spawn(lambda: Journal([executor.spawn(Journal, name="child")]), restarts=1)
-    [old] = supervisor.read().result()
+    [child] = supervisor.read().result()
     supervisor.run(os._exit, 1).exception()
-    assert supervisor.read().result() == [executor.actor("child")]
-    assert "was replaced" in str(old.read().exception())
+    assert supervisor.read().result() == [child]
+
+
+def test_named_actor_retains_its_state_after_the_loss_of_its_spawner(executor: ClusterExecutor) -> None:
+    def count() -> Any:
+        return executor.spawn(Journal, name="counter").add(None).result()
+
+    assert executor.submit(count).result() == 1
+    executor.submit(os._exit, 1).exception()
+    assert executor.submit(count).result() == 2
+
+
+@with_options(max_workers=2, max_tasks_per_child=1)
+def test_child_runs_while_the_other_worker_waits_for_it(executor: ClusterExecutor) -> None:
+    channel = executor.spawn(queue.Queue, concurrency=2)
+    consumer = executor.submit(lambda: channel.get().result())
+    executor.submit(lambda: channel.put(executor.submit(abs, -1).result()))
+    assert consumer.result(PATIENCE_SECS) == 1
+
+
+@with_options(max_workers=2)
+def test_abort_spares_the_function_of_an_actor(executor: ClusterExecutor, gate: Gate) -> None:
+    actor = executor.spawn(Journal)
+    blocked = gate.function()
+
+    def refresh() -> None:
+        actor.add(executor.submit(blocked).result())
+
+    caller = executor.submit(lambda: actor.run(refresh).result())
+    connection = gate.await_call()
+    executor.abort(caller)
+    # This call finds room only after the end of the caller's worker.
+    executor.submit(int).result()
+    connection.send(b"1")
+    actor.read().result()
+    assert actor.read().result() == [b"1"]
+
+
+def test_future_passes_on_its_original_result(executor: ClusterExecutor) -> None:
+    future = executor.submit(lambda: [1])
+    future.result().append(2)
+    assert executor.submit(str, future).result() == "[1]"
 
 
 def test_deeply_nested_result_fails_only_its_call(executor: ClusterExecutor) -> None:
@@ -288,12 +343,10 @@ def test_pickles_of_delivered_results_are_released(executor: ClusterExecutor, ga
         executor.submit(os.urandom, 5 << 20).result()
         blocked()
 
-    future = executor.submit(os.urandom, 5 << 20)
-    future.result()
+    executor.submit(os.urandom, 5 << 20).result()
     executor.submit(parent)
     gate.await_call()
     eventually(lambda: all(len(blob.data) >> 20 != 5 for blob in _blobs.values()))
-    assert executor.submit(len, future).result() == 5 << 20
 
 
 def test_dropped_executor_ends_with_its_last_handle() -> None:

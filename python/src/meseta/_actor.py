@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
 from meseta._future import CallFuture, current_turn
-from meseta._payload import Payload, Reference, pack_call
+from meseta._payload import Handle, Payload, Reference, pack_call
 
 
 class Spawn(NamedTuple):
@@ -57,7 +57,7 @@ class Target(Protocol):
         """Returns the result of a command to the owner."""
 
 
-class Actor:
+class Actor(Handle):
     """A handle from `ClusterExecutor.spawn`. It has the methods of the actor, but they return futures.
 
     The handle keeps working after a restart, and can be passed to functions and to other actors.

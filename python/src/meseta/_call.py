@@ -34,6 +34,8 @@ class Call:
     """The call that has made this one."""
     parent: "Call | None" = None
     """The submitter, or the nearest call above it whose worker can run this one."""
+    is_adopted: bool = False
+    """Whether an actor or another executor lies between this call and its parent."""
     children: "OrderedDict[Call, None] | None" = None
     deputy: "Call | None" = None
     """The latest child that was started in this call's own worker."""

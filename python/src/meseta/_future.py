@@ -73,10 +73,6 @@ def _add_source(frame: re.Match[str]) -> str:
     return f"{frame[0]}    {line}\n" if line else frame[0]
 
 
-def _identity(value: T) -> T:
-    return value
-
-
 class CallFuture(Future[T]):
     """The future of a call. When it is passed to another call, it arrives there as its result."""
 
@@ -110,8 +106,7 @@ class CallFuture(Future[T]):
         return self._is_claimed and not self.done()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        call = self._call
-        return (_identity, (super().result(),)) if call is None else Packed(call).__reduce__()
+        return Packed(self._call).__reduce__()
 
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
@@ -140,8 +135,6 @@ class CallFuture(Future[T]):
                 error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
             self.set_exception(error)
         else:
-            # The call retains the pickle, which is a second copy of the result.
-            self._call = None
             self.set_result(result)
 
 

@@ -11,7 +11,6 @@ import weakref
 from collections import ChainMap, OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
-from enum import Enum
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar, cast
 
@@ -27,7 +26,20 @@ MAX_MESSAGE_BYTES = 1 << 30
 # Beyond this total, a worker drops the blobs that it has not used for the longest time.
 CACHE_BYTES = 128 << 20
 # Two pickles can each have a copy of these. Their mutable contents are separate entries in a pickler's memo.
-COPYABLE = (str, bytes, tuple, frozenset, type, Enum, CodeType, FunctionType, BuiltinFunctionType, ModuleType)
+COPYABLE = (str, bytes, tuple, frozenset, type, CodeType, FunctionType, BuiltinFunctionType, ModuleType)
+# Nothing within these counts as shared. They are given by name, because imports delay the start of a worker.
+OPAQUE = {
+    "builtins": ("type", "complex", "range"),
+    "datetime": ("date", "time", "timedelta", "tzinfo"),
+    "decimal": ("Decimal",),
+    "enum": ("Enum",),
+    "fractions": ("Fraction",),
+    "logging": ("Logger",),
+    "numpy": ("dtype", "number", "bool_"),
+    "pathlib": ("PurePath",),
+    "re": ("Pattern",),
+    "uuid": ("UUID",),
+}
 
 # The references of the payload that this thread is packing or unpacking.
 _packing: ContextVar[list[Any]] = ContextVar("packing")
@@ -116,7 +128,11 @@ def _unpack(payload: Payload) -> Any:
     return payload.unpack()
 
 
-class Shared(Generic[T]):
+class Handle:
+    """An object whose copies all stand for the same thing."""
+
+
+class Shared(Handle, Generic[T]):
     """A value from `ClusterExecutor.share`. Pass it to calls, or use it in their functions."""
 
     def __init__(self, payload: Payload) -> None:
@@ -156,14 +172,37 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     dispatch_table: ClassVar = ChainMap({CodeType: _reduce_code}, *cloudpickle.Pickler.dispatch_table.maps)
 
 
+def _opaque_types() -> tuple[type, ...]:
+    modules = sys.modules
+    return Handle, *(getattr(modules.get(module), name, type) for module in OPAQUE for name in OPAQUE[module])
+
+
+class _StatePickler(_Pickler):
+    """Leaves class definitions, annotations and immutable values out. Only its memo is of use."""
+
+    def __init__(self, file: _BoundedFile) -> None:
+        super().__init__(file)
+        self._opaque = _opaque_types()
+        self._annotations: set[int] = set()
+
+    def reducer_override(self, value: object) -> object:
+        reduced = super().reducer_override(value)
+        if isinstance(value, FunctionType) and reduced is not NotImplemented:
+            self._annotations.add(id(value.__annotations__))
+        return reduced
+
+    def persistent_id(self, value: object) -> int | None:
+        return 0 if isinstance(value, self._opaque) or id(value) in self._annotations else None
+
+
 def pack(value: object, limit: int = MAX_MESSAGE_BYTES) -> Payload:
     """Pickles a value, or raises `MessageTooLargeError` or the error of `pickle`."""
     return _dump(value, limit)[0]
 
 
-def _dump(value: object, limit: int) -> tuple[Payload, _Pickler]:
+def _dump(value: object, limit: int, kind: type[_Pickler] = _Pickler) -> tuple[Payload, _Pickler]:
     file = _BoundedFile(limit)
-    pickler = _Pickler(file)
+    pickler = kind(file)
     references: list[Any] = []
     token = _packing.set(references)
     try:
@@ -178,24 +217,46 @@ class Piece:
     """A part of a call, pickled by itself."""
 
     def __init__(
-        self, value: object, label: str = "the function or class with the variables that it uses"
+        self,
+        value: object,
+        label: str = "the function or class with the variables that it uses",
+        limit: int = MAX_MESSAGE_BYTES,
     ) -> None:
         self.value = value
         try:
-            self.payload, pickler = _dump(value, MAX_MESSAGE_BYTES)
+            self.payload, self._pickler = _dump(value, limit)
         except Exception as error:
             error.add_note(f"Meseta cannot send {label}, which has the type {type(value).__name__}.")
             raise
-        # Unrelated arrays have the same `dtype` object.
-        copyable = (*COPYABLE, getattr(sys.modules.get("numpy"), "dtype", type))
-        # Retains the objects, since a temporary one would pass its ID on.
-        self._mutable = {
-            key: one for key, (_, one) in pickler.memo.copy().items() if not isinstance(one, copyable)
-        }
+        data = self.payload.data
+        self._size = len(data.data if isinstance(data, Blob) else data)
+
+    @functools.cached_property
+    def _memo(self) -> dict[int, tuple[int, object]]:
+        """The pickled objects by their IDs. This copy takes longer than the pickle."""
+        return cast(dict[int, tuple[int, object]], self._pickler.memo.copy())
+
+    @functools.cached_property
+    def _mutable(self) -> set[int]:
+        # An object that only one of the two picklers has seen is left out or temporary.
+        keys = _dump(self.value, MAX_MESSAGE_BYTES, _StatePickler)[1].memo.copy().keys() & self._memo.keys()
+        return {key for key in keys if not isinstance(self._memo[key][1], COPYABLE)}
+
+    def has_state_in(self, other: "Piece") -> bool:
+        """Reports whether the other pickle contains a mutable object of this one."""
+        if self._size > LARGE_BYTES:
+            # This usually spares a large value its second pickle.
+            copyable = COPYABLE + _opaque_types()
+            if all(
+                isinstance(self._memo[key][1], copyable) for key in self._memo.keys() & other._memo.keys()
+            ):
+                return False
+        return bool(self._mutable) and not other._memo.keys().isdisjoint(self._mutable)
 
     def overlaps(self, other: "Piece") -> bool:
         """Reports whether separate pickles would turn one object into two."""
-        return self.value is other.value or not self._mutable.keys().isdisjoint(other._mutable.keys())
+        smaller, larger = (self, other) if self._size <= other._size else (other, self)
+        return self.value is other.value or smaller.has_state_in(larger)
 
 
 class _Member(NamedTuple):
@@ -209,21 +270,28 @@ class _Member(NamedTuple):
 
 
 def pack_call(function: object, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Payload:
-    """Pickles a call. Each large argument becomes a blob, together with the arguments that it overlaps."""
+    """Pickles a call. Each large argument becomes a blob, together with the arguments that it overlaps.
+
+    A function for many calls can be given as a `Piece`, whose pickle is then reused.
+    """
     try:
-        return pack((function, args, kwargs), LARGE_BYTES)
+        if not isinstance(function, Piece):
+            return pack((function, args, kwargs), LARGE_BYTES)
+        call = Piece((Packed(function.payload), args, kwargs), "the list of arguments", LARGE_BYTES)
+        if not function.has_state_in(call):
+            return call.payload
     except (MessageTooLargeError, TypeError, pickle.PicklingError):
         # The second attempt finds the part that is responsible.
         pass
     pieces = [
-        Piece(function),
+        function if isinstance(function, Piece) else Piece(function),
         *(Piece(value, f"argument {position}") for position, value in enumerate(args, 1)),
         *(Piece(value, f"the argument '{name}'") for name, value in kwargs.items()),
     ]
     rest = dict.fromkeys(pieces)
     stand_ins: dict[Piece, object] = {}
     for piece in pieces:
-        if piece in rest and isinstance(piece.payload.data, Blob):
+        if piece in rest and (piece is function or isinstance(piece.payload.data, Blob)):
             group = _remove_group(piece, rest)
             if len(group) == 1:
                 stand_ins[piece] = Packed(piece.payload)

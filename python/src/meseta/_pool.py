@@ -295,6 +295,7 @@ class FunctionPool(Pool):
         parent = call.parent
         # An actor, or a call that has returned the future of its child, leaves that child to its own parent.
         while parent is not None and (parent.slot is None or parent.pool is not self):
+            call.is_adopted |= parent.is_adopted or parent.pool is not self
             parent = parent.parent
         call.parent = parent
         if parent is not None:
@@ -306,27 +307,30 @@ class FunctionPool(Pool):
         for slot in [slot for slot in self.slots if slot.replies >= self._max_calls and not slot.calls]:
             self._retire(slot)
         self._deal(is_concurrent=False)
-        self._start_deputies(self._max_calls)
+        self._start_deputies(is_last_resort=False)
         if self._queue and (not self.slots or time.monotonic() >= self._grow_at):
             demand = len(self._queue) + sum(len(slot.calls) for slot in self.slots)
             while len(self.slots) < min(demand, self._limits.max_workers):
                 self._add_worker()
-        waiting = {parent.slot for parent in self._parents}
-        if waiting and all(slot in waiting or slot.is_delayed for slot in self.slots):
-            # No fresh worker can come, so the limit would cause a deadlock.
-            self._start_deputies(math.inf)
+        if self._parents and all(slot.calls or slot.is_delayed for slot in self.slots):
+            # No fresh worker can come, and any running call may be waiting for a queued one.
+            self._start_deputies(is_last_resort=True)
 
-    def _start_deputies(self, max_calls: float) -> None:
+    def _start_deputies(self, *, is_last_resort: bool) -> None:
         """Runs one child of each call in that call's worker, since all workers may await children."""
         for parent in [parent for parent in self._parents if parent.slot is None]:
             self._parents.remove(parent)
             while parent.children:
                 self._offer_to_parent(parent.children.popitem(last=False)[0])
+        max_calls = math.inf if is_last_resort else self._max_calls
         for parent in self._parents:
             slot = parent.slot
             if slot is not None and slot.is_available() and slot.replies + len(slot.calls) < max_calls:
                 while parent.children and (parent.deputy is None or parent.deputy.slot is not slot):
-                    child = parent.children.popitem(last=False)[0]
+                    child = next(iter(parent.children))
+                    if child.is_adopted and child in self._queue and not is_last_resort:
+                        break
+                    del parent.children[child]
                     if child in self._queue:
                         del self._queue[child]
                         parent.deputy = child

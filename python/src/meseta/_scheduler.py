@@ -311,9 +311,7 @@ class Scheduler:
             namesake = next(pool for pool in self._actors if pool.options.name == options.name)
             if not namesake.is_repeated_by(options, spawner):
                 raise ValueError(f"another actor has the name '{options.name}'")
-            namesake.end(
-                ActorDiedError, "the actor was replaced after the loss of the worker that spawned it"
-            )
+            return self._names[options.name]
         replicas = sum(pool.options.replicas for pool in self._actors)
         check_size(self.limits.max_workers + replicas + options.replicas)
         pool = ActorPool(self, next(_actor_numbers), options, spawner)

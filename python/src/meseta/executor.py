@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from meseta._actor import Actor, Find, Kill, Spawn, Target, class_of, has_async_methods
 from meseta._future import MAX_PENDING_CALLS, CallFuture
-from meseta._payload import Blob, Packed, Piece, Reference, Shared, intern, pack, pack_call
+from meseta._payload import Blob, Handle, Piece, Reference, Shared, intern, pack, pack_call
 
 if TYPE_CHECKING:
     from meseta._scheduler import Scheduler
@@ -24,7 +24,7 @@ _MIN_LEASE_SECS = 5.0
 _ASYNC_CONCURRENCY = 1000
 
 
-class ClusterExecutor(Executor):
+class ClusterExecutor(Executor, Handle):
     """Runs functions on a cluster, as `ProcessPoolExecutor` does on one host, and actors.
 
     Each worker is a batch job, and runs one call at a time. The agents need this minor version of Python, but
@@ -253,8 +253,7 @@ class _Mapper(Executor):
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         [item] = args
-        overlaps = self._function.overlaps(Piece(item, "the list of arguments"))
-        request = pack_call(fn if overlaps else Packed(self._function.payload), item, kwargs)
+        request = pack_call(self._function, item, kwargs)
         try:
             return self._target.call(request, self._deadline)
         except TimeoutError:
