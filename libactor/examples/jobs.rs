@@ -24,7 +24,7 @@ const SHIFT: Duration = Duration::from_secs(86_400);
 struct NextJob;
 
 #[message]
-struct Done {
+struct JobDone {
     job: u64,
     result: u64,
 }
@@ -45,7 +45,7 @@ impl Queue {
         self.assign();
     }
 
-    fn done(&mut self, Done { job, result }: Done, ctx: &mut Context<Self>) {
+    fn done(&mut self, JobDone { job, result }: JobDone, ctx: &mut Context<Self>) {
         ctx.sender().and_then(|worker| self.busy.remove(worker));
         self.results.insert(job, result);
         if self.results.len() as u64 == JOBS {
@@ -88,7 +88,7 @@ impl Worker {
             let Ok(job) = job else { return ctx.stop() };
             worker.jobs += 1;
             assert!(worker.jobs < 10, "too tired for job {job}");
-            let _ = ctx.send(&worker.queue, Done { job, result: job * job });
+            let _ = ctx.send(&worker.queue, JobDone { job, result: job * job });
             worker.started(ctx);
         });
     }

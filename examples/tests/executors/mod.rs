@@ -15,7 +15,7 @@ struct Square(u64);
 struct Squared(u64);
 
 #[message]
-struct WorkDone;
+struct Done;
 
 /// Runs the scheduler of `custom_executor` with another executor, and returns its output.
 fn talk_to(executor: fn() -> ExecutorSubscriber, code: i32) -> String {
@@ -39,7 +39,7 @@ fn typed_messages_reach_an_executor_within_the_process() {
             self.0.tell(Squared(number * 10)).unwrap();
         }
 
-        fn done(&mut self, _: WorkDone) {
+        fn done(&mut self, _: Done) {
             self.0.report(&"talk".into(), TaskState::Finished);
         }
     }
