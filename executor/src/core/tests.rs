@@ -187,6 +187,19 @@ fn golden_scripts() {
     });
 }
 
+/// The inputs that end a session.
+const ENDS: [&str; 9] = [
+    "stop",
+    "abort",
+    "shutdown",
+    "shut-down",
+    "error no",
+    "overflowed",
+    "panicked",
+    "actor-stopped",
+    "actor-failed",
+];
+
 #[test]
 fn invariants_hold_for_random_inputs() {
     const LINES: [&str; 16] = [
@@ -206,17 +219,6 @@ fn invariants_hold_for_random_inputs() {
         "acknowledge",
         "acknowledge",
         "tick",
-    ];
-    const ENDS: [&str; 9] = [
-        "stop",
-        "abort",
-        "shutdown",
-        "shut-down",
-        "error no",
-        "overflowed",
-        "panicked",
-        "actor-stopped",
-        "actor-failed",
     ];
     for seed in 0..200 {
         let mut random = Random::new(seed);
